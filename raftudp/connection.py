@@ -15,10 +15,9 @@ import stat
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.errors import ConfigurationError
-from raftudp.named_tuple import NamedTuple
 from raftudp.user_text import without_residue
 
 RECORD_BYTES_MAXIMUM: Final = 16_384

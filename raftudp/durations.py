@@ -5,12 +5,10 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from raftudp.patterns import lazy_pattern
-
 _UNITS_S: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3_600.0, "d": 86_400.0}
 _NUMBER: Final = r"[0-9]{1,12}(?:\.[0-9]{1,9})?"
-_PART = lazy_pattern(rf"({_NUMBER})(ms|[smhd])", re.ASCII)
-_PARTS = lazy_pattern(rf"(?:{_NUMBER}(?:ms|[smhd]))+", re.ASCII)
+_PART = re.compile(rf"({_NUMBER})(ms|[smhd])", re.ASCII)
+_PARTS = re.compile(rf"(?:{_NUMBER}(?:ms|[smhd]))+", re.ASCII)
 
 
 def parse_duration(text: str) -> float:

@@ -5,10 +5,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from raftudp.patterns import lazy_pattern
-
 _PREFIXES: Final = ("", "K", "M", "G", "T", "P")
-_SIZE = lazy_pattern(r"([0-9]{1,18}(?:\.[0-9]{1,9})?)\s*([KMGTP]?)(I?)B?", re.IGNORECASE | re.ASCII)
+_SIZE = re.compile(r"([0-9]{1,18}(?:\.[0-9]{1,9})?)\s*([KMGTP]?)(I?)B?", re.IGNORECASE | re.ASCII)
 
 
 def parse_size(text: str) -> int:

@@ -9,22 +9,22 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 import stat
 from pathlib import Path
 from typing import Final
 
-from raftudp.patterns import lazy_pattern
 from raftudp.sizes import size_text
 
 _ODD: Final = (
-    (lazy_pattern(r"\s#"), "contains a comment, which is not removed here"),
+    (re.compile(r"\s#"), "contains a comment, which is not removed here"),
     (
-        lazy_pattern("^\\s*[\"'`“”„‘’]|[\"'`“”„‘’]\\s*$"),
+        re.compile("^\\s*[\"'`“”„‘’]|[\"'`“”„‘’]\\s*$"),
         "has quotation marks, which stay part of it",
     ),
-    (lazy_pattern("^~"), "begins with ~, which is not replaced here"),
-    (lazy_pattern(r"\$[A-Za-z_{(]"), "contains a variable, which is not replaced here"),
-    (lazy_pattern(r"^\s|\s$"), "begins or ends with a space, which stays part of it"),
+    (re.compile("^~"), "begins with ~, which is not replaced here"),
+    (re.compile(r"\$[A-Za-z_{(]"), "contains a variable, which is not replaced here"),
+    (re.compile(r"^\s|\s$"), "begins or ends with a space, which stays part of it"),
 )
 
 

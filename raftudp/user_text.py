@@ -7,14 +7,13 @@ apart, so they are rejected unless the user names one. A line ends with LF, CR L
 from __future__ import annotations
 
 import codecs
+import re
 import unicodedata
 from collections.abc import Iterator
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from raftudp.errors import TextError
 from raftudp.limits import LINE_CHARACTERS_MAXIMUM
-from raftudp.named_tuple import NamedTuple
-from raftudp.patterns import lazy_pattern
 
 CHUNK_BYTES: Final = 65_536
 _ERRORS: Final = "raftudp-undecodable"
@@ -23,11 +22,11 @@ _MARK_CHARACTER: Final = "\ufeff"
 _INVISIBLE: Final = "\xa0\u200b\u2060\ufeff"
 """Spaces and marks that come with copied text and that nobody sees."""
 
-_UNDECODABLE = lazy_pattern("[\udc00-\udcff]")
-_LINE_END = lazy_pattern(r"\r\n|\r|\n")
-_EQUALS = lazy_pattern(rf"[\s{_INVISIBLE}]*=[\s{_INVISIBLE}]*")
-_BETWEEN_ITEMS = lazy_pattern(rf"[,\s{_INVISIBLE}]+")
-_ESCAPE_SEQUENCE = lazy_pattern(r"(?:\x1b\[|\x9b)[0-9;:?]*[ -/]*[@-~]|\x1b")
+_UNDECODABLE = re.compile("[\udc00-\udcff]")
+_LINE_END = re.compile(r"\r\n|\r|\n")
+_EQUALS = re.compile(rf"[\s{_INVISIBLE}]*=[\s{_INVISIBLE}]*")
+_BETWEEN_ITEMS = re.compile(rf"[,\s{_INVISIBLE}]+")
+_ESCAPE_SEQUENCE = re.compile(r"(?:\x1b\[|\x9b)[0-9;:?]*[ -/]*[@-~]|\x1b")
 _NAMES: Final = {
     "\0": "a NUL character",
     "\xa0": "a non-breaking space",

@@ -107,7 +107,7 @@ def test_patterns_have_no_possessive_quantifiers(path: Path) -> None:
     patterns = [
         part.value
         for call in ast.walk(ast.parse(path.read_text()))
-        if isinstance(call, ast.Call) and ast.unparse(call.func).startswith(("re.", "lazy_pattern"))
+        if isinstance(call, ast.Call) and ast.unparse(call.func).startswith("re.")
         for part in ast.walk(call)
         if isinstance(part, ast.Constant) and isinstance(part.value, str)
     ]

@@ -8,11 +8,10 @@ import re
 import secrets
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.access.rights import GRANTABLE, KeySet, Rights
 from raftudp.limits import NAME_BYTES_MAXIMUM, TOKEN_RECORD_PREFIX
-from raftudp.named_tuple import NamedTuple
 
 ADMINISTRATOR: Final = "administrator"
 """The name of the token in the gateway's token file. It has no record."""

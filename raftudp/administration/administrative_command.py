@@ -7,7 +7,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 from raftudp.client.results import Administered, Reported
 from raftudp.consensus.vocabulary import Cluster, Membership
@@ -21,7 +21,6 @@ from raftudp.diagnosis.plans import Plan
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.errors import ClientError, NameNotResolved, OutcomeUnknown
 from raftudp.marker.content import Marker, MarkerContent, MarkerState
-from raftudp.named_tuple import NamedTuple
 from raftudp.wire.client_messages import StatusAnswer
 
 TIMEOUT_S: Final = 60.0

@@ -12,14 +12,13 @@ import json
 import zlib
 from collections.abc import Container, Iterator
 from datetime import UTC, datetime
-from typing import BinaryIO, Final
+from typing import BinaryIO, Final, NamedTuple
 
 from raftudp.administration.backup_places import BackupSource, Destination
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.snapshots import SnapshotDecoder
 from raftudp.errors import BackupError, DecodeError
 from raftudp.limits import KIB, REVISION_BYTES
-from raftudp.named_tuple import NamedTuple
 from raftudp.store.commands import Item
 from raftudp.store.slices import LeasesSlice, MachineSlice, RecordsSlice, Slice
 from raftudp.version import __version__

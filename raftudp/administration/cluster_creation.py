@@ -11,7 +11,7 @@ administrator can replace the lost cluster by a new one.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.administration.administrative_command import (
     ASK_TIMEOUT_S,
@@ -31,7 +31,6 @@ from raftudp.diagnosis.plans import Init, InitAfterLoss
 from raftudp.errors import ClientError, FoundingError
 from raftudp.limits import IDENTIFIER_BYTES
 from raftudp.marker.content import Marker, MarkerContent, MarkerState
-from raftudp.named_tuple import NamedTuple
 from raftudp.sentences import Names, listed
 from raftudp.wire.client_messages import StatusAnswer
 

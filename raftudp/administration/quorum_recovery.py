@@ -16,7 +16,7 @@ server is lost too, another recovery with a higher epoch replaces this one.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.administration.administrative_command import (
     ASK_TIMEOUT_S,
@@ -35,7 +35,6 @@ from raftudp.diagnosis.plans import FinishRecovery, Recover
 from raftudp.errors import ClientError, RecoveryError
 from raftudp.limits import IDENTIFIER_BYTES
 from raftudp.marker.content import Marker, MarkerContent, MarkerState
-from raftudp.named_tuple import NamedTuple
 
 SURVEY_TIMEOUT_S: Final = 2.0
 """Longer than for other questions: a server that does not answer in time counts as silent."""

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Iterator
 from datetime import UTC, datetime
 from hashlib import sha256
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from raftudp.administration import backup_file
 from raftudp.administration.administrative_command import CommandSettings, Confirm
@@ -28,7 +28,6 @@ from raftudp.client.requests import ConditionalChange
 from raftudp.client.results import Found
 from raftudp.diagnosis.advice import SAVED_OTHER_CLUSTER
 from raftudp.errors import BackupError, ClientError, NotDone
-from raftudp.named_tuple import NamedTuple
 from raftudp.store.commands import Item
 from raftudp.store.slices import MachineSlice
 

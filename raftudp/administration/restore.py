@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from raftudp.administration import backup_file
 from raftudp.administration.administrative_command import (
@@ -35,7 +35,6 @@ from raftudp.diagnosis import advice
 from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NotDone
 from raftudp.limits import CODE_PREFIX, LIST_ITEMS_MAXIMUM
 from raftudp.marker.content import Marker
-from raftudp.named_tuple import NamedTuple
 from raftudp.store.commands import Item
 from raftudp.store.slices import MachineSlice
 

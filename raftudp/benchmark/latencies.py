@@ -11,9 +11,7 @@ from bisect import bisect_right
 from collections import Counter
 from collections.abc import Sequence
 from itertools import accumulate
-from typing import Final
-
-from raftudp.named_tuple import NamedTuple
+from typing import Final, NamedTuple
 
 SIGNIFICANT_BITS: Final = 11
 """A stored time is at most 1/1,024 below the measured one."""

@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import cycle, islice
 from random import Random
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.client.requests import Get
 from raftudp.errors import ConfigurationError
-from raftudp.named_tuple import NamedTuple
 from raftudp.store.commands import Put
 
 KEY_PREFIX: Final = b"benchmark-"

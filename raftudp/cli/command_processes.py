@@ -11,9 +11,8 @@ import os
 from collections import defaultdict
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
-from raftudp.named_tuple import NamedTuple
 from raftudp.runtime.parent_death_signal import prctl
 
 _PR_SET_CHILD_SUBREAPER: Final = 36

@@ -8,11 +8,10 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from raftudp.client.pending import PendingRequests
 from raftudp.client.roster import Source
-from raftudp.named_tuple import NamedTuple
 from raftudp.wire.client_messages import AddressAnswer, AddressRequest
 
 K = TypeVar("K")

@@ -13,6 +13,7 @@ asked again until the caller's time is over. Everything else is *unknown*.
 from __future__ import annotations
 
 from functools import partial
+from typing import NamedTuple
 
 from raftudp.client.pending import PendingRequest, Submission
 from raftudp.client.refusals import NOT_THE_LEADER, OF_VERSIONS, RETRY_LATER, refusal_text
@@ -23,7 +24,6 @@ from raftudp.client.results import Administered
 from raftudp.client.roster import KnownServer, Source
 from raftudp.errors import NoAnswer, NotDone, OutcomeUnknown
 from raftudp.feature_level import MACHINES, SKIPS
-from raftudp.named_tuple import NamedTuple
 from raftudp.wire.client_messages import (
     Action,
     AddMember,

@@ -18,6 +18,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from itertools import count
 from random import Random
+from typing import NamedTuple
 
 from raftudp.client.address_requests import AddressRequests
 from raftudp.client.administrative_requests import PendingAction
@@ -48,7 +49,6 @@ from raftudp.client.writes import RECOVERED, PendingWrite, Writes
 from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.errors import ClientError, NoAnswer, NotDone
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN, IDENTIFIER_BYTES
-from raftudp.named_tuple import NamedTuple
 from raftudp.quick import new_tuple
 from raftudp.store.commands import Put
 from raftudp.wire.client_messages import (

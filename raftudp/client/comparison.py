@@ -10,13 +10,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.client.requests import Question, TimedQuestions
 from raftudp.client.results import ServerReport, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError, NoAnswer
-from raftudp.named_tuple import NamedTuple
 from raftudp.version import parse_reported_version
 from raftudp.wire.client_messages import DigestAnswer, DigestRequest
 

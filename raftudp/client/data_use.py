@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from raftudp.named_tuple import NamedTuple
+from typing import NamedTuple
+
 from raftudp.sizes import size_text
 from raftudp.wire.client_messages import DiagnosisAnswer
 

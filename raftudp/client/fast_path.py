@@ -9,7 +9,7 @@ the same tests with both.
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.client.client_session import Completion, Session
 from raftudp.client.pending import Submission
@@ -23,7 +23,6 @@ from raftudp.client.writes import WriteSession
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.encoding.records import encode_put
 from raftudp.limits import BODY_BYTES_MINIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 from raftudp.quick import new_tuple
 from raftudp.store.commands import Item, Outcome, Put
 from raftudp.wire import client_messages as messages

@@ -10,12 +10,11 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from random import Random
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.client.roster import KnownServer, Roster, Source
 from raftudp.client.timers import RoundTrips, Timer, Timers, retry_us
 from raftudp.diagnosis.failed_request import Condition
-from raftudp.named_tuple import NamedTuple
 from raftudp.wire.client_messages import Hello, HelloAnswer, LeaderHint, RefusalReason
 
 ASKED_AT_A_TIME: Final = 3

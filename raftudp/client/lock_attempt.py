@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.client.lock_progress import LockProgress
 from raftudp.client.own_locks import OwnLocks
@@ -12,7 +12,6 @@ from raftudp.client.results import Value
 from raftudp.clock import boot_us
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, ClientError, LockHeld, NoAnswer, NotDone, OutcomeUnknown
-from raftudp.named_tuple import NamedTuple
 from raftudp.store.commands import PutLeased
 
 CHECK_S: Final = 1.0

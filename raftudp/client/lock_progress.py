@@ -23,7 +23,7 @@ from __future__ import annotations
 
 from enum import Enum, auto
 from random import Random
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.client.requests import Get, ReadChanges, Release
 from raftudp.client.results import Changes, Found, Renewed, Swapped, Value
@@ -31,7 +31,6 @@ from raftudp.client.watch_progress import WAIT_MS
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest
 from raftudp.limits import KEY_BYTES_MAXIMUM, LEASE_MS_MINIMUM, OWNER_BYTES_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 from raftudp.store.commands import Item, PutLeased, RenewLease, Transaction
 
 LOCK_PREFIX: Final = b"raftudp/lock/"

@@ -9,10 +9,9 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from raftudp.client.lock_progress import LockProgress
-from raftudp.named_tuple import NamedTuple
 
 TURN_US: Final = 200_000
 """For how long a client may take the same lock again and again without a pause."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
+from typing import NamedTuple
 
 from raftudp.client.leadership import LeaderSearch
 from raftudp.client.request_table import Receiver, RequestKind
@@ -16,7 +17,6 @@ from raftudp.client.response_timer import ResponseTimer, ResponseTimers
 from raftudp.client.results import Value
 from raftudp.client.roster import KnownServer, Roster, Source
 from raftudp.errors import ClientError, NoAnswer
-from raftudp.named_tuple import NamedTuple
 from raftudp.wire.client_messages import Answer, Request, RequestRefused
 
 

@@ -6,9 +6,8 @@ A row is all that a session needs for a new question. `refusals` says what each 
 from __future__ import annotations
 
 from enum import Enum, auto
-from typing import Final
+from typing import Final, NamedTuple
 
-from raftudp.named_tuple import NamedTuple
 from raftudp.wire import client_messages as wire
 
 

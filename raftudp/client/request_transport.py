@@ -10,7 +10,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from itertools import count
 from random import Random
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.client.request_table import SCOPES, Scope
 from raftudp.client.timers import Timer, Timers, retry_us
@@ -21,7 +21,6 @@ from raftudp.limits import (
     TRANSFER_BYTES_MAXIMUM,
     TRANSFERS_MAXIMUM,
 )
-from raftudp.named_tuple import NamedTuple
 from raftudp.wire.client_messages import Part, PartsReceived, Request
 from raftudp.wire.codec import encode_request
 from raftudp.wire.parts import IncomingParts, OutgoingParts

@@ -1,6 +1,6 @@
 """All requests to a session, and the limits that are checked before anything is sent."""
 
-from typing import TypeAlias, assert_never
+from typing import NamedTuple, TypeAlias, assert_never
 
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.records import encode_command
@@ -17,7 +17,6 @@ from raftudp.limits import (
     TRANSACTION_KEYS_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.named_tuple import NamedTuple
 from raftudp.store.commands import (
     Call,
     Command,

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from random import Random
+from typing import NamedTuple
 
 from raftudp.client.leadership import LeaderSearch
 from raftudp.client.request_transport import Delivery, RequestTransport
 from raftudp.client.roster import KnownServer
 from raftudp.client.timers import RoundTrips, Timer, Timers, retry_us
-from raftudp.named_tuple import NamedTuple
 
 
 class SentRequest(NamedTuple):

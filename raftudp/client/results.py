@@ -1,10 +1,9 @@
 """The results of a client's calls."""
 
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis.reports import ServerReport as ServerReport  # noqa: PLC0414 (a result too)
-from raftudp.named_tuple import NamedTuple
 from raftudp.store.change_history import KeyChange
 from raftudp.store.commands import CallStatus, Item
 from raftudp.wire.client_messages import Answer, BackupBlock, StatusAnswer

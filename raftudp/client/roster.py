@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.consensus.vocabulary import Cluster, Membership, ServerId
 from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.diagnosis.failed_request import Condition, FailedRequest
 from raftudp.errors import NoAnswer
 from raftudp.limits import SLOTS_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 from raftudp.wire.client_messages import HelloAnswer, LeaderHint, RefusalReason
 
 UNANSWERED_MAXIMUM: Final = 8

@@ -11,10 +11,9 @@ import socket
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from ipaddress import IPv6Address, ip_address
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.errors import ConfigurationError
-from raftudp.named_tuple import NamedTuple
 from raftudp.network.addresses import LookUp, Starter, parse_host_port, start_thread
 from raftudp.network.udp import SocketAddress
 from raftudp.user_text import split_list

@@ -16,7 +16,7 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from queue import SimpleQueue
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 from weakref import WeakSet
 
 from raftudp.client import calls
@@ -25,7 +25,6 @@ from raftudp.client.requests import Operation, Release, check_limits
 from raftudp.client.results import Value
 from raftudp.clock import monotonic_us
 from raftudp.errors import ClientError, NotDone
-from raftudp.named_tuple import NamedTuple
 
 if TYPE_CHECKING:
     from raftudp.client.link import Link

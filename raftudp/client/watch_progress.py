@@ -13,14 +13,13 @@ from __future__ import annotations
 import re
 from collections import deque
 from collections.abc import Sequence
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.client.requests import ListKeys, ReadChanges
 from raftudp.client.results import Change, Changes, Listing
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, InvalidRequest
 from raftudp.limits import INTEGER_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 from raftudp.store.change_history import KeyChange
 from raftudp.store.commands import Item
 

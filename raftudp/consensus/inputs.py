@@ -7,11 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.vocabulary import Cluster, Index, Membership, ServerId, SnapshotHead, Term
-from raftudp.named_tuple import NamedTuple
 
 
 class MessageReceived(NamedTuple):

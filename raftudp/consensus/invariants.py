@@ -6,10 +6,11 @@ members, but not with the log. Invariants *between* servers are checked by the s
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from raftudp.consensus.state import NEVER, State
 from raftudp.consensus.vocabulary import Cluster, Index, Role, ServerId, Term
 from raftudp.limits import IN_FLIGHT_BYTES_PER_FOLLOWER, LEARNERS_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 
 
 class BeforeStep(NamedTuple):

@@ -20,6 +20,7 @@ caught up, keep the cluster available.
 from __future__ import annotations
 
 from collections.abc import Hashable
+from typing import NamedTuple
 
 from raftudp.consensus import membership
 from raftudp.consensus.log import entry_bytes
@@ -29,7 +30,6 @@ from raftudp.consensus.state import Newcomer, Removal, State, UnconfirmedAnswer
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Entry, EntryKind, Membership, Role, ServerId, Slot
 from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES, VOTERS_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 
 REQUEST_ELECTION_TIMEOUTS = 16
 """A removal is refused if it was not safe within this time."""

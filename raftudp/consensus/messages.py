@@ -5,7 +5,7 @@ message. A response names the term, ballot or round that it answers. Each messag
 alone, and may be lost, repeated, reordered or delayed for any time.
 """
 
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from raftudp.consensus.vocabulary import (
     NOTHING_SEEN,
@@ -18,7 +18,6 @@ from raftudp.consensus.vocabulary import (
     ServerId,
     Term,
 )
-from raftudp.named_tuple import NamedTuple
 
 
 class RequestPreVote(NamedTuple):

@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
+from typing import NamedTuple
 
 from raftudp.consensus.messages import AddressedMessage, InstallSnapshot
 from raftudp.consensus.trace import TraceEvent
@@ -26,7 +27,6 @@ from raftudp.consensus.vocabulary import (
     SnapshotHead,
     Term,
 )
-from raftudp.named_tuple import NamedTuple
 
 
 class Refusal(IntEnum):

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from raftudp.consensus.vocabulary import Cluster, Entry, HardState, SnapshotHead
-from raftudp.named_tuple import NamedTuple
 
 
 class RecoveredState(NamedTuple):

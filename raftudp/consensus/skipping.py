@@ -8,11 +8,11 @@ command fails. See raftudp/machines/DESIGN.md.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from raftudp.consensus.state import State
 from raftudp.consensus.vocabulary import Entry, Index, Role
 from raftudp.limits import COMMITTED_PER_STEP_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 
 
 class Applicable(NamedTuple):

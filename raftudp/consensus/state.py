@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import Hashable
 from dataclasses import dataclass, field
 from random import Random
+from typing import NamedTuple
 
 from raftudp.consensus.log import Log
 from raftudp.consensus.outputs import Refusal
@@ -29,7 +30,6 @@ from raftudp.consensus.vocabulary import (
     Term,
 )
 from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.named_tuple import NamedTuple
 
 NEVER = 2**62
 """A deadline that is never reached."""

@@ -7,10 +7,9 @@ called `incarnation` in the code. A replica that lost its data is a new instance
 """
 
 from enum import IntEnum
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.limits import IDENTIFIER_BYTES
-from raftudp.named_tuple import NamedTuple
 
 Term: TypeAlias = int
 Index: TypeAlias = int

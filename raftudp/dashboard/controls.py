@@ -6,6 +6,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 from raftudp.administration.administrative_command import say_nothing
 from raftudp.clock import monotonic_us
@@ -15,7 +16,6 @@ from raftudp.errors import ConfigurationError, RaftudpError
 from raftudp.local.local_cluster import LocalCluster
 from raftudp.local.process_evidence import process_evidence
 from raftudp.local.process_manager import ProcessManager
-from raftudp.named_tuple import NamedTuple
 
 
 class Faults(NamedTuple):

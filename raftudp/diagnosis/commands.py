@@ -5,9 +5,8 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable, Sequence
 from enum import Enum
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.named_tuple import NamedTuple
 from raftudp.network.addresses import is_short_form
 
 CLIENT_POD: Final = "c1"

@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftudp.consensus.trace import Action
 from raftudp.diagnosis.commands import NOWHERE, Places, Site
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.marker.content import MarkerContent, MarkerState
-from raftudp.named_tuple import NamedTuple
 from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer, StatusAnswer
 
 if TYPE_CHECKING:  # these would delay the first error of a client

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from enum import Enum
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis.commands import Places
 from raftudp.errors import Diagnosis, NameNotResolved, NoAnswer
-from raftudp.named_tuple import NamedTuple
 
 
 class Condition(Enum):

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from typing import NamedTuple
 
 from raftudp.diagnosis.commands import NO_SITE, CommandLine, Places, Prompt, Remedy, Site, Subject
 from raftudp.errors import Diagnosis
-from raftudp.named_tuple import NamedTuple
 from raftudp.sentences import Names
 
 

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from raftudp.diagnosis.commands import Site
-from raftudp.named_tuple import NamedTuple
 
 
 class Init(NamedTuple):

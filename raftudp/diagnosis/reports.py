@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from raftudp.errors import ClientError
-from raftudp.named_tuple import NamedTuple
 from raftudp.wire.client_messages import StatusAnswer
 
 

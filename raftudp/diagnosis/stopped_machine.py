@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.diagnosis.advice import MACHINE_STOPPED
 from raftudp.diagnosis.finding import Finding
 from raftudp.limits import STATUS_TEXT_BYTES_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 from raftudp.wire.client_messages import DiagnosisAnswer
 
 _INDEX: Final = "machine_stopped_at"

@@ -8,7 +8,7 @@ next one may succeed although data was lost.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.consensus.vocabulary import Cluster, HardState, Index, ServerId
 from raftudp.disk.files import ASIDE_PREFIX, Files
@@ -17,7 +17,6 @@ from raftudp.disk.log_records import Header, Place, Record, Writing
 from raftudp.disk.manifest import Manifest, write_manifest
 from raftudp.disk.snapshot_file import snapshot_index, snapshot_name
 from raftudp.limits import SECTOR_BYTES, SEGMENT_BYTES, SET_ASIDE_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 
 ASIDE: Final = f"{ASIDE_PREFIX}log"
 SNAPSHOTS_KEPT: Final = 2

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from raftudp.consensus.vocabulary import EntryKind, HardState, Index, ServerId, Term
 from raftudp.disk.disk_log import set_aside_folders
@@ -15,7 +16,6 @@ from raftudp.disk.snapshot_file import load_snapshot, read_snapshot, snapshot_in
 from raftudp.encoding.records import decode_command
 from raftudp.errors import DamageError, DecodeError
 from raftudp.limits import LIST_ITEMS_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 from raftudp.store.commands import Item
 from raftudp.store.slices import RecordsSlice, Slice
 from raftudp.store.state_machine import ReplicatedState

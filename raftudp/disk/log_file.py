@@ -9,7 +9,7 @@ incomplete after a crash.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.disk.files import File, Files, number_in_name
 from raftudp.disk.log_records import (
@@ -27,7 +27,6 @@ from raftudp.disk.log_records import (
 from raftudp.disk.sectors import ROOM, Sectors, sectors_of, to_sectors
 from raftudp.errors import DamageError, DecodeError
 from raftudp.limits import MIB, SECTOR_BYTES, SEGMENT_NUMBER_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 
 PREFIX: Final = "log-"
 _DIGITS: Final = len(str(SEGMENT_NUMBER_MAXIMUM))

@@ -23,7 +23,7 @@ import struct
 import zlib
 from collections.abc import Sequence
 from enum import IntEnum
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.vocabulary import Cluster, Entry, HardState, Index, Membership, ServerId
@@ -36,7 +36,6 @@ from raftudp.limits import (
     DISK_RECORD_BYTES_MAXIMUM,
     SEGMENT_NUMBER_MAXIMUM,
 )
-from raftudp.named_tuple import NamedTuple
 
 FORMAT: Final = 1
 _FIELDS: Final = struct.Struct(">IBQ")

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import json
 import zlib
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.disk.files import ASIDE_PREFIX, Files
 from raftudp.disk.log_records import FORMAT
@@ -21,7 +21,6 @@ from raftudp.encoding.fields import is_name
 from raftudp.errors import ConfigurationError, DamageError
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import KIB, SEGMENT_NUMBER_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 
 NAME: Final = "manifest"
 ASIDE: Final = f"{ASIDE_PREFIX}manifest"

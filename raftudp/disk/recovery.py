@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from raftudp.consensus.recovered import RecoveredState
 from raftudp.consensus.vocabulary import (
@@ -49,7 +50,6 @@ from raftudp.disk.manifest import Manifest, read_manifest, write_manifest
 from raftudp.disk.snapshot_file import load_snapshot, snapshot_index, snapshot_name
 from raftudp.errors import ConfigurationError, DamageError, DecodeError
 from raftudp.limits import SEGMENT_BYTES
-from raftudp.named_tuple import NamedTuple
 from raftudp.store.state_machine import ReplicatedState
 
 

@@ -7,7 +7,7 @@ import hmac
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.access.rights import ALL_RIGHTS, Rights
 from raftudp.access.token_file import read_token_file
@@ -24,7 +24,6 @@ from raftudp.client.async_client import AsyncClient
 from raftudp.clock import boot_us
 from raftudp.errors import ClientError
 from raftudp.gateway.responses import HttpError
-from raftudp.named_tuple import NamedTuple
 
 RECORD_AGE_US_MAXIMUM: Final = 500_000
 """A record is used for this long, counted from before it was asked for."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from raftudp.access.rights import KeySet, Right
 from raftudp.administration.restore import LOCK as RESTORE_LOCK
@@ -20,7 +20,6 @@ from raftudp.gateway.shared_state import Gateway
 from raftudp.gateway.versioned_keys import Expectation, Versioned
 from raftudp.gateway.watches import INCOMPLETE, LOST, SendEvents, Start, position_event
 from raftudp.limits import HTTP_SMALL_BYTES, KEY_BYTES_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 
 
 class LockClaim(NamedTuple):

@@ -6,7 +6,7 @@ import hmac
 import re
 import secrets
 import time
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.access.tokens import NAME, hash_of
 from raftudp.client.async_client import AsyncClient
@@ -14,7 +14,6 @@ from raftudp.errors import ClientError
 from raftudp.gateway.authentication import Authenticator, ValidToken
 from raftudp.gateway.responses import HttpError
 from raftudp.limits import CODE_PREFIX, HTTP_CODES_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 
 CODE_S: Final = 300
 SESSION_S: Final = 12 * 3_600

@@ -8,14 +8,13 @@ changes meanwhile, the version matches nothing, which is safe.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.access.rights import KeySet
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.watch_progress import Position
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.limits import KEY_BYTES_MAXIMUM, LIST_BYTES_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 from raftudp.store.commands import Item
 
 Expectation: TypeAlias = bytes | int | Position | None

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from itertools import takewhile
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal, NamedTuple, TypeAlias
 
 from raftudp.access.rights import KeySet
 from raftudp.client.async_client import AsyncClient
@@ -25,7 +25,6 @@ from raftudp.errors import ChangesLost, ClientError
 from raftudp.gateway.quota import Quota
 from raftudp.gateway.responses import encode_event
 from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, KIB
-from raftudp.named_tuple import NamedTuple
 
 FEED_BYTES_PER_WATCHER: Final = 64 * KIB
 FEED_BATCHES: Final = 64

@@ -14,7 +14,7 @@ import json
 import os
 import shutil
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.diagnosis.commands import Places, shell_command
 from raftudp.disk.directory_lock import prevent_cleaning, take_lock
@@ -23,7 +23,6 @@ from raftudp.disk.durability import make_directory, sync
 from raftudp.errors import ConfigurationError
 from raftudp.limits import KIB, VOTERS_MAXIMUM
 from raftudp.local.ports import HOST, consecutive
-from raftudp.named_tuple import NamedTuple
 from raftudp.runtime.key_creation import create_key_file
 from raftudp.user_files import read_limited
 

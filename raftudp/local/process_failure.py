@@ -5,10 +5,9 @@ from __future__ import annotations
 import json
 import os
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.limits import KIB
-from raftudp.named_tuple import NamedTuple
 from raftudp.program import WRONG_SETTINGS
 from raftudp.runtime.log_messages import FINAL_EVENTS
 

@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import NamedTuple
 
 import raftudp
 from raftudp import native
@@ -18,7 +19,6 @@ from raftudp.local import kept_directory
 from raftudp.local.partition import Partition
 from raftudp.local.ports import HOST, require_free
 from raftudp.local.process_failure import ProcessFailure, end_of, last_error
-from raftudp.named_tuple import NamedTuple
 from raftudp.runtime.key_creation import create_key_file
 from raftudp.runtime.machine_memory import default_data_bytes_maximum, memory_maximum
 from raftudp.runtime.parent_death_signal import PARENT_VARIABLE

@@ -11,12 +11,11 @@ from __future__ import annotations
 
 import json
 from enum import Enum
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from raftudp.consensus.vocabulary import Cluster, Membership, Slot
 from raftudp.errors import FoundingError
 from raftudp.limits import IDENTIFIER_BYTES
-from raftudp.named_tuple import NamedTuple
 from raftudp.user_text import decode, without_mark
 
 

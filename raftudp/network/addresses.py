@@ -9,12 +9,11 @@ import socket
 import threading
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.consensus.vocabulary import ANY_INCARNATION, ServerId
 from raftudp.errors import ConfigurationError
 from raftudp.limits import ADDRESS_BYTES_MAXIMUM, NAME_BYTES_MAXIMUM, SLOTS_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 from raftudp.network.udp import SocketAddress
 from raftudp.user_text import split_list, unusual_characters
 

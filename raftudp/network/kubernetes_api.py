@@ -15,12 +15,11 @@ import ssl
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 from urllib.parse import quote, urlencode
 
 from raftudp.errors import KubernetesError
 from raftudp.limits import KUBERNETES_ANSWER_BYTES_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 
 SERVICE_ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 """The directory with the pod's token, its namespace and the server's certificate."""

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import base64
+from typing import NamedTuple
 
-from raftudp.named_tuple import NamedTuple
 from raftudp.network.kubernetes_api import KubernetesApi, object_path
 
 

@@ -9,10 +9,9 @@ acknowledgements.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.limits import DATAGRAM_BYTES_MINIMUM
-from raftudp.named_tuple import NamedTuple
 
 PAYLOAD_BYTES_MINIMUM: Final = 512
 """Every path carries this much (RFC 791: 576 bytes with their headers). No probe is smaller."""

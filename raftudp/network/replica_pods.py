@@ -10,9 +10,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from raftudp.named_tuple import NamedTuple
 from raftudp.network.kubernetes_api import KubernetesApi, Object, object_path
 
 REVISION_LABEL: Final = "controller-revision-hash"

@@ -10,11 +10,10 @@ import struct
 from collections import Counter
 from collections.abc import Sequence
 from ipaddress import IPv6Address
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from raftudp import native
 from raftudp.limits import GSO_BYTES_MAXIMUM, GSO_DATAGRAMS_MAXIMUM, MIB
-from raftudp.named_tuple import NamedTuple
 from raftudp.network.binding import (
     ALL_IPV4,
     ALL_IPV6,

@@ -7,11 +7,10 @@ that follow its snapshot, up to a limit.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.consensus.vocabulary import Index
 from raftudp.limits import COMPACTION_ENTRIES_PER_STEP, LOG_BYTES_KEPT, LOG_ENTRIES_KEPT
-from raftudp.named_tuple import NamedTuple
 
 TRIGGER_FACTOR: Final = 2
 """The log is compacted when it is this many times as long as the part that is kept."""

@@ -9,10 +9,10 @@ another index.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from raftudp.consensus.vocabulary import Index
 from raftudp.limits import DIGEST_TIMEOUT_US, DIGESTS_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 from raftudp.store.state_digest import StateDigest
 from raftudp.store.state_machine import FrozenState, ReplicatedState
 from raftudp.wire.client_messages import DigestAnswer, DigestRequest

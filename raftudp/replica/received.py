@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from raftudp.consensus.trace import TraceEvent
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.limits import IDENTIFIER_BYTES
-from raftudp.named_tuple import NamedTuple
 from raftudp.network.udp import SocketAddress
 from raftudp.wire.client_messages import Answer, Request
 

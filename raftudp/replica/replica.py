@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from raftudp.consensus.inputs import (
     EntriesPersisted,
@@ -25,7 +25,6 @@ from raftudp.consensus.server import Server
 from raftudp.consensus.state import NEVER
 from raftudp.consensus.trace import TraceEvent
 from raftudp.consensus.vocabulary import Entry, EntryKind, Index, Role, ServerId
-from raftudp.named_tuple import NamedTuple
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.data_limit import UNLIMITED, DataLimit
 from raftudp.replica.event_history import EventHistory

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from typing import Final
-
-from raftudp.named_tuple import NamedTuple
+from typing import Final, NamedTuple
 
 BOUNDS_US: Final = (
     *(250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000),

@@ -5,7 +5,7 @@ it was sent several times, the latest request is answered.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
+from typing import Final, NamedTuple
 from unicodedata import ucd_3_2_0
 
 from raftudp.consensus.inputs import CommandsProposed
@@ -13,7 +13,6 @@ from raftudp.consensus.outputs import Refusal
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import DecodeError
 from raftudp.limits import PENDING_WRITES_MAXIMUM, TOKEN_MINIMUM_MAXIMUM, TOKEN_RECORD_PREFIX
-from raftudp.named_tuple import NamedTuple
 from raftudp.quick import new_tuple
 from raftudp.replica.data_limit import DataLimit
 from raftudp.replica.lock_queues import LockQueues

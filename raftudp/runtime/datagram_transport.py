@@ -6,14 +6,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.consensus.messages import AddressedMessage, AppendEntries, DiscoveryMessage
 from raftudp.consensus.splitting import split
 from raftudp.consensus.vocabulary import ANY_INCARNATION, Cluster, ServerId
 from raftudp.errors import DecodeError
 from raftudp.limits import ENVELOPE_BYTES_MAXIMUM, HEARD_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 from raftudp.network.addresses import AddressBook
 from raftudp.network.paths import PAYLOAD_BYTES_MINIMUM, PathChange, PathWatch, Probe
 from raftudp.network.udp import Datagram, SocketAddress, UdpSocket

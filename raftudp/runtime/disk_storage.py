@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from raftudp.consensus.log import entry_bytes
 from raftudp.consensus.outputs import Outputs
@@ -17,7 +18,6 @@ from raftudp.disk.snapshot_file import snapshot_name
 from raftudp.disk.writer import DiskWriter, SnapshotFileStream
 from raftudp.errors import ConfigurationError, StorageError
 from raftudp.limits import DISK_ENTRY_COST_BYTES, SNAPSHOT_LOG_BYTES
-from raftudp.named_tuple import NamedTuple
 from raftudp.store.state_machine import ReplicatedState
 
 

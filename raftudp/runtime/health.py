@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
-from raftudp.named_tuple import NamedTuple
 from raftudp.replica.request_durations import Histogram
 
 LIVE_WITHIN_US: Final = 5_000_000

@@ -8,10 +8,9 @@ import logging
 import select
 from collections.abc import Callable, Collection
 from time import thread_time_ns
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
-from raftudp.named_tuple import NamedTuple
 from raftudp.network.addresses import AddressBook
 from raftudp.network.udp import UdpSocket
 from raftudp.replica.replica import Replica

@@ -13,12 +13,11 @@ import time
 from collections import deque
 from collections.abc import Callable
 from itertools import dropwhile
-from typing import Final, TypeGuard
+from typing import Final, NamedTuple, TypeGuard
 from urllib.parse import quote
 
 from raftudp.errors import KubernetesError
 from raftudp.limits import SLOTS_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 from raftudp.network.addresses import Starter, start_thread
 from raftudp.network.kubernetes_api import DELETED, KubernetesApi, Object, object_path
 from raftudp.network.replica_pods import set_and_ordinal

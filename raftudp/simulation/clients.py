@@ -9,7 +9,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass
 from random import Random
-from typing import Final, TypeAlias, cast
+from typing import Final, NamedTuple, TypeAlias, cast
 
 from raftudp.client.client_session import Session
 from raftudp.client.fast_path import FastPathSession
@@ -29,7 +29,6 @@ from raftudp.client.roster import Source
 from raftudp.consensus.vocabulary import ANY_INCARNATION, Cluster, ServerId
 from raftudp.errors import ClientError, EnvelopeError, NotDone, OutcomeUnknown, StoreFull
 from raftudp.limits import LEASE_MS_MINIMUM
-from raftudp.named_tuple import NamedTuple
 from raftudp.replica.received import Origin, ReceivedRequest
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.epoch_record import is_before

@@ -8,14 +8,13 @@ their fencing tokens.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.client.lock_progress import LockProgress, key_of
 from raftudp.client.requests import Operation
 from raftudp.client.results import Renewed, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
-from raftudp.named_tuple import NamedTuple
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller

@@ -8,9 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from operator import itemgetter
 from random import Random
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from raftudp.named_tuple import NamedTuple
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.simulation.settings import DrawnFaults
 

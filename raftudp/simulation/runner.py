@@ -17,8 +17,8 @@ from enum import IntEnum
 from hashlib import sha256
 from multiprocessing import active_children, get_context
 from operator import add
+from typing import NamedTuple
 
-from raftudp.named_tuple import NamedTuple
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.planted_bugs.all_bugs import find_planted_bug
 from raftudp.simulation.planted_bugs.planting import Caught, Missed, PlantedBug, run_planted_bug

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from random import Random
-from typing import Final
+from typing import Final, NamedTuple
 
-from raftudp.named_tuple import NamedTuple
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.data_limit import UNLIMITED
 from raftudp.store.change_history import HistoryLimits

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from random import Random
+from typing import NamedTuple
 
 from raftudp.client.requests import AskMachine
 from raftudp.errors import ConfigurationError
 from raftudp.machines.loading import find_machine
 from raftudp.machines.numbers import machine_number
 from raftudp.machines.protocol import StateMachine
-from raftudp.named_tuple import NamedTuple
 from raftudp.store.commands import Call
 from raftudp.store.machine_runner import MachineRunner
 

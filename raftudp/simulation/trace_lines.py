@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from raftudp.consensus.messages import AddressedMessage, AppendEntries, AppendEntriesResponse
 from raftudp.consensus.trace import TraceEvent
-from raftudp.named_tuple import NamedTuple
 from raftudp.simulation.network import EncryptedPacket
 from raftudp.simulation.transport import AnswerPacket, RequestPacket
 

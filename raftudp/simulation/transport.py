@@ -5,12 +5,11 @@ product. A part of the seeds uses encryption.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Final, cast
+from typing import Final, NamedTuple, cast
 
 from raftudp.client.roster import Source
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.vocabulary import ANY_INCARNATION, ServerId
-from raftudp.named_tuple import NamedTuple
 from raftudp.network.addresses import AddressBook
 from raftudp.network.udp import Datagram, UdpSocket
 from raftudp.replica.received import AnswerTo, ReceivedRequest

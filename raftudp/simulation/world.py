@@ -14,7 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
 from hashlib import sha256
 from random import Random
-from typing import Final
+from typing import Final, NamedTuple
 from zlib import crc32
 
 from raftudp.consensus.trace import TraceEvent
@@ -24,7 +24,6 @@ from raftudp.encoding.records import decode_command
 from raftudp.errors import MachineError
 from raftudp.limits import VOTERS_MAXIMUM
 from raftudp.marker.content import MarkerState
-from raftudp.named_tuple import NamedTuple
 from raftudp.simulation import old_version
 from raftudp.simulation.administrators import Administrators
 from raftudp.simulation.checks.between_servers import Checks

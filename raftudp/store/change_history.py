@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.limits import (
     HISTORY_BLOCK_CHANGES,
@@ -16,7 +16,6 @@ from raftudp.limits import (
     HISTORY_CHANGES_MAXIMUM,
     REVISION_BYTES,
 )
-from raftudp.named_tuple import NamedTuple
 
 LARGE_RECORD_BYTES: Final = 8 * 1024
 """A block ends after a record of this size, so that all blocks are small."""

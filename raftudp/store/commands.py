@@ -1,10 +1,9 @@
 """Commands of the store, and their results."""
 
 from enum import IntEnum
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.feature_level import LEASES, MACHINES, TRANSACTIONS
-from raftudp.named_tuple import NamedTuple
 
 
 class Put(NamedTuple):

@@ -7,10 +7,9 @@ proposes that a key expires after a certain renewal. If there was a later one, n
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.limits import REVISION_BYTES
-from raftudp.named_tuple import NamedTuple
 from raftudp.store.frozen_keys import FrozenKeys
 from raftudp.store.ordered_records import OrderedRecords
 from raftudp.store.slices import LeasesSlice

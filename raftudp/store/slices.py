@@ -8,9 +8,7 @@ command.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TypeAlias
-
-from raftudp.named_tuple import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 
 class FrozenSession(NamedTuple):

@@ -6,9 +6,7 @@ import base64
 import hashlib
 from collections.abc import Sequence
 from importlib import resources
-from typing import Final
-
-from raftudp.named_tuple import NamedTuple
+from typing import Final, NamedTuple
 
 SHARED: Final = ("theme.css", "chart.css", "elements.js", "clock.js", "chart.js", "story.js")
 """The files in `web/` that every page has."""

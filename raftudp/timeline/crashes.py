@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
-from raftudp.named_tuple import NamedTuple
 from raftudp.timeline.events import NOTHING, Event
 from raftudp.timeline.lanes import ROLES
 

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final
-
-from raftudp.named_tuple import NamedTuple
+from typing import Final, NamedTuple
 
 NOTHING: Final = -1
 """Stands for a term, index or server that an event does not have."""

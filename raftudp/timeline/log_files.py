@@ -13,11 +13,10 @@ import json
 import zlib
 from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import Any, BinaryIO, Final
+from typing import Any, BinaryIO, Final, NamedTuple
 
 from raftudp.errors import TextError
 from raftudp.limits import LOG_BYTES_MAXIMUM
-from raftudp.named_tuple import NamedTuple
 from raftudp.sizes import size_text
 from raftudp.timeline.events import NOTHING, Event
 from raftudp.user_text import Chunks, Undecodable, read_lines

@@ -5,9 +5,8 @@ from __future__ import annotations
 import html
 import json
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
-from raftudp.named_tuple import NamedTuple
 from raftudp.timeline.bundle import bundle
 from raftudp.timeline.chart_data import chart_data
 from raftudp.timeline.events import Event

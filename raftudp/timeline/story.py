@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal, NamedTuple, TypeAlias
 
-from raftudp.named_tuple import NamedTuple
 from raftudp.sentences import listed
 from raftudp.timeline.crashes import SILENT_US
 from raftudp.timeline.events import OBSERVED, Event

@@ -8,10 +8,9 @@ Replicas never send to a client unasked. The client repeats requests that are no
 """
 
 from enum import IntEnum
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.consensus.vocabulary import Cluster, Membership
-from raftudp.named_tuple import NamedTuple
 from raftudp.store.commands import CallStatus, Item, Outcome
 
 

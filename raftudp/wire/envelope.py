@@ -18,7 +18,7 @@ import struct
 from collections import OrderedDict
 from collections.abc import Callable
 from enum import IntEnum
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from cryptography.exceptions import InvalidTag
 
@@ -32,7 +32,6 @@ from raftudp.limits import (
     NAME_BYTES_MAXIMUM,
     SENDING_PROCESSES_MAXIMUM,
 )
-from raftudp.named_tuple import NamedTuple
 from raftudp.quick import new_tuple
 from raftudp.wire.forks import fork_count
 from raftudp.wire.keys import PLAIN_KEY_ID, Checksum, Cipher, KeyRing

@@ -9,9 +9,8 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from enum import Enum
 from importlib import import_module
 from types import MappingProxyType, ModuleType
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from raftudp.named_tuple import NamedTuple
 from raftudp.sentences import listed
 from raftudp_shell.texts import bytes_of, text_of, unescaped
 from raftudp_shell.words import Word, Words, quoted, split

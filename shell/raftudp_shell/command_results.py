@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from enum import IntEnum
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from raftudp.client.json_fields import JsonObject, text_or_base64
 from raftudp.client.results import ServerReport
-from raftudp.named_tuple import NamedTuple
 
 if TYPE_CHECKING:
     from rich.console import RenderableType

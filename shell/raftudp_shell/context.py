@@ -5,12 +5,11 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from raftudp.client.calls import TIMEOUT_S
 from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.errors import NotDone
-from raftudp.named_tuple import NamedTuple
 from raftudp_shell.arguments import YES, Node, WrongUsage
 from raftudp_shell.command_results import CommandResult, LongResult
 from raftudp_shell.lookups import Lookups

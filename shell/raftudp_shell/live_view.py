@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.client.results import ServerReport
 from raftudp.consensus.trace import Action
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.judgement import differing_machines
-from raftudp.named_tuple import NamedTuple
 from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer, PastEvent, StatusAnswer
 from raftudp_shell.texts import visible
 

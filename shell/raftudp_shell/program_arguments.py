@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterable
-from typing import Final
+from typing import Final, NamedTuple
 
-from raftudp.named_tuple import NamedTuple
 from raftudp_shell.arguments import OPTIONS_END
 
 CONNECTION_OPTIONS: Final = ("--servers", "--key-file", "--marker", "--timeout")

@@ -6,12 +6,11 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from raftudp.patterns import lazy_pattern
 from raftudp_shell.words import quoted
 
 VALUE_CHARACTERS_SHOWN: Final = 300
 """Longer values are shortened in tables. `get` and `--json` show all of them."""
-_ESCAPE_SEQUENCE = lazy_pattern(
+_ESCAPE_SEQUENCE = re.compile(
     rb"\\(?:x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|(.?))", re.DOTALL
 )
 _CHARACTERS: Final = {
@@ -23,7 +22,7 @@ _CHARACTERS: Final = {
 _ESCAPES_HELP: Final = (
     r"known are \n, \t, \r, \\, \' and \", \xHH for a byte, \uHHHH and \UHHHHHHHH for a character"
 )
-_ORDINARY = lazy_pattern(
+_ORDINARY = re.compile(
     "(?<=[^\x00-\xa0])[\u200c\u200d]"  # in Persian and Indian words, and in emoji
     "|(?<=\U0001f3f4)[\U000e0061-\U000e007a]+\U000e007f"  # the flags of England, Scotland and Wales
     "|[\xa0\u2000-\u200a\u202f\u205f\u3000]"  # spaces of French, Japanese and typographic text

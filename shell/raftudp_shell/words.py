@@ -10,29 +10,24 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import Final
-
-from raftudp.named_tuple import NamedTuple
-from raftudp.patterns import lazy_pattern
+from typing import Final, NamedTuple
 
 QUOTES: Final = ("'", '"')
-_SPACE = lazy_pattern(r"[ \t\r\n]*")
+_SPACE = re.compile(r"[ \t\r\n]*")
 _IN_QUOTES = r"""[^"\\]*(?:\\.[^"\\]*)*"""
 """Without possessive quantifiers, which match wrongly before Python 3.11.5."""
-_PLAIN_WORD = lazy_pattern(r"(?:[^ \t\r\n\\]+|\\[ \t]?)*")
-_QUOTED_WORD = lazy_pattern(
-    rf"""(?:[^ \t\r\n'"\\]+|\\[^\r\n]?|'[^']*'|"{_IN_QUOTES}")*""", re.DOTALL
-)
-_QUOTED = lazy_pattern(rf"""'([^']*)'|"({_IN_QUOTES})"|\\([ \t'"])|\\[^\r\n]?""", re.DOTALL)
+_PLAIN_WORD = re.compile(r"(?:[^ \t\r\n\\]+|\\[ \t]?)*")
+_QUOTED_WORD = re.compile(rf"""(?:[^ \t\r\n'"\\]+|\\[^\r\n]?|'[^']*'|"{_IN_QUOTES}")*""", re.DOTALL)
+_QUOTED = re.compile(rf"""'([^']*)'|"({_IN_QUOTES})"|\\([ \t'"])|\\[^\r\n]?""", re.DOTALL)
 _REST: Final = {
-    "'": lazy_pattern("[^']*'"),
-    '"': lazy_pattern(f'{_IN_QUOTES}"', re.DOTALL),
+    "'": re.compile("[^']*'"),
+    '"': re.compile(f'{_IN_QUOTES}"', re.DOTALL),
 }
 """The end of a part in quotes."""
-_ESCAPED = lazy_pattern(r'\\(["\\])')
-_ESCAPED_SPACE = lazy_pattern(r"\\([ \t])")
-_ESCAPED_SPACE_OR_QUOTE = lazy_pattern(r"\\([ \t'\"])")
-_NEEDS_QUOTES = lazy_pattern(r"""\?$|\\?['"]|.*[ \t\r\n]|.*\\$|$""", re.DOTALL)
+_ESCAPED = re.compile(r'\\(["\\])')
+_ESCAPED_SPACE = re.compile(r"\\([ \t])")
+_ESCAPED_SPACE_OR_QUOTE = re.compile(r"\\([ \t'\"])")
+_NEEDS_QUOTES = re.compile(r"""\?$|\\?['"]|.*[ \t\r\n]|.*\\$|$""", re.DOTALL)
 
 
 class Word(NamedTuple):

@@ -39,7 +39,6 @@ SHARED = {
     "raftudp.errors",
     "raftudp.feature_level",
     "raftudp.limits",
-    "raftudp.named_tuple",
     "raftudp.quick",
     "raftudp.untracked",
     *(f"raftudp.machines.{path.stem}" for path in MACHINES),

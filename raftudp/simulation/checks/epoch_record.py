@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from raftudp.consensus.vocabulary import (
     NO_MEMBERSHIP,
@@ -21,7 +22,6 @@ from raftudp.consensus.vocabulary import (
     SnapshotHead,
     Term,
 )
-from raftudp.named_tuple import NamedTuple
 
 
 class SlotChange(NamedTuple):

@@ -22,10 +22,9 @@ import json
 from collections.abc import Iterable, Iterator, Sequence
 from enum import Enum, StrEnum
 from pathlib import Path
-from typing import Final, Literal, TypeAlias, assert_never
+from typing import Final, Literal, NamedTuple, TypeAlias, assert_never
 
 from raftudp.errors import DecodeError
-from raftudp.named_tuple import NamedTuple
 
 _VALUE_CHARACTERS_SHOWN: Final = 40
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from raftudp.consensus.messages import (
     AddressedMessage,
@@ -27,7 +28,6 @@ from raftudp.consensus.vocabulary import (
     SnapshotHead,
     Term,
 )
-from raftudp.named_tuple import NamedTuple
 from raftudp.simulation.checks.violations import Violation
 
 

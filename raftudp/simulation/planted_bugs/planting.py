@@ -12,13 +12,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.consensus import invariants
 from raftudp.consensus.messages import AddressedMessage, Message
 from raftudp.consensus.server import Server
 from raftudp.consensus.state import State
-from raftudp.named_tuple import NamedTuple
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.schedules.script import schedule
 from raftudp.simulation.settings import Settings

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
 from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.named_tuple import NamedTuple
 from raftudp.simulation.schedules.script import Script, read_script, selection
 from raftudp.simulation.schedules.scripted_cluster import Election
 from raftudp.simulation.trace_lines import Event, Incident, lost_message

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from raftudp.client.json_fields import JsonObject, item_fields, text_or_base64
 from raftudp.client.results import Change, Listing
 from raftudp.client.watch_progress import position_from
 from raftudp.errors import ChangesLost, NotDone
 from raftudp.limits import HISTORY_BLOCK_CHANGES
-from raftudp.named_tuple import NamedTuple
 from raftudp_shell.arguments import CommandCall, WrongUsage
 from raftudp_shell.command_results import (
     DONE,

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from itertools import chain
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.client.json_fields import JsonObject
-from raftudp.named_tuple import NamedTuple
 from raftudp_shell.arguments import CommandCall, WrongUsage
 from raftudp_shell.command_results import (
     DONE,

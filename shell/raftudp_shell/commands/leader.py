@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import time
+from typing import NamedTuple
 
 from raftudp.client.json_fields import JsonObject
 from raftudp.client.results import ServerReport
 from raftudp.errors import NotDone, OutcomeUnknown
-from raftudp.named_tuple import NamedTuple
 from raftudp_shell.command_results import CommandResult, FailedCommand, failed_action, server_action
 from raftudp_shell.context import CommandContext
 from raftudp_shell.servers import NO_REQUEST_ID, POLL_INTERVAL_S, require_answers
