@@ -12,12 +12,10 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from raftudp.administration.full_client import Client
     from raftudp.client.async_client import AsyncClient
-    from raftudp.client.comparison import Comparison, ServerDigest
-    from raftudp.client.held_lock import AsyncHeld, AsyncLock, Held, Lock
-    from raftudp.client.lock_progress import Holder
-    from raftudp.client.mirror import AsyncMirror, Mirror
+    from raftudp.client.inspection.comparison import Comparison, ServerDigest
+    from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock, Held, Lock
+    from raftudp.client.locks.lock_progress import Holder
     from raftudp.client.results import (
         Change,
         Deleted,
@@ -28,7 +26,9 @@ if TYPE_CHECKING:
         Transacted,
         Written,
     )
-    from raftudp.client.watch_iterator import AsyncWatch, Watch
+    from raftudp.client.udp_client import Client
+    from raftudp.client.watches.mirror import AsyncMirror, Mirror
+    from raftudp.client.watches.watch_iterator import AsyncWatch, Watch
     from raftudp.diagnosis.reports import Explanation, ServerExplanation
     from raftudp.errors import (
         ChangesLost,
@@ -99,14 +99,14 @@ __all__ = [
 _HOMES = (
     "raftudp.errors",
     "raftudp.machines.protocol",
-    "raftudp.administration.full_client",
+    "raftudp.client.udp_client",
     "raftudp.client.results",
     "raftudp.diagnosis.reports",
-    "raftudp.client.lock_progress",
-    "raftudp.client.held_lock",
-    "raftudp.client.watch_iterator",
-    "raftudp.client.mirror",
-    "raftudp.client.comparison",
+    "raftudp.client.locks.lock_progress",
+    "raftudp.client.locks.held_lock",
+    "raftudp.client.watches.watch_iterator",
+    "raftudp.client.watches.mirror",
+    "raftudp.client.inspection.comparison",
     "raftudp.client.async_client",
     "raftudp.version",
     "raftudp.local.local_cluster",

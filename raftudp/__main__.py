@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NoReturn
 
-from raftudp.start import start
+from raftudp.common.start import start
 
 
 def program() -> NoReturn:

@@ -13,7 +13,7 @@ from typing import Final
 
 import pytest
 
-from raftudp.administration.full_client import Client
+from raftudp.client.udp_client import Client
 from raftudp.errors import RaftudpError
 from raftudp.local.local_cluster import LocalCluster
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from raftudp.cli.main import COMMANDS
 from raftudp.cli.serve import serve
+from raftudp.common.program import variable
 from raftudp.consensus.trace import Action
-from raftudp.program import variable
 from raftudp.runtime.health import DESCRIPTIONS
 from raftudp.runtime.telemetry import snake_case
 from raftudp_shell.command_table import command_tree

@@ -20,8 +20,8 @@ from raftudp.client.results import Fetched
 from raftudp.diagnosis.advice import RUN_AGAIN
 from raftudp.diagnosis.commands import kubectl_command
 from raftudp.errors import BackupError, BackupGone, ClientError, DecodeError, NoAnswer
+from raftudp.kubernetes.api import HOST_VARIABLE, namespace_of_this_pod
 from raftudp.limits import IDENTIFIER_BYTES, MIB
-from raftudp.network.kubernetes_api import HOST_VARIABLE, namespace_of_this_pod
 
 PAUSE_S: Final = 0.01
 """Wait before a block is requested again that was not ready."""

@@ -9,10 +9,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final, Literal, Protocol
 
+from raftudp.common.sizes import size_text
 from raftudp.disk.durability import sync
 from raftudp.errors import BackupError
 from raftudp.limits import BACKUP_BLOCK_BYTES, BACKUP_INPUT_BYTES_MAXIMUM, MIB
-from raftudp.sizes import size_text
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer

@@ -21,6 +21,7 @@ from raftudp.administration.administrative_command import (
     Confirm,
     Replicas,
 )
+from raftudp.common.sentences import Names, listed
 from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster, Membership, Slot
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.commands import Prompt, Site
@@ -31,7 +32,6 @@ from raftudp.diagnosis.plans import Init, InitAfterLoss
 from raftudp.errors import ClientError, FoundingError
 from raftudp.limits import IDENTIFIER_BYTES
 from raftudp.marker.content import Marker, MarkerContent, MarkerState
-from raftudp.sentences import Names, listed
 from raftudp.wire.client_messages import StatusAnswer
 
 FIRST_MEMBERSHIP_COMMITTED_INDEX: Final = 2

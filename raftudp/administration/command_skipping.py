@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from raftudp.administration.administrative_command import Confirm
-from raftudp.administration.full_client import Client
+from raftudp.client.udp_client import Client
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.plans import SkipIndex

@@ -29,7 +29,7 @@ from raftudp.administration.backup_places import BackupSource
 from raftudp.administration.cluster_creation import CreatedCluster, create_cluster
 from raftudp.administration.replacement import Replacement, ReplacementTarget, replace
 from raftudp.client.calls import LOCK_TTL_S
-from raftudp.client.lock_progress import LOCK_PREFIX
+from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis import advice
 from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NotDone

@@ -6,9 +6,9 @@ from collections.abc import Callable, Collection, Sequence
 
 from raftudp.administration.administrative_command import replace_nothing
 from raftudp.errors import KubernetesError
-from raftudp.marker.config_map_names import namespace_of
-from raftudp.network.kubernetes_api import KubernetesApi
-from raftudp.network.replica_pods import remove_stuck
+from raftudp.kubernetes.api import KubernetesApi
+from raftudp.kubernetes.config_map_names import namespace_of
+from raftudp.kubernetes.replica_pods import remove_stuck
 
 
 def replace_stuck_pods(place: str | None) -> Callable[[Collection[str]], Sequence[str]]:

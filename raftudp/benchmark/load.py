@@ -20,14 +20,14 @@ from typing import Final
 
 from raftudp.benchmark.latencies import Latencies
 from raftudp.benchmark.workload import Operation
-from raftudp.client.client_session import Completion
-from raftudp.client.link import Link
+from raftudp.client.connection.link import Link
 from raftudp.client.requests import Get
-from raftudp.clock import monotonic_us
+from raftudp.client.session.client_session import Completion
+from raftudp.common.clock import monotonic_us
+from raftudp.common.system import IS_LINUX
 from raftudp.diagnosis.environment import places_of
 from raftudp.errors import ClientError, ConfigurationError
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
-from raftudp.system import IS_LINUX
 
 SWEEP_US: Final = 20_000
 """How often clients without new datagrams are checked, for timeouts and to replace failed

@@ -14,17 +14,10 @@ from typing import Final
 
 import click
 
-from raftudp.access import management
-from raftudp.access.rights import GRANTABLE, Right
-from raftudp.access.token_file import read_token_file
-from raftudp.access.tokens import TokenHash, TokenRecord
-from raftudp.administration.full_client import Client
 from raftudp.cli.administration import explaining
-from raftudp.durations import parse_duration
-from raftudp.errors import OutcomeUnknown
-from raftudp.gateway.gateway_settings import PORT
-from raftudp.gateway.sign_in_link import request_link
-from raftudp.program import (
+from raftudp.client.udp_client import Client
+from raftudp.common.durations import parse_duration
+from raftudp.common.program import (
     examples,
     json_option,
     key_file_option,
@@ -32,6 +25,13 @@ from raftudp.program import (
     some_servers_option,
     together,
 )
+from raftudp.errors import OutcomeUnknown
+from raftudp.gateway.access import management
+from raftudp.gateway.access.rights import GRANTABLE, Right
+from raftudp.gateway.access.token_file import read_token_file
+from raftudp.gateway.access.tokens import TokenHash, TokenRecord
+from raftudp.gateway.gateway_settings import PORT
+from raftudp.gateway.sign_in_link import request_link
 from raftudp_shell.entry import client_addresses
 from raftudp_shell.texts import visible
 

@@ -14,12 +14,9 @@ import click
 from raftudp.administration.administrative_command import TIMEOUT_S, Confirm
 from raftudp.administration.backup_places import STANDARD_STREAM, StandardOutput
 from raftudp.administration.cluster_creation import CreatedCluster
-from raftudp.administration.full_client import Client
 from raftudp.administration.quorum_recovery import Recovered
-from raftudp.errors import ConfigurationError, RaftudpError
-from raftudp.limits import IDENTIFIER_BYTES
-from raftudp.marker.locations import METAVAR
-from raftudp.program import (
+from raftudp.client.udp_client import Client
+from raftudp.common.program import (
     cluster_option,
     json_option,
     key_file_option,
@@ -28,6 +25,9 @@ from raftudp.program import (
     timeout_option,
     together,
 )
+from raftudp.errors import ConfigurationError, RaftudpError
+from raftudp.limits import IDENTIFIER_BYTES
+from raftudp.marker.locations import METAVAR
 from raftudp_shell.entry import WrongSettings
 from raftudp_shell.output import Output
 

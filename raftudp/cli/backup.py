@@ -10,9 +10,9 @@ import click
 
 from raftudp.administration.administrative_command import TIMEOUT_S, CommandSettings
 from raftudp.administration.backup import back_up
-from raftudp.administration.full_client import Client
 from raftudp.cli.administration import PROGRESS_TIMEOUT_HELP, destination, explaining
-from raftudp.program import (
+from raftudp.client.udp_client import Client
+from raftudp.common.program import (
     examples,
     json_option,
     key_file_option,

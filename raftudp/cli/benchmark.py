@@ -19,7 +19,15 @@ from raftudp.benchmark import report
 from raftudp.benchmark.load import Level, Load
 from raftudp.benchmark.workload import KEYS_DEFAULT, Workload
 from raftudp.client.calls import TIMEOUT_S
-from raftudp.clock import monotonic_us
+from raftudp.common.clock import monotonic_us
+from raftudp.common.program import (
+    examples,
+    json_option,
+    key_file_option,
+    option,
+    some_servers_option,
+    timeout_option,
+)
 from raftudp.errors import ClientError, ConfigurationError
 from raftudp.limits import (
     BENCHMARK_CLIENTS_MAXIMUM,
@@ -29,14 +37,6 @@ from raftudp.limits import (
     BENCHMARK_SECONDS_MAXIMUM,
     KEY_BYTES_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
-)
-from raftudp.program import (
-    examples,
-    json_option,
-    key_file_option,
-    option,
-    some_servers_option,
-    timeout_option,
 )
 from raftudp_shell.command_results import ExitStatus
 from raftudp_shell.entry import WrongSettings, client_addresses

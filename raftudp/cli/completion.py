@@ -16,7 +16,7 @@ from typing import Final
 import click
 
 from raftudp.cli.completion_candidates import candidates_of
-from raftudp.program import examples
+from raftudp.common.program import examples
 
 PROGRAMS: Final = ("raftudp", "raftudp-shell")
 SHELLS: Final = ("bash", "zsh", "fish")

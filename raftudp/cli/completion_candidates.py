@@ -11,7 +11,7 @@ import click
 from click.shell_completion import ShellComplete
 
 from raftudp.cli.dispatch import is_for_shell
-from raftudp.connection import find_connection
+from raftudp.common.connection import find_connection
 from raftudp.errors import ConfigurationError, RaftudpError
 from raftudp_shell import shell_program
 from raftudp_shell.arguments import HELP, JSON

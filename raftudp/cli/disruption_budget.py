@@ -6,9 +6,9 @@ import sys
 
 import click
 
-from raftudp.administration.disruption_budget import create_disruption_budget
+from raftudp.common.program import WRONG_SETTINGS, examples
 from raftudp.errors import ConfigurationError, KubernetesError
-from raftudp.program import WRONG_SETTINGS, examples
+from raftudp.kubernetes.disruption_budget import create_disruption_budget
 
 
 @click.command(

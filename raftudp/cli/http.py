@@ -10,10 +10,19 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from raftudp.access.token_file import HOW_TO_CREATE
-from raftudp.client.key_file import key_ring
-from raftudp.dashboard.live_page import live_page
+from raftudp.client.connection.key_file import key_ring
+from raftudp.common.program import (
+    examples,
+    key_file_option,
+    option,
+    some_servers_option,
+    timeout_option,
+)
+from raftudp.common.start import loading
+from raftudp.common.user_text import split_list
 from raftudp.errors import ConfigurationError
+from raftudp.gateway.access.token_file import HOW_TO_CREATE
+from raftudp.gateway.dashboard.live_page import live_page
 from raftudp.gateway.gateway_settings import (
     PORT,
     TIMEOUT_S,
@@ -23,11 +32,8 @@ from raftudp.gateway.gateway_settings import (
 )
 from raftudp.marker.locations import METAVAR
 from raftudp.network.addresses import HostPort, parse_host_port
-from raftudp.program import examples, key_file_option, option, some_servers_option, timeout_option
 from raftudp.runtime.configuration import LOG_FORMATS, LOG_LEVELS
 from raftudp.runtime.telemetry import new_logger
-from raftudp.start import loading
-from raftudp.user_text import split_list
 from raftudp_shell.entry import WrongSettings, client_addresses
 
 if TYPE_CHECKING:

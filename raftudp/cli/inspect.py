@@ -14,12 +14,12 @@ import click
 from raftudp.administration import backup_file
 from raftudp.administration.backup_file import BackupFacts
 from raftudp.administration.backup_places import STANDARD_STREAM, source_at
-from raftudp.client.json_fields import item_fields
+from raftudp.client.inspection.json_fields import item_fields
+from raftudp.common.program import FAILED, WRONG_SETTINGS, examples, json_option, option
 from raftudp.disk.disk_log import SET_ASIDE
 from raftudp.disk.files import ReadOnlyFiles
 from raftudp.disk.inspection import Inspection, SegmentFacts, SnapshotFacts, inspect, read_items
 from raftudp.errors import BackupError, ConfigurationError, DamageError, MachineError
-from raftudp.program import FAILED, WRONG_SETTINGS, examples, json_option, option
 from raftudp.store.commands import Item
 from raftudp_shell.command_results import LongResult
 from raftudp_shell.long_results import item_texts, json_lines

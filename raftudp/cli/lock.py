@@ -16,15 +16,15 @@ from typing import Final, NoReturn
 
 import click
 
-from raftudp.administration.full_client import Client
 from raftudp.cli.lock_supervisor import FAILED, PASSED_ON, SIGNALLED, Supervisor, cannot_run
 from raftudp.client.calls import LOCK_TTL_S, TIMEOUT_S, TIMEOUT_S_MAXIMUM
-from raftudp.client.leader_loop import wait_for
-from raftudp.client.lock_progress import key_of
+from raftudp.client.locks.leader_loop import wait_for
+from raftudp.client.locks.lock_progress import key_of
+from raftudp.client.udp_client import Client
+from raftudp.common.program import duration, examples, key_file_option, option, some_servers_option
+from raftudp.common.system import IS_LINUX
 from raftudp.errors import ConfigurationError, InvalidRequest, LockHeld, RaftudpError
 from raftudp.limits import LEASE_MS_MAXIMUM, LEASE_MS_MINIMUM
-from raftudp.program import duration, examples, key_file_option, option, some_servers_option
-from raftudp.system import IS_LINUX
 from raftudp_shell.entry import WrongSettings, client_addresses
 
 HELD_BY_ANOTHER: Final = 124

@@ -28,8 +28,8 @@ from threading import Thread
 from typing import Final, NoReturn
 
 from raftudp.cli.command_processes import CommandProcesses, adopt_orphans
-from raftudp.client.held_lock import Held
-from raftudp.clock import boot_us
+from raftudp.client.locks.held_lock import Held
+from raftudp.common.clock import boot_us
 from raftudp.runtime.parent_death_signal import kill_after
 
 TOKEN_VARIABLE: Final = "RAFTUDP_LOCK_TOKEN"  # noqa: S105  # no secret

@@ -10,8 +10,8 @@ from typing import Final, NoReturn
 import click
 
 from raftudp.cli.misspelt_settings import misspelt_settings
-from raftudp.program import SETTINGS, run
-from raftudp.start import loading, start_collecting
+from raftudp.common.program import SETTINGS, run
+from raftudp.common.start import loading, start_collecting
 from raftudp.version import VERSION_MESSAGE, __version__
 from raftudp_shell.command_table import command_tree
 

@@ -16,9 +16,9 @@ from raftudp.cli.administration import (
     shared_options,
     tell,
 )
+from raftudp.common.program import examples
 from raftudp.marker.locations import marker_at
 from raftudp.network.addresses import parse_named_servers
-from raftudp.program import examples
 from raftudp_shell.entry import WrongSettings
 from raftudp_shell.output import Output
 

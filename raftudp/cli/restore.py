@@ -25,10 +25,10 @@ from raftudp.cli.administration import (
     servers_option,
     yes_option,
 )
+from raftudp.common.program import examples, json_option, key_file_option, timeout_option
 from raftudp.errors import BackupError
 from raftudp.marker.locations import marker_at
 from raftudp.network.addresses import parse_named_servers
-from raftudp.program import examples, json_option, key_file_option, timeout_option
 from raftudp_shell.output import Output
 
 

@@ -14,9 +14,9 @@ from click.decorators import FC
 from click.shell_completion import CompletionItem
 
 from raftudp.cli.misspelt_settings import misspelt_settings
+from raftudp.common.program import FAILED, WRONG_SETTINGS, examples, option
 from raftudp.errors import ConfigurationError, StorageError
 from raftudp.marker.locations import METAVAR as MARKER_METAVAR
-from raftudp.program import FAILED, WRONG_SETTINGS, examples, option
 from raftudp.runtime.configuration import (
     DEFAULTS,
     LOG_FORMATS,

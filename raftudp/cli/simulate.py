@@ -17,9 +17,9 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 
 from raftudp.cli.hash_order import hash_order_problem
 from raftudp.cli.timeline import write_page
+from raftudp.common.program import Option, examples, json_option, option
 from raftudp.errors import ConfigurationError
 from raftudp.limits import VOTERS_MAXIMUM
-from raftudp.program import Option, examples, json_option, option
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.machine_trial import MISTAKES, try_machine
 from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs, find_planted_bug

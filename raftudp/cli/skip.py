@@ -9,16 +9,16 @@ import click
 
 from raftudp.administration.administrative_command import TIMEOUT_S
 from raftudp.administration.command_skipping import skip_command
-from raftudp.administration.full_client import Client
 from raftudp.cli.administration import confirming, explaining, yes_option
-from raftudp.limits import INTEGER_MAXIMUM
-from raftudp.program import (
+from raftudp.client.udp_client import Client
+from raftudp.common.program import (
     examples,
     json_option,
     key_file_option,
     some_servers_option,
     timeout_option,
 )
+from raftudp.limits import INTEGER_MAXIMUM
 from raftudp_shell.entry import client_addresses
 from raftudp_shell.output import Output
 

@@ -7,10 +7,10 @@ from typing import Final
 
 import click
 
+from raftudp.common.program import examples
 from raftudp.errors import ConfigurationError
-from raftudp.network.kubernetes_api import KubernetesApi
-from raftudp.network.kubernetes_secrets import SecretName
-from raftudp.program import examples
+from raftudp.kubernetes.api import KubernetesApi
+from raftudp.kubernetes.secret_fields import SecretName
 from raftudp.runtime.secret_sync import SecretSync
 from raftudp.runtime.telemetry import configure_logging
 

@@ -7,9 +7,9 @@ from typing import BinaryIO, cast
 
 import click
 
+from raftudp.common.program import examples, option, possible_path
+from raftudp.common.sentences import listed
 from raftudp.errors import TextError
-from raftudp.program import examples, option, possible_path
-from raftudp.sentences import listed
 from raftudp.timeline.crashes import with_crashes
 from raftudp.timeline.events import Event
 from raftudp.timeline.log_files import LogEvents, read_log

@@ -13,13 +13,14 @@ import click
 from raftudp import native
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.cluster_creation import create_cluster
-from raftudp.administration.full_client import Client
-from raftudp.connection import recorded
-from raftudp.dashboard.live_page import live_page
+from raftudp.client.udp_client import Client
+from raftudp.common.connection import recorded
+from raftudp.common.program import examples, option, possible_path
 from raftudp.diagnosis.advice import SET_ASIDE
 from raftudp.diagnosis.commands import Places, Prompt, shell_command
 from raftudp.diagnosis.environment import programs_directory
 from raftudp.errors import ConfigurationError, FoundingError, RaftudpError
+from raftudp.gateway.dashboard.live_page import live_page
 from raftudp.gateway.gateway_settings import PORT as GATEWAY_PORT
 from raftudp.gateway.local_gateway import TOKEN_FILE, LocalGateway
 from raftudp.limits import VOTERS_MAXIMUM
@@ -31,7 +32,6 @@ from raftudp.local.temporary_directory import TemporaryDirectory, remove_abandon
 from raftudp.machines.loading import find_machine
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.marker.file_marker import FileMarker
-from raftudp.program import examples, option, possible_path
 from raftudp_shell.command_results import ExitStatus
 from raftudp_shell.entry import EXIT_STATUS_HELP, WrongSettings, reading_options
 from raftudp_shell.output import Output

@@ -21,16 +21,15 @@ from raftudp.client.calls import (
     ValueT,
 )
 from raftudp.client.client_base import ClientBase
-from raftudp.client.client_session import Completion
-from raftudp.client.comparison import PAUSE_S as COMPARISON_PAUSE_S
-from raftudp.client.comparison import Comparison, ComparisonProgress
-from raftudp.client.held_lock import AsyncHeld, AsyncLock
-from raftudp.client.leader_loop import run_as_leader_async
-from raftudp.client.link import Link
-from raftudp.client.lock_attempt import LockWanted
-from raftudp.client.lock_progress import Holder, holder_of, key_of
-from raftudp.client.mirror import AsyncMirror
-from raftudp.client.presence import Presence, present_async
+from raftudp.client.connection.link import Link
+from raftudp.client.inspection.comparison import PAUSE_S as COMPARISON_PAUSE_S
+from raftudp.client.inspection.comparison import Comparison, ComparisonProgress
+from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock
+from raftudp.client.locks.leader_loop import run_as_leader_async
+from raftudp.client.locks.lock_attempt import LockWanted
+from raftudp.client.locks.lock_progress import Holder, holder_of, key_of
+from raftudp.client.locks.new_lock import new_lock
+from raftudp.client.locks.presence import Presence, present_async
 from raftudp.client.requests import Operation, Release, TimedQuestions
 from raftudp.client.results import (
     Administered,
@@ -46,8 +45,11 @@ from raftudp.client.results import (
     Value,
     Written,
 )
-from raftudp.client.watch_iterator import AsyncWatch
-from raftudp.clock import monotonic_us
+from raftudp.client.session.client_session import Completion
+from raftudp.client.watches.mirror import AsyncMirror
+from raftudp.client.watches.watch_iterator import AsyncWatch
+from raftudp.client.watches.watch_progress import new_watch
+from raftudp.common.clock import monotonic_us
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError
@@ -306,7 +308,7 @@ class AsyncClient(ClientBase):
     ) -> AsyncWatch:
         """The keys that begin with `prefix`, and then each change of them. See `Client.watch`."""
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return AsyncWatch(self._result_of, calls.watch(prefix, after), timeout_s)
+        return AsyncWatch(self._result_of, new_watch(prefix, after), timeout_s)
 
     def mirror(
         self,
@@ -354,7 +356,7 @@ class AsyncClient(ClientBase):
     ) -> AsyncLock:
         """A lock that only one client can hold at a time, for `async with`. See `Client.lock`."""
         timeout_s, waits = calls.lock_timeout(timeout, self._timeout_s, wait=wait)
-        start = partial(calls.lock, name, ttl, owner, hold)
+        start = partial(new_lock, name, ttl, owner, hold)
         wanted = LockWanted(name, start, self._cluster, timeout_s, self._own_locks, waits)
         return AsyncLock(self._ask_for_lock, wanted)
 
@@ -386,7 +388,7 @@ class AsyncClient(ClientBase):
 
     async def explain(self, *, timeout: float | None = STATUS_TIMEOUT_S) -> Explanation:
         """Why the cluster does not work, or that it does. See `Client.explain`."""
-        from raftudp.client import explanation
+        from raftudp.client.inspection import explanation
 
         return await explanation.explain_async(
             lambda: self.status(timeout=timeout),

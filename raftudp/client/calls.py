@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import os
-import socket
 from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
 from math import inf, isfinite
-from random import Random
 from typing import Any, Final, TypeAlias, TypeGuard, TypeVar
 
-from raftudp.client.lock_progress import LockProgress, key_of
 from raftudp.client.requests import (
     Administer,
     AskMachine,
@@ -18,14 +14,10 @@ from raftudp.client.requests import (
     ListKeys,
     Question,
     TimedQuestions,
-    check_limits,
-    check_ttl,
 )
 from raftudp.client.results import Deleted, Replied, Reported, Transacted, Value
-from raftudp.client.watch_progress import WatchProgress
-from raftudp.clock import monotonic_us
+from raftudp.common.clock import monotonic_us
 from raftudp.errors import CallRejected, ClientError, ConfigurationError, InvalidRequest, NotDone
-from raftudp.limits import LEASE_MS_MAXIMUM
 from raftudp.store.commands import (
     Call,
     CallStatus,
@@ -78,7 +70,7 @@ def ignore(_epoch: int) -> None:
 
 def timeout_of(timeout: object, error: type[Exception] = ConfigurationError) -> float:
     """A timeout in seconds. Infinity means to wait for ever. Raises `error` if it is not valid."""
-    if _is_number(timeout) and (0 < timeout <= TIMEOUT_S_MAXIMUM or timeout == inf):
+    if is_number(timeout) and (0 < timeout <= TIMEOUT_S_MAXIMUM or timeout == inf):
         return min(timeout, TIMEOUT_S_MAXIMUM)
     raise error(
         f"timeout is a number of seconds above 0 and up to {TIMEOUT_S_MAXIMUM:,.0f}, or infinity,"
@@ -99,12 +91,13 @@ def lock_timeout(timeout: object, default_s: float, *, wait: bool) -> tuple[floa
 
     0 means not to wait. The servers then have the client's timeout for their answers.
     """
-    if _is_number(timeout) and timeout == 0:
+    if is_number(timeout) and timeout == 0:
         return default_s, False
     return call_timeout(timeout, default_s), wait
 
 
-def _is_number(value: object) -> TypeGuard[float]:
+def is_number(value: object) -> TypeGuard[float]:
+    """Whether this is an integer or a float. True and False are not numbers here."""
     return isinstance(value, int | float) and not isinstance(value, bool)
 
 
@@ -136,7 +129,7 @@ def renew(key: str | bytes, revision: int, ttl: float) -> RenewLease:
 
 def in_ms(ttl: object) -> int:
     """Convert a time to live to milliseconds. Raises InvalidRequest if it is not a number."""
-    if _is_number(ttl) and isfinite(ttl):
+    if is_number(ttl) and isfinite(ttl):
         return round(ttl * 1_000)
     raise InvalidRequest(f"ttl is a number of seconds, not {ttl!r}")
 
@@ -254,24 +247,6 @@ class TimeLeft:
         return left_us / 1_000_000
 
 
-def lock(name: str, ttl: float, owner: str | None, hold: float = 0.0) -> LockProgress:
-    """Get a lock, and keep it."""
-    if owner is None:
-        owner = f"{socket.gethostname()}:{os.getpid()}"
-    ttl_ms = in_ms(ttl)
-    check_ttl(ttl_ms)
-    random = Random(os.urandom(8))  # noqa: S311  # it only spreads attempts
-    return LockProgress(key_of(name), in_bytes(owner), ttl_ms, random, hold_ms=_hold_ms(hold))
-
-
-def _hold_ms(hold: object) -> int:
-    """The least time for which a lock stays taken, in milliseconds. Raises InvalidRequest."""
-    most_s = LEASE_MS_MAXIMUM // 1_000
-    if _is_number(hold) and 0 <= hold <= most_s:
-        return round(hold * 1_000)
-    raise InvalidRequest(f"hold is a number of seconds from 0 to {most_s:,}, not {hold!r}")
-
-
 def list_keys(
     prefix: str | bytes, after: str | bytes | None, limit: int | None, *, stale: bool
 ) -> ListKeys:
@@ -283,13 +258,6 @@ def list_keys(
 def read_page(prefix: str | bytes, after: bytes | None, server: str | None) -> ListKeys:
     """Build the request for one page of keys, from the leader or from one server's own store."""
     return ListKeys(in_bytes(prefix), after, None, server is not None, server, is_one_page=True)
-
-
-def watch(prefix: str | bytes, after: str | None) -> WatchProgress:
-    """Start to watch the keys that begin with a prefix."""
-    wanted = in_bytes(prefix)
-    check_limits(ListKeys(wanted))
-    return WatchProgress(wanted, after)
 
 
 def store(address: str, prefix: str | bytes) -> ListKeys:

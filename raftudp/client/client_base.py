@@ -8,14 +8,14 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from raftudp.client import calls
+from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.not_copied import NotCopied
-from raftudp.client.own_locks import OwnLocks
 from raftudp.consensus.vocabulary import Cluster
 
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/DESIGN.md#start-up-time
     from pathlib import Path
 
-    from raftudp.client.link import Link
+    from raftudp.client.connection.link import Link
 
 
 class ClientBase(NotCopied):
@@ -43,9 +43,9 @@ class ClientBase(NotCopied):
         Without `servers`, the client uses RAFTUDP_SERVERS and RAFTUDP_KEY_FILE, or else the cluster
         of this user's running `raftudp up`.
         """
-        from raftudp.client.directory import Directory
-        from raftudp.client.link import Link
-        from raftudp.connection import find_connection
+        from raftudp.client.connection.link import Link
+        from raftudp.client.inspection.directory import Directory
+        from raftudp.common.connection import find_connection
         from raftudp.diagnosis.environment import places_of
 
         self._timeout_s = calls.timeout_of(timeout)

@@ -1,6 +1,6 @@
 """All requests to a session, and the limits that are checked before anything is sent."""
 
-from typing import NamedTuple, TypeAlias, assert_never
+from typing import Final, NamedTuple, TypeAlias, assert_never
 
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.records import encode_command
@@ -40,6 +40,11 @@ from raftudp.wire.client_messages import (
 WriteOperation: TypeAlias = (
     Put | Delete | CompareAndSet | Transaction | PutLeased | RenewLease | Call | RestoreMachine
 )
+
+WAIT_MS: Final = 1_000
+"""How long a replica waits for a change of a quiet prefix. A client notices within this time that
+the replica has failed.
+"""
 
 
 class Release(NamedTuple):

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
+from raftudp.common.quick import new_tuple
 from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse, InstallSnapshot
 from raftudp.consensus.progress import Progress
 from raftudp.consensus.quorum import quorum_value
@@ -20,7 +21,6 @@ from raftudp.limits import (
     ENTRIES_PER_MESSAGE_MAXIMUM,
     ENTRY_DATA_BYTES_MAXIMUM,
 )
-from raftudp.quick import new_tuple
 
 
 def entries_of(term: int, commands: Sequence[bytes]) -> list[Entry]:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from raftudp.diagnosis.commands import CLIENT_POD, Places
 from raftudp.errors import ConfigurationError
-from raftudp.marker.config_map_names import CONFIG_MAP, namespace_of
+from raftudp.kubernetes.config_map_names import CONFIG_MAP, namespace_of
 from raftudp.network.addresses import parse_named_servers
 
 

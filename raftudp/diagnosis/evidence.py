@@ -15,7 +15,7 @@ from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer, StatusA
 
 if TYPE_CHECKING:  # these would delay the first error of a client
     from raftudp.consensus.outputs import ServerStatus
-    from raftudp.network.replica_pods import StuckPod
+    from raftudp.kubernetes.replica_pods import StuckPod
 
 UNHEARD_US: Final = 2_000_000
 """A server that another one has not heard for this long is cut off, stopped or overloaded."""

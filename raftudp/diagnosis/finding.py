@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
+from raftudp.common.sentences import Names
 from raftudp.diagnosis.commands import NO_SITE, CommandLine, Places, Prompt, Remedy, Site, Subject
 from raftudp.errors import Diagnosis
-from raftudp.sentences import Names
 
 
 class Finding(NamedTuple):

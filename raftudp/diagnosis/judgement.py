@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final, assert_never, overload
 
+from raftudp.common.sentences import Names
 from raftudp.consensus.vocabulary import FIRST_EPOCH, ServerId
 from raftudp.diagnosis import advice, plans
 from raftudp.diagnosis.commands import UNKNOWN_ADDRESS, UNKNOWN_NAME, Prompt, Site, start_command
@@ -20,7 +21,6 @@ from raftudp.diagnosis.failed_request import NO_KEY, Condition, Contact, FailedR
 from raftudp.diagnosis.finding import Case, Finding
 from raftudp.diagnosis.stopped_machine import stopped_machine
 from raftudp.marker.content import MarkerContent, MarkerState
-from raftudp.sentences import Names
 from raftudp.wire.client_messages import StatusAnswer
 
 SAFE_MEMBERS: Final = 3

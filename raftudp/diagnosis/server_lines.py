@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from raftudp.common.sentences import listed
 from raftudp.consensus.vocabulary import ServerId
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import UNHEARD_US, Evidence, log_position
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.reports import Explanation, ServerExplanation, ServerReport
-from raftudp.sentences import listed
 from raftudp.wire.client_messages import Follower, StatusAnswer
 
 _SILENCES = {

@@ -13,8 +13,8 @@ import shutil
 from pathlib import Path
 from typing import Final, Protocol
 
+from raftudp.common.system import IS_LINUX
 from raftudp.disk.durability import sync, sync_descriptor
-from raftudp.system import IS_LINUX
 
 ASIDE_PREFIX: Final = "aside-"
 """The prefix of unfinished files. Such files are deleted at the next start."""

@@ -20,7 +20,7 @@ from collections.abc import Callable
 from queue import Empty, SimpleQueue
 from typing import Final, TypeAlias
 
-from raftudp.clock import monotonic_us
+from raftudp.common.clock import monotonic_us
 from raftudp.consensus.vocabulary import Index, ServerId
 from raftudp.disk.disk_log import DiskLog
 from raftudp.disk.files import ASIDE_PREFIX, Files

@@ -32,6 +32,7 @@ import struct
 from collections.abc import Sequence
 from typing import Any, Final
 
+from raftudp.common.quick import new_tuple
 from raftudp.consensus.vocabulary import Cluster, Entry, EntryKind, Membership, ServerId, Skip, Slot
 from raftudp.encoding import cbor
 from raftudp.encoding.fields import (
@@ -68,7 +69,6 @@ from raftudp.limits import (
     TRANSACTION_KEYS_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.quick import new_tuple
 from raftudp.store.commands import (
     LEASE_OPERATIONS,
     Call,

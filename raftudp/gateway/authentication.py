@@ -9,9 +9,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from raftudp.access.rights import ALL_RIGHTS, Rights
-from raftudp.access.token_file import read_token_file
-from raftudp.access.tokens import (
+from raftudp.client.async_client import AsyncClient
+from raftudp.common.clock import boot_us
+from raftudp.errors import ClientError
+from raftudp.gateway.access.rights import ALL_RIGHTS, Rights
+from raftudp.gateway.access.token_file import read_token_file
+from raftudp.gateway.access.tokens import (
     ADMINISTRATOR,
     TokenHash,
     TokenRecord,
@@ -20,9 +23,6 @@ from raftudp.access.tokens import (
     name_in,
     record_key,
 )
-from raftudp.client.async_client import AsyncClient
-from raftudp.clock import boot_us
-from raftudp.errors import ClientError
 from raftudp.gateway.responses import HttpError
 
 RECORD_AGE_US_MAXIMUM: Final = 500_000

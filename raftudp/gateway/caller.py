@@ -7,13 +7,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import Literal, NamedTuple
 
-from raftudp.access.rights import KeySet, Right
 from raftudp.administration.restore import LOCK as RESTORE_LOCK
 from raftudp.client.async_client import AsyncClient
-from raftudp.client.json_fields import text_or_base64
-from raftudp.client.lock_progress import LOCK_PREFIX, Holder, holder_of, key_of
-from raftudp.client.watch_progress import Position
+from raftudp.client.inspection.json_fields import text_or_base64
+from raftudp.client.locks.lock_progress import LOCK_PREFIX, Holder, holder_of, key_of
+from raftudp.client.watches.watch_progress import Position
 from raftudp.errors import ClientError, LockHeld, OutcomeUnknown
+from raftudp.gateway.access.rights import KeySet, Right
 from raftudp.gateway.authentication import CHECK_INTERVAL_S, ValidToken
 from raftudp.gateway.responses import DONE, NOT_DONE, UNKNOWN, HttpError, http_error, quoted
 from raftudp.gateway.shared_state import Gateway

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from raftudp.access.token_file import create_token_file, read_token_file
+from raftudp.gateway.access.token_file import create_token_file, read_token_file
 from raftudp.gateway.gateway_settings import (
     PORT,
     GatewaySettings,

@@ -11,7 +11,7 @@ from urllib.parse import parse_qsl, unquote_to_bytes
 
 from starlette.requests import ClientDisconnect, Request
 
-from raftudp.durations import parse_duration
+from raftudp.common.durations import parse_duration
 from raftudp.gateway.responses import HttpError, quoted
 from raftudp.limits import (
     HTTP_JSON_BYTES_MAXIMUM,

@@ -8,7 +8,7 @@ from typing import Final
 
 from starlette.responses import Response
 
-from raftudp.client.json_fields import text_or_base64
+from raftudp.client.inspection.json_fields import text_or_base64
 from raftudp.errors import (
     CallRejected,
     ClientError,

@@ -8,9 +8,9 @@ import secrets
 import time
 from typing import Final, NamedTuple
 
-from raftudp.access.tokens import NAME, hash_of
 from raftudp.client.async_client import AsyncClient
 from raftudp.errors import ClientError
+from raftudp.gateway.access.tokens import NAME, hash_of
 from raftudp.gateway.authentication import Authenticator, ValidToken
 from raftudp.gateway.responses import HttpError
 from raftudp.limits import CODE_PREFIX, HTTP_CODES_MAXIMUM

@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.access.rights import KeySet
 from raftudp.client.async_client import AsyncClient
-from raftudp.client.watch_progress import Position
+from raftudp.client.watches.watch_progress import Position
 from raftudp.consensus.vocabulary import Cluster
+from raftudp.gateway.access.rights import KeySet
 from raftudp.limits import KEY_BYTES_MAXIMUM, LIST_BYTES_MAXIMUM
 from raftudp.store.commands import Item
 

@@ -14,14 +14,14 @@ from contextlib import suppress
 from itertools import takewhile
 from typing import Final, Literal, NamedTuple, TypeAlias
 
-from raftudp.access.rights import KeySet
 from raftudp.client.async_client import AsyncClient
-from raftudp.client.json_fields import change_fields
+from raftudp.client.inspection.json_fields import change_fields
 from raftudp.client.results import Change
-from raftudp.client.watch_iterator import AsyncWatch
-from raftudp.client.watch_progress import Position, position_from
+from raftudp.client.watches.watch_iterator import AsyncWatch
+from raftudp.client.watches.watch_progress import Position, position_from
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, ClientError
+from raftudp.gateway.access.rights import KeySet
 from raftudp.gateway.quota import Quota
 from raftudp.gateway.responses import encode_event
 from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, KIB

@@ -16,6 +16,7 @@ import shutil
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from raftudp.common.user_files import read_limited
 from raftudp.diagnosis.commands import Places, shell_command
 from raftudp.disk.directory_lock import prevent_cleaning, take_lock
 from raftudp.disk.disk_log import SET_ASIDE
@@ -24,7 +25,6 @@ from raftudp.errors import ConfigurationError
 from raftudp.limits import KIB, VOTERS_MAXIMUM
 from raftudp.local.ports import HOST, consecutive
 from raftudp.runtime.key_creation import create_key_file
-from raftudp.user_files import read_limited
 
 FORMAT: Final = 1
 REPLICAS: Final = 3

@@ -11,9 +11,10 @@ from typing import Final, TypeVar
 
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.cluster_creation import CreatedCluster, create_cluster
-from raftudp.administration.full_client import Client
 from raftudp.client.calls import TIMEOUT_S as CALL_TIMEOUT_S
 from raftudp.client.results import Reported
+from raftudp.client.udp_client import Client
+from raftudp.common.user_files import why_not_new
 from raftudp.consensus.quorum import quorum_size
 from raftudp.errors import ConfigurationError, FoundingError, RaftudpError
 from raftudp.limits import VOTERS_MAXIMUM
@@ -21,7 +22,6 @@ from raftudp.local.ports import ReservedPorts, consecutive
 from raftudp.local.replica_processes import ReplicaProcesses
 from raftudp.local.temporary_directory import TemporaryDirectory, remove_abandoned
 from raftudp.marker.file_marker import FileMarker
-from raftudp.user_files import why_not_new
 from raftudp.wire.client_messages import StatusAnswer
 
 REPLICAS: Final = 3

@@ -18,8 +18,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from raftudp.common.system import IS_LINUX
 from raftudp.errors import RaftudpError
-from raftudp.system import IS_LINUX
 
 _PIDFD_OPEN: Final = 434
 _PIDFD_GETFD: Final = 438

@@ -7,8 +7,8 @@ import os
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from raftudp.common.program import WRONG_SETTINGS
 from raftudp.limits import KIB
-from raftudp.program import WRONG_SETTINGS
 from raftudp.runtime.log_messages import FINAL_EVENTS
 
 _END_BYTES: Final = 64 * KIB

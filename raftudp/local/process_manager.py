@@ -11,8 +11,8 @@ from raftudp.administration.cluster_creation import (
     create_cluster,
     replace_lost_cluster,
 )
-from raftudp.administration.full_client import Client
 from raftudp.administration.quorum_recovery import Recovered
+from raftudp.client.udp_client import Client
 from raftudp.diagnosis.commands import Prompt
 from raftudp.local.local_cluster import LocalCluster
 from raftudp.marker.file_marker import FileMarker

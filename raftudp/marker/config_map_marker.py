@@ -16,9 +16,9 @@ from contextlib import contextmanager
 from typing import Final
 
 from raftudp.errors import FoundingError, KubernetesError
+from raftudp.kubernetes.api import KubernetesApi, Object, object_path
+from raftudp.kubernetes.replica_pods import read_stateful_set, set_and_ordinal
 from raftudp.marker.content import MarkerContent, content_read, content_to_json
-from raftudp.network.kubernetes_api import KubernetesApi, Object, object_path
-from raftudp.network.replica_pods import read_stateful_set, set_and_ordinal
 
 DATA_KEY: Final = "marker"
 """The key in the ConfigMap, and the file's name where the ConfigMap is mounted."""

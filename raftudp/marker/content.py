@@ -13,10 +13,10 @@ import json
 from enum import Enum
 from typing import NamedTuple, Protocol
 
+from raftudp.common.user_text import decode, without_mark
 from raftudp.consensus.vocabulary import Cluster, Membership, Slot
 from raftudp.errors import FoundingError
 from raftudp.limits import IDENTIFIER_BYTES
-from raftudp.user_text import decode, without_mark
 
 
 class MarkerState(Enum):

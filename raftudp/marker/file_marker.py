@@ -10,11 +10,11 @@ from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import Final
 
+from raftudp.common.user_files import read_limited
 from raftudp.disk.durability import sync
 from raftudp.errors import FoundingError
 from raftudp.limits import MARKER_BYTES_MAXIMUM
 from raftudp.marker.content import MarkerContent, content_read, content_to_json
-from raftudp.user_files import read_limited
 
 
 class FileMarker:

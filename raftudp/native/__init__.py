@@ -10,7 +10,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from raftudp.system import IS_LINUX
+from raftudp.common.system import IS_LINUX
 
 if TYPE_CHECKING:
     from raftudp.native import _native

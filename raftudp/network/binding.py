@@ -17,7 +17,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from raftudp.system import IS_LINUX
+from raftudp.common.system import IS_LINUX
 
 PlainAddress: TypeAlias = tuple[str, int] | tuple[str, int, int, int]
 """An address in the form that sockets use: host and port, and for IPv6 also flow and scope."""

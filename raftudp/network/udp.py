@@ -13,6 +13,7 @@ from ipaddress import IPv6Address
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp import native
+from raftudp.common.system import IS_LINUX
 from raftudp.limits import GSO_BYTES_MAXIMUM, GSO_DATAGRAMS_MAXIMUM, MIB
 from raftudp.network.binding import (
     ALL_IPV4,
@@ -22,7 +23,6 @@ from raftudp.network.binding import (
     has_several_addresses,
     own_addresses,
 )
-from raftudp.system import IS_LINUX
 
 
 class AddressPair(NamedTuple):

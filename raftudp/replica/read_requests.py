@@ -11,12 +11,12 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TypeAlias, assert_never
 
+from raftudp.common.quick import new_tuple
 from raftudp.consensus.inputs import ReadRequested
 from raftudp.consensus.outputs import ReadGrant, Refusal
 from raftudp.consensus.reading import ROUND_WAIT_US
 from raftudp.consensus.state import NEVER
 from raftudp.limits import PENDING_READS_MAXIMUM
-from raftudp.quick import new_tuple
 from raftudp.replica.application_rights import visible_page
 from raftudp.replica.backup_requests import Backups
 from raftudp.replica.lease_expiry import LeaseExpiry

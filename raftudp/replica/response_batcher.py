@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final, TypeVar
 
+from raftudp.common.quick import new_tuple
 from raftudp.limits import COMMANDS_PER_REQUEST_MAXIMUM
-from raftudp.quick import new_tuple
 from raftudp.replica.received import AnswerTo, Origin
 from raftudp.wire.client_messages import (
     Answer,

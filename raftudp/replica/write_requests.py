@@ -8,12 +8,12 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 from unicodedata import ucd_3_2_0
 
+from raftudp.common.quick import new_tuple
 from raftudp.consensus.inputs import CommandsProposed
 from raftudp.consensus.outputs import Refusal
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import DecodeError
 from raftudp.limits import PENDING_WRITES_MAXIMUM, TOKEN_MINIMUM_MAXIMUM, TOKEN_RECORD_PREFIX
-from raftudp.quick import new_tuple
 from raftudp.replica.data_limit import DataLimit
 from raftudp.replica.lock_queues import LockQueues
 from raftudp.replica.received import Origin, RequestReport

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from raftudp.common.quick import new_tuple
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.limits import IDENTIFIER_BYTES
 from raftudp.network.udp import Datagram, SocketAddress
-from raftudp.quick import new_tuple
 from raftudp.replica.received import AnswerTo
 from raftudp.wire.batches import decrypt_batch, encrypt_answers
 from raftudp.wire.client_messages import Answer

@@ -10,6 +10,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, TypeVar
 
+from raftudp.common.program import variable
+from raftudp.common.sizes import parse_size
+from raftudp.common.user_files import read_limited, why_not_new, why_odd
+from raftudp.common.user_text import decode
 from raftudp.errors import ConfigurationError, KeyFileError, TextError
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
@@ -32,13 +36,9 @@ from raftudp.network.addresses import (
     parse_listening_place,
     parse_named_servers,
 )
-from raftudp.program import variable
 from raftudp.replica.data_limit import UNLIMITED
 from raftudp.runtime.machine_memory import default_data_bytes_maximum, memory_maximum
-from raftudp.sizes import parse_size
 from raftudp.store.machine_runner import MachineRunner
-from raftudp.user_files import read_limited, why_not_new, why_odd
-from raftudp.user_text import decode
 from raftudp.wire.envelope import KeyRing
 from raftudp.wire.keys import COPY_ADVICE
 

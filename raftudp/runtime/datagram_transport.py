@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
+from raftudp.common.quick import new_tuple
 from raftudp.consensus.messages import AddressedMessage, AppendEntries, DiscoveryMessage
 from raftudp.consensus.splitting import split
 from raftudp.consensus.vocabulary import ANY_INCARNATION, Cluster, ServerId
@@ -16,7 +17,6 @@ from raftudp.limits import ENVELOPE_BYTES_MAXIMUM, HEARD_MAXIMUM
 from raftudp.network.addresses import AddressBook
 from raftudp.network.paths import PAYLOAD_BYTES_MINIMUM, PathChange, PathWatch, Probe
 from raftudp.network.udp import Datagram, SocketAddress, UdpSocket
-from raftudp.quick import new_tuple
 from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest
 from raftudp.runtime.application_datagrams import ApplicationDatagrams
 from raftudp.runtime.duplicate_process import DuplicateProcessWatch

@@ -9,8 +9,8 @@ from collections.abc import Collection, Mapping, Sequence
 
 import click
 
+from raftudp.common.program import variable
 from raftudp.errors import MachineError, RaftudpError, StorageError
-from raftudp.program import variable
 from raftudp.runtime.configuration import LOG_FORMATS
 from raftudp.runtime.telemetry import Telemetry, configure_logging
 

@@ -23,7 +23,7 @@ from prometheus_client.core import (
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 
-from raftudp.clock import monotonic_us
+from raftudp.common.clock import monotonic_us
 from raftudp.network.addresses import HostPort
 from raftudp.network.binding import bind
 from raftudp.replica.request_durations import BOUNDS_US, Histogram

@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from raftudp.common.sentences import listed
 from raftudp.diagnosis.commands import kubectl_command
 from raftudp.errors import ConfigurationError, KubernetesError
-from raftudp.network.kubernetes_api import KubernetesApi
-from raftudp.network.kubernetes_secrets import Secret, SecretName
-from raftudp.network.replica_pods import pods_with_key
+from raftudp.kubernetes.api import KubernetesApi
+from raftudp.kubernetes.replica_pods import pods_with_key
+from raftudp.kubernetes.secret_fields import Secret, SecretName
 from raftudp.runtime.key_creation import new_key_text
-from raftudp.sentences import listed
 
 SECRET: Final = "secret:"  # noqa: S105  # a prefix, not a password
 DATA_KEY: Final = "key"

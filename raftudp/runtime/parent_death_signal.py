@@ -18,7 +18,7 @@ import signal
 import threading
 import time
 
-from raftudp.system import IS_LINUX
+from raftudp.common.system import IS_LINUX
 
 PARENT_VARIABLE = "RAFTUDP_PARENT_PROCESS"
 """The environment variable with the process ID of the program that started this replica."""

@@ -16,7 +16,10 @@ import traceback
 from pathlib import Path
 
 from raftudp import native
-from raftudp.clock import monotonic_us, time_of_day_us
+from raftudp.common.clock import monotonic_us, time_of_day_us
+from raftudp.common.program import FAILED
+from raftudp.common.start import start_again
+from raftudp.common.user_files import stamp_of
 from raftudp.consensus.server import Server, ServerConfiguration
 from raftudp.consensus.vocabulary import ServerId
 from raftudp.diagnosis.commands import Places, Site
@@ -27,15 +30,14 @@ from raftudp.disk.disk_log import next_folder, set_aside_folders
 from raftudp.disk.recovery import Recovery, StoredInstance
 from raftudp.encoding.records import decode_command
 from raftudp.errors import ConfigurationError, FoundingError, KeyFileError
+from raftudp.kubernetes.api import HOST_VARIABLE, namespace_of_this_pod
 from raftudp.limits import IDENTIFIER_BYTES
 from raftudp.machines.numbers import machine_number
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.marker.file_marker import FileMarker
 from raftudp.network.addresses import AddressBook, HostPort, look_up_for
-from raftudp.network.kubernetes_api import HOST_VARIABLE, namespace_of_this_pod
 from raftudp.network.paths import PathWatch
 from raftudp.network.udp import UdpSocket
-from raftudp.program import FAILED
 from raftudp.replica.replica import Identity, Instance, Replica
 from raftudp.replica.storage import MemoryStorage
 from raftudp.runtime.configuration import Configuration, read_keys
@@ -52,10 +54,8 @@ from raftudp.runtime.stop_watchdog import StopWatchdog, watch_after_sigterm
 from raftudp.runtime.superseded import is_superseded
 from raftudp.runtime.telemetry import Telemetry, configure_logging
 from raftudp.runtime.waker import Waker
-from raftudp.start import start_again
 from raftudp.store.machine_runner import MachineOutOfMemory, MachineRunner
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.user_files import stamp_of
 from raftudp.version import __version__, reported_version
 from raftudp.wire.envelope import KeyRing
 from raftudp.wire.keys import COPY_ADVICE

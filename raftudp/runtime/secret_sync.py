@@ -11,11 +11,11 @@ from typing import Final
 
 import structlog
 
+from raftudp.common.user_text import decode
 from raftudp.errors import ConfigurationError, KubernetesError, TextError
-from raftudp.network.kubernetes_api import KubernetesApi
-from raftudp.network.kubernetes_secrets import Secret, SecretName
+from raftudp.kubernetes.api import KubernetesApi
+from raftudp.kubernetes.secret_fields import Secret, SecretName
 from raftudp.runtime.key_secret import DATA_KEY
-from raftudp.user_text import decode
 from raftudp.wire.keys import application_key_text
 
 TOKEN_FIELD: Final = "token"  # noqa: S105  # a name, not a password

@@ -17,10 +17,10 @@ from typing import Final, NamedTuple, TypeGuard
 from urllib.parse import quote
 
 from raftudp.errors import KubernetesError
+from raftudp.kubernetes.api import DELETED, KubernetesApi, Object, object_path
+from raftudp.kubernetes.replica_pods import set_and_ordinal
 from raftudp.limits import SLOTS_MAXIMUM
 from raftudp.network.addresses import Starter, start_thread
-from raftudp.network.kubernetes_api import DELETED, KubernetesApi, Object, object_path
-from raftudp.network.replica_pods import set_and_ordinal
 
 TIMEOUT_S: Final = 3.0
 """The timeout for each step of a request to the API server."""

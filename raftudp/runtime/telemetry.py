@@ -12,6 +12,7 @@ import sys
 from collections.abc import Mapping, MutableMapping
 from typing import Any, Final
 
+from raftudp.common.sizes import size_text
 from raftudp.consensus.outputs import ServerStatus
 from raftudp.consensus.trace import Action, TraceEvent
 from raftudp.consensus.vocabulary import NO_MEMBERSHIP, Membership, ServerId
@@ -24,7 +25,6 @@ from raftudp.runtime.data_warnings import DataWarnings, Fullness
 from raftudp.runtime.log_messages import STATES, message_of, refusals_message, request_message
 from raftudp.runtime.plain_structlog import structlog
 from raftudp.runtime.silent_members import SILENT_US, SilentMembers
-from raftudp.sizes import size_text
 
 LINES_PER_SECOND: Final = 20
 """The limit for each event that others can cause. The next line of the event has the number of

@@ -11,9 +11,6 @@ from dataclasses import dataclass
 from random import Random
 from typing import Final, NamedTuple, TypeAlias, cast
 
-from raftudp.client.client_session import Session
-from raftudp.client.fast_path import FastPathSession
-from raftudp.client.request_transport import Outgoing
 from raftudp.client.requests import AskMachine, Get, WriteOperation
 from raftudp.client.results import (
     Deleted,
@@ -25,7 +22,10 @@ from raftudp.client.results import (
     Value,
     Written,
 )
-from raftudp.client.roster import Source
+from raftudp.client.session.client_session import Session
+from raftudp.client.session.fast_path import FastPathSession
+from raftudp.client.session.request_transport import Outgoing
+from raftudp.client.session.roster import Source
 from raftudp.consensus.vocabulary import ANY_INCARNATION, Cluster, ServerId
 from raftudp.errors import ClientError, EnvelopeError, NotDone, OutcomeUnknown, StoreFull
 from raftudp.limits import LEASE_MS_MINIMUM

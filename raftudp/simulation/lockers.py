@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from raftudp.client.lock_progress import LockProgress, key_of
+from raftudp.client.locks.lock_progress import LockProgress, key_of
 from raftudp.client.requests import Operation
 from raftudp.client.results import Renewed, Value
 from raftudp.consensus.vocabulary import Cluster

@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, cast
 
-from raftudp.client.roster import Source
+from raftudp.client.session.roster import Source
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.vocabulary import ANY_INCARNATION, ServerId
 from raftudp.network.addresses import AddressBook

@@ -7,7 +7,7 @@ from typing import Final
 
 from raftudp.client.requests import ListKeys
 from raftudp.client.results import Change, Changes, Listing, Value
-from raftudp.client.watch_progress import WatchProgress, position_from
+from raftudp.client.watches.watch_progress import WatchProgress, position_from
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, ClientError
 from raftudp.simulation.checks.between_servers import Checks

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import Final
 
-from raftudp.untracked import untracked
+from raftudp.store.untracked import untracked
 
 BLOCK_KEYS_MAXIMUM: Final = 682
 """A dict with 1,024 slots holds this many keys before it grows. Half of them fit exactly into 512

@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from typing import Any, Final, assert_never
 
 from raftudp import native
+from raftudp.common.quick import new_tuple
 from raftudp.errors import DecodeError
 from raftudp.feature_level import LEASES, MACHINES
 from raftudp.limits import (
@@ -27,7 +28,6 @@ from raftudp.limits import (
     SNAPSHOT_SLICE_BYTES,
     SNAPSHOT_SLICE_RESULTS,
 )
-from raftudp.quick import new_tuple
 from raftudp.store.change_history import ChangeHistory, HistoryLimits
 from raftudp.store.commands import (
     Call,

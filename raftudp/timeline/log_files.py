@@ -15,11 +15,11 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any, BinaryIO, Final, NamedTuple
 
+from raftudp.common.sizes import size_text
+from raftudp.common.user_text import Chunks, Undecodable, read_lines
 from raftudp.errors import TextError
 from raftudp.limits import LOG_BYTES_MAXIMUM
-from raftudp.sizes import size_text
 from raftudp.timeline.events import NOTHING, Event
-from raftudp.user_text import Chunks, Undecodable, read_lines
 
 UNUSED: Final = {"audit", "client_request", "path_measured", "segmentation_offload_refused"}
 """Events that say nothing about the cluster."""

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Literal, NamedTuple, TypeAlias
 
-from raftudp.sentences import listed
+from raftudp.common.sentences import listed
 from raftudp.timeline.crashes import SILENT_US
 from raftudp.timeline.events import OBSERVED, Event
 from raftudp.timeline.lanes import LEADER

@@ -7,9 +7,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TypeVar
 
+from raftudp.common.quick import new_tuple
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.errors import EnvelopeError
-from raftudp.quick import new_tuple
 from raftudp.wire.client_messages import Answer, Request
 from raftudp.wire.codec import encode_answer, encode_request
 from raftudp.wire.envelope import (

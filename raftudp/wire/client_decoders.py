@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from raftudp.common.quick import new_tuple
 from raftudp.encoding.fields import (
     address,
     array,
@@ -49,7 +50,6 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
     WATCH_WAIT_MS_MAXIMUM,
 )
-from raftudp.quick import new_tuple
 from raftudp.store.commands import CallStatus, Item, Outcome
 from raftudp.wire import client_messages as wire
 from raftudp.wire.client_messages import (

@@ -22,6 +22,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from cryptography.exceptions import InvalidTag
 
+from raftudp.common.quick import new_tuple
 from raftudp.consensus.vocabulary import ANY_INCARNATION, Cluster, ServerId
 from raftudp.encoding.fields import is_name
 from raftudp.errors import EnvelopeError, RaftudpError
@@ -32,7 +33,6 @@ from raftudp.limits import (
     NAME_BYTES_MAXIMUM,
     SENDING_PROCESSES_MAXIMUM,
 )
-from raftudp.quick import new_tuple
 from raftudp.wire.forks import fork_count
 from raftudp.wire.keys import PLAIN_KEY_ID, Checksum, Cipher, KeyRing
 from raftudp.wire.replay_window import new_replay_window

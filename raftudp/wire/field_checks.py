@@ -6,9 +6,9 @@ from collections.abc import Callable
 from operator import call
 from typing import Any, TypeAlias, TypeVar
 
+from raftudp.common.quick import new_tuple
 from raftudp.encoding.fields import array, each, integer, octets
 from raftudp.limits import INTEGER_MAXIMUM
-from raftudp.quick import new_tuple
 
 T = TypeVar("T")
 RecordT = TypeVar("RecordT", bound=tuple[Any, ...])

@@ -17,9 +17,9 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
+from raftudp.common.user_text import unusual_characters, without_mark
 from raftudp.errors import KeyFileError
 from raftudp.limits import SHARED_KEYS_MAXIMUM
-from raftudp.user_text import unusual_characters, without_mark
 
 SHARED_KEY_BYTES: Final = 32
 KEY_ID_BYTES: Final = 4

@@ -11,7 +11,7 @@ from importlib import import_module
 from types import MappingProxyType, ModuleType
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from raftudp.sentences import listed
+from raftudp.common.sentences import listed
 from raftudp_shell.texts import bytes_of, text_of, unescaped
 from raftudp_shell.words import Word, Words, quoted, split
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from raftudp.common.user_text import Undecodable
 from raftudp.limits import MIB
-from raftudp.user_text import Undecodable
 from raftudp_shell.words import open_quote
 
 CHARACTERS_MAXIMUM: Final = 16 * MIB

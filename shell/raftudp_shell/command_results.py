@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from enum import IntEnum
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
-from raftudp.client.json_fields import JsonObject, text_or_base64
+from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
 from raftudp.client.results import ServerReport
 
 if TYPE_CHECKING:

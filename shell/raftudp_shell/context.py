@@ -19,7 +19,7 @@ from raftudp_shell.value_files import ReadInput
 from raftudp_shell.words import split
 
 if TYPE_CHECKING:
-    from raftudp.administration.full_client import Client
+    from raftudp.client.udp_client import Client
     from raftudp.local.process_manager import ProcessManager
     from raftudp_shell.screen import Screen
 

@@ -6,7 +6,7 @@ import time
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
-from raftudp.client.explanation import gather
+from raftudp.client.inspection.explanation import gather
 from raftudp.diagnosis.commands import NEW_MARKER, Places, Prompt
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.judgement import Voters, judge

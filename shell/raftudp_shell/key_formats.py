@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice
 from typing import Any, Final
 
-from raftudp.client.json_fields import bytes_from_json, text_or_base64
+from raftudp.client.inspection.json_fields import bytes_from_json, text_or_base64
 from raftudp.store.commands import Item
 from raftudp_shell import env_format
 from raftudp_shell.arguments import WrongUsage

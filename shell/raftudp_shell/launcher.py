@@ -12,12 +12,12 @@ from collections.abc import Sequence
 from typing import Final, NoReturn
 
 from raftudp.client.calls import TIMEOUT_S
-from raftudp.connection import Connection, find_connection
+from raftudp.common.connection import Connection, find_connection
+from raftudp.common.standard_streams import run_guarded
+from raftudp.common.start import loading
+from raftudp.common.user_text import unusual_characters
 from raftudp.errors import RaftudpError
 from raftudp.limits import TIMEOUT_OPTION_S_MAXIMUM
-from raftudp.standard_streams import run_guarded
-from raftudp.start import loading
-from raftudp.user_text import unusual_characters
 from raftudp_shell.arguments import JSON, CommandCall, WrongUsage, locate, parse, takes_value
 from raftudp_shell.command_results import CommandResult, ExitStatus
 from raftudp_shell.command_table import command_tree

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TypeAlias
 
-from raftudp.client.json_fields import JsonObject
+from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.common.user_text import Undecodable, unusual_characters
 from raftudp.errors import OutcomeUnknown, RaftudpError
-from raftudp.user_text import Undecodable, unusual_characters
 from raftudp_shell.arguments import ArgumentKind, CommandCall, HelpWanted, WrongUsage, locate, parse
 from raftudp_shell.command_lines import is_remark
 from raftudp_shell.command_results import CommandResult, ExitStatus, FailedCommand

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Final
 
-from raftudp.client.json_fields import JsonObject
-from raftudp.client.lock_progress import LOCK_PREFIX
+from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp.client.results import Listing
 from raftudp.store.commands import Item
 from raftudp_shell.command_results import TableLayout
@@ -17,7 +17,7 @@ from raftudp_shell.reserved_keys import is_hidden
 from raftudp_shell.texts import beginning_of, counted, text_of, visible
 
 if TYPE_CHECKING:
-    from raftudp.administration.full_client import Client
+    from raftudp.client.udp_client import Client
 
 TEXTS_JOINED: Final = 1_000
 _LOCKS_NOTE: Final = (

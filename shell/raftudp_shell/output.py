@@ -11,7 +11,7 @@ from itertools import chain
 from threading import Timer
 from typing import TYPE_CHECKING, TextIO
 
-from raftudp.client.json_fields import JsonObject
+from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.errors import RaftudpError
 from raftudp_shell.command_results import (
     CommandResult,

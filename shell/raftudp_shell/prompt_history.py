@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from raftudp.connection import state_directory
+from raftudp.common.connection import state_directory
 
 LINES_MAXIMUM = 1_000
 

@@ -10,7 +10,7 @@ from raftudp.errors import NotDone
 from raftudp_shell.command_results import CommandResult, ExitStatus, FailedCommand
 
 if TYPE_CHECKING:
-    from raftudp.administration.full_client import Client
+    from raftudp.client.udp_client import Client
 
 
 def replacement(client: Client, result: CommandResult | FailedCommand) -> str | None:

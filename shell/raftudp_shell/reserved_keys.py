@@ -4,7 +4,7 @@ begins with theirs.
 
 from __future__ import annotations
 
-from raftudp.client.lock_progress import LOCK_PREFIX
+from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp.errors import NotDone
 from raftudp.limits import SYSTEM_PREFIX
 

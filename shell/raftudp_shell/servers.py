@@ -6,17 +6,17 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from raftudp.client.calls import STATUS_TIMEOUT_S
-from raftudp.client.directory import numbers_in_order
+from raftudp.client.inspection.directory import numbers_in_order
 from raftudp.client.results import ServerReport
+from raftudp.common.user_text import unusual_characters
 from raftudp.diagnosis.failed_request import NO_KEY
 from raftudp.diagnosis.reports import failure_report
 from raftudp.errors import ClientError, NotDone, RaftudpError
-from raftudp.user_text import unusual_characters
 from raftudp.wire.client_messages import StatusAnswer
 from raftudp_shell.arguments import candidates
 
 if TYPE_CHECKING:
-    from raftudp.administration.full_client import Client
+    from raftudp.client.udp_client import Client
     from raftudp.local.process_manager import ProcessManager
 
 _STOPPED, _OUTSIDE = "stopped", "no-member"

@@ -9,10 +9,8 @@ from pathlib import Path
 import click
 
 from raftudp.client.calls import TIMEOUT_S
-from raftudp.connection import Connection
-from raftudp.errors import ClientError, ConfigurationError
-from raftudp.marker.locations import METAVAR
-from raftudp.program import (
+from raftudp.common.connection import Connection
+from raftudp.common.program import (
     SETTINGS,
     examples,
     key_file_option,
@@ -20,6 +18,8 @@ from raftudp.program import (
     some_servers_option,
     timeout_option,
 )
+from raftudp.errors import ClientError, ConfigurationError
+from raftudp.marker.locations import METAVAR
 from raftudp.version import VERSION_MESSAGE, __version__
 from raftudp_shell.entry import EXIT_STATUS_HELP, WrongSettings, client_addresses, reading_options
 from raftudp_shell.shell_session import connect, run_connected

@@ -9,16 +9,16 @@ from contextlib import AbstractContextManager
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
-from raftudp.administration.full_client import Client
 from raftudp.client.calls import TIMEOUT_S
-from raftudp.connection import Connection
+from raftudp.client.udp_client import Client
+from raftudp.common.connection import Connection
+from raftudp.common.start import start_collecting
+from raftudp.common.user_text import Chunks, read_lines
 from raftudp.diagnosis.commands import NOWHERE, Places, Prompt
 from raftudp.diagnosis.environment import places_of, programs_directory
 from raftudp.errors import TextError
-from raftudp.marker.config_map_names import namespace_of
+from raftudp.kubernetes.config_map_names import namespace_of
 from raftudp.network.addresses import parse_named_servers
-from raftudp.start import start_collecting
-from raftudp.user_text import Chunks, read_lines
 from raftudp_shell.command_lines import joined_lines
 from raftudp_shell.command_results import ExitStatus
 from raftudp_shell.command_table import command_tree

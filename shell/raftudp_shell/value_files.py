@@ -8,9 +8,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeAlias
 
+from raftudp.common.user_text import decode
 from raftudp.errors import NotDone, TextError
 from raftudp.limits import VALUE_BYTES_MAXIMUM
-from raftudp.user_text import decode
 
 STANDARD_INPUT = "-"
 ENCODING_ADVICE = "save it as UTF-8, or name its encoding, for example --encoding cp1252"

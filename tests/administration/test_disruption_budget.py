@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.administration.disruption_budget import create_disruption_budget
 from raftudp.cli.disruption_budget import disruption_budget
 from raftudp.errors import ConfigurationError, KubernetesError
+from raftudp.kubernetes.disruption_budget import create_disruption_budget
 from tests.command_runner import CommandRunner
 from tests.network.api_server import ApiServer, running_api_server
 

@@ -11,7 +11,7 @@ from statistics import median
 from unittest.mock import patch
 
 from raftudp import LocalCluster
-from raftudp.client import fast_path
+from raftudp.client.session import fast_path
 
 CALLS = 300
 ROUNDS = 9

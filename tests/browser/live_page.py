@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from playwright.sync_api import Locator, Page, expect
 
 from raftudp import LocalCluster
-from raftudp.dashboard.live_page import live_page
+from raftudp.gateway.dashboard.live_page import live_page
 from raftudp.gateway.local_gateway import LocalGateway
 
 RAFTUDP = (sys.executable, "-m", "raftudp")

@@ -10,8 +10,8 @@ import pytest
 
 from raftudp.cli.dispatch import is_for_shell, program
 from raftudp.cli.main import COMMANDS, main
-from raftudp.connection import recorded
-from raftudp.program import run
+from raftudp.common.connection import recorded
+from raftudp.common.program import run
 from raftudp_shell.shell_program import main as shell_command
 from tests.command_runner import CommandRunner
 
@@ -48,7 +48,7 @@ def test_both_programs_take_the_usual_options(
     told: str,
 ) -> None:
     """`-h` stands for `--help`, of a subcommand too, and nothing else has to be given."""
-    monkeypatch.setattr("raftudp.standard_streams._guard_streams", lambda: None)
+    monkeypatch.setattr("raftudp.common.standard_streams._guard_streams", lambda: None)
     monkeypatch.setattr("sys.argv", ["it", *words])
     with pytest.raises(SystemExit) as ended:
         run(command, "it")
@@ -77,7 +77,7 @@ def test_help_explains_a_subcommand(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     """The shell would take `lock` for the beginning of `locks`."""
-    monkeypatch.setattr("raftudp.standard_streams._guard_streams", lambda: None)
+    monkeypatch.setattr("raftudp.common.standard_streams._guard_streams", lambda: None)
     monkeypatch.setattr("sys.argv", ["raftudp", "help", name])
     with pytest.raises(SystemExit) as ended:
         program()

@@ -12,8 +12,8 @@ import pytest
 
 from raftudp.cli.main import COMMANDS, main
 from raftudp.cli.misspelt_settings import OTHER_OPTIONS, SETTINGS, misspelt_settings
+from raftudp.common.program import variable
 from raftudp.local.ports import ReservedPorts
-from raftudp.program import variable
 from tests.command_runner import CommandRunner
 
 

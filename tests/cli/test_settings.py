@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 import pytest
 
-from raftudp.program import option
+from raftudp.common.program import option
 from tests.command_runner import CommandRunner
 
 

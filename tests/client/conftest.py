@@ -9,8 +9,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from raftudp.client.client_session import Session
-from raftudp.client.fast_path import FastPathSession
+from raftudp.client.session.client_session import Session
+from raftudp.client.session.fast_path import FastPathSession
 from raftudp.network.udp import UdpSocket
 from tests.client.world import World
 from tests.integration.scripted_servers import ScriptedServers

@@ -17,9 +17,9 @@ from types import FrameType
 import pytest
 
 from raftudp import AsyncClient, Client, ClientError, Held, LockLost, NotDone
-from raftudp.client import session_thread
-from raftudp.client.held_lock import Lock
-from raftudp.client.lock_progress import key_of
+from raftudp.client.connection import session_thread
+from raftudp.client.locks.held_lock import Lock
+from raftudp.client.locks.lock_progress import key_of
 from tests.integration.scripted_servers import KEY, ScriptedServers
 
 pytestmark = pytest.mark.timeout(60)

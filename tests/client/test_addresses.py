@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from raftudp.client.server_addresses import LOOK_UP_US, ServerAddresses, parse_servers
+from raftudp.client.connection.server_addresses import LOOK_UP_US, ServerAddresses, parse_servers
 from raftudp.errors import ConfigurationError
 from raftudp.network.addresses import look_up_for
 from raftudp.network.udp import SocketAddress

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.client.comparison import Comparison, ComparisonProgress
+from raftudp.client.inspection.comparison import Comparison, ComparisonProgress
 from raftudp.client.results import ServerReport
 from raftudp.errors import NoAnswer
 from raftudp.wire.client_messages import DigestAnswer

@@ -14,7 +14,7 @@ def last_call():
     except raftudp.NoAnswer:
         os.write(1, b"the client works\\n")
     Link.turn = slow_turn
-    for thread in raftudp.client.session_thread._RUNNING:
+    for thread in raftudp.client.connection.session_thread._RUNNING:
         thread.wake()
     in_turn.wait()
 
@@ -27,7 +27,7 @@ def slow_turn(link):
 
 atexit.register(last_call)  # it runs after the function of raftudp
 import raftudp
-from raftudp.client.link import Link
+from raftudp.client.connection.link import Link
 
 in_turn = threading.Event()
 silent = socket.socket(type=socket.SOCK_DGRAM)

@@ -13,7 +13,7 @@ PROGRAM = """
 import sys
 before = set(sys.modules)
 from raftudp import Client, Item, NotDone, Written
-assert "raftudp.client.link" not in sys.modules
+assert "raftudp.client.connection.link" not in sys.modules
 Client(sys.argv[1]).close()
 print(*set(sys.modules) - before)
 """
@@ -23,7 +23,7 @@ SLOW = {"asyncio", "click", "dataclasses", "importlib.metadata", "logging", "str
 def test_a_client_loads_no_slow_module(silent_server: str) -> None:
     """Together they would double the time of a script that reads one key."""
     loaded = subprocess.check_output([sys.executable, "-c", PROGRAM, silent_server], text=True)
-    assert "raftudp.client.link" in loaded
+    assert "raftudp.client.connection.link" in loaded
     assert not SLOW.intersection(loaded.split())
 
 

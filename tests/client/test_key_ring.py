@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client
-from raftudp.client import key_file
-from raftudp.client.key_file import CHECK_US, ClientKeys, key_ring
+from raftudp.client.connection import key_file
+from raftudp.client.connection.key_file import CHECK_US, ClientKeys, key_ring
 from raftudp.errors import ConfigurationError
 from raftudp.runtime.configuration import read_keys
 from raftudp.wire.envelope import KeyRing

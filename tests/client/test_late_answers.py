@@ -9,7 +9,7 @@ import pytest
 from raftudp.client import calls
 from raftudp.client.requests import Get
 from raftudp.client.results import Deleted, Found, Swapped, Written
-from raftudp.client.roster import Source
+from raftudp.client.session.roster import Source
 from raftudp.errors import ClientError
 from raftudp.store.commands import CompareAndSet, Delete, Put
 from tests.client.world import CLUSTER, MS, World

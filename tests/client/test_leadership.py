@@ -5,9 +5,9 @@ from __future__ import annotations
 from itertools import count
 from random import Random
 
-from raftudp.client.leadership import ASKED_AT_A_TIME, LeaderSearch
-from raftudp.client.roster import KnownServer, Roster, Source
-from raftudp.client.timers import Timers
+from raftudp.client.session.leadership import ASKED_AT_A_TIME, LeaderSearch
+from raftudp.client.session.roster import KnownServer, Roster, Source
+from raftudp.client.session.timers import Timers
 from raftudp.consensus.vocabulary import ServerId
 from raftudp.wire.client_messages import Hello, HelloAnswer, LeaderHint, RefusalReason
 from tests.client.world import CLUSTER, MS, NOBODY, SECOND

@@ -8,11 +8,11 @@ from contextlib import closing
 import pytest
 
 from raftudp.client.calls import get, put
-from raftudp.client.client_session import Completion
-from raftudp.client.link import READS_AT_A_TIME, WRITES_AT_A_TIME, Link
+from raftudp.client.connection.link import READS_AT_A_TIME, WRITES_AT_A_TIME, Link
 from raftudp.client.requests import Operation
 from raftudp.client.results import Found, Written
-from raftudp.clock import monotonic_us
+from raftudp.client.session.client_session import Completion
+from raftudp.common.clock import monotonic_us
 from raftudp.diagnosis.environment import places_of
 from tests.integration.scripted_servers import KEY, ScriptedServers
 

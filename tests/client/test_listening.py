@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 
-from raftudp.client.listening import listening
+from raftudp.client.connection.listening import listening
 
 
 def test_listening() -> None:

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from raftudp import AsyncClient, Client, InvalidRequest, LockHeld, LockLost
-from raftudp.client.lock_progress import key_of
+from raftudp.client.locks.lock_progress import key_of
 from tests.integration.scripted_servers import KEY, ScriptedServers
 
 pytestmark = pytest.mark.timeout(60)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftudp.client import calls
-from raftudp.client.lock_progress import key_of
+from raftudp.client.locks.lock_progress import key_of
 from raftudp.client.requests import Get, Operation, Release
 from raftudp.client.results import Swapped, Transacted
 from raftudp.encoding.records import encode_command

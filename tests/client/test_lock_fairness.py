@@ -10,8 +10,8 @@ from random import Random
 
 import pytest
 
-from raftudp.client.lock_progress import LockProgress, key_of
-from raftudp.client.own_locks import PAUSE_US, TURN_US, OwnLocks
+from raftudp.client.locks.lock_progress import LockProgress, key_of
+from raftudp.client.locks.own_locks import PAUSE_US, TURN_US, OwnLocks
 from raftudp.client.requests import Get, Operation, ReadChanges
 from raftudp.client.results import Changes, Found, Swapped, Value
 from raftudp.encoding.changes import decode_changes

@@ -9,9 +9,9 @@ from random import Random
 import pytest
 
 from raftudp.client import calls
-from raftudp.client.held_lock import Held, Lock
-from raftudp.client.lock_attempt import ATTEMPT_S, CLOCK_TOLERANCE_S, LockAttempt, LockWanted
-from raftudp.client.lock_progress import (
+from raftudp.client.locks.held_lock import Held, Lock
+from raftudp.client.locks.lock_attempt import ATTEMPT_S, CLOCK_TOLERANCE_S, LockAttempt, LockWanted
+from raftudp.client.locks.lock_progress import (
     SPREAD_US_MAXIMUM,
     SPREAD_US_MINIMUM,
     Holder,
@@ -20,7 +20,8 @@ from raftudp.client.lock_progress import (
     holder_of,
     key_of,
 )
-from raftudp.client.own_locks import OwnLocks
+from raftudp.client.locks.new_lock import new_lock
+from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import Get, ReadChanges, Release
 from raftudp.client.results import Changes, Deleted, Found, Renewed, Swapped, Transacted
 from raftudp.consensus.vocabulary import Cluster
@@ -309,7 +310,7 @@ def test_a_lock_with_a_hold_is_not_released_before() -> None:
 
 def wanted(own_locks: OwnLocks, *, waits: bool, timeout_s: float = 10) -> LockWanted:
     def start() -> LockProgress:
-        return calls.lock("nightly", 10, None)
+        return new_lock("nightly", 10, None)
 
     return LockWanted("nightly", start, lambda: CLUSTER, timeout_s, own_locks, waits)
 
@@ -342,7 +343,7 @@ def test_an_error_says_who_holds_the_lock() -> None:
 
 def test_an_error_counts_the_missed_releases() -> None:
     """So it does not say that one client held the lock all the time."""
-    lock = calls.lock("nightly", 10, None)
+    lock = new_lock("nightly", 10, None)
     attempt = attempt_at(lock, 30)
     lock.next_request(0, CLUSTER)
     lock.receive(Swapped(False, 10, ""), 0)
@@ -358,8 +359,8 @@ def test_an_error_counts_the_missed_releases() -> None:
 
 def test_the_last_attempt_is_not_given_up_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise the lock could be taken by a client that does not know it."""
-    monkeypatch.setattr("raftudp.client.lock_attempt.boot_us", lambda: SECOND)
-    lock = calls.lock("nightly", 10, None)
+    monkeypatch.setattr("raftudp.client.locks.lock_attempt.boot_us", lambda: SECOND)
+    lock = new_lock("nightly", 10, None)
     attempt = attempt_at(lock, ATTEMPT_S / 2)
     assert attempt.next()[0] < ATTEMPT_S
     lock.receive(Swapped(False, 10, ""), SECOND)
@@ -372,7 +373,7 @@ def test_the_last_attempt_is_not_given_up_at_once(monkeypatch: pytest.MonkeyPatc
 def test_no_time_left_is_not_the_fault_of_the_servers() -> None:
     """A client that waited until the end may send its last request too late for an answer."""
     no_answer = NoAnswer("no server answered", "silent")
-    lock = calls.lock("nightly", 10, None)
+    lock = new_lock("nightly", 10, None)
     attempt = attempt_at(lock, CLOCK_TOLERANCE_S / 2)
     with pytest.raises(NoAnswer):
         attempt.take(no_answer)
@@ -401,15 +402,15 @@ def test_names_and_owners_are_limited() -> None:
     for wrong in (longest + "n", "", None, 5):
         with pytest.raises(InvalidRequest, match="name of a lock"):
             key_of(wrong)
-    calls.lock("n", 10, "o" * OWNER_BYTES_MAXIMUM)
+    new_lock("n", 10, "o" * OWNER_BYTES_MAXIMUM)
     with pytest.raises(InvalidRequest, match=f"at most {OWNER_BYTES_MAXIMUM} bytes"):
-        calls.lock("n", 10, "o" * (OWNER_BYTES_MAXIMUM + 1))
+        new_lock("n", 10, "o" * (OWNER_BYTES_MAXIMUM + 1))
     for ttl in (0.999, 0, -1, float("inf"), True, "5"):
         with pytest.raises(InvalidRequest, match="ttl is a number of seconds"):
-            calls.lock("n", ttl, None)  # type: ignore[arg-type]  # on purpose
+            new_lock("n", ttl, None)  # type: ignore[arg-type]  # on purpose
     for hold in (-1, float("inf"), float("nan"), True, "5"):
         with pytest.raises(InvalidRequest, match="hold is a number of seconds"):
-            calls.lock("n", 10, None, hold)  # type: ignore[arg-type]  # on purpose
+            new_lock("n", 10, None, hold)  # type: ignore[arg-type]  # on purpose
 
 
 @pytest.mark.parametrize("value", [b"", b"x", b"-1 x", b" x", "\u0663 x".encode()])

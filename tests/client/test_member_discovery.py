@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from raftudp.client.member_discovery import ENOUGH_SERVERS
 from raftudp.client.requests import Get
 from raftudp.client.results import Found, Written
+from raftudp.client.session.member_discovery import ENOUGH_SERVERS
 from raftudp.store.commands import Put
 from raftudp.wire.client_messages import Status
 from tests.client.world import SECOND, World, expect

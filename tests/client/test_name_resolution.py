@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from raftudp import Client, NoAnswer, NotDone
-from raftudp.client import link
+from raftudp.client.connection import link
 from raftudp.network.addresses import LookUp, look_up_for
 from raftudp.network.udp import SocketAddress
 from tests.integration.scripted_servers import KEY, ScriptedServers

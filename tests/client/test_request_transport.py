@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from random import Random
 
-from raftudp.client.request_transport import GAP_PAUSE_US, UNANSWERED_MAXIMUM, RequestTransport
-from raftudp.client.timers import Timers
+from raftudp.client.session.request_transport import (
+    GAP_PAUSE_US,
+    UNANSWERED_MAXIMUM,
+    RequestTransport,
+)
+from raftudp.client.session.timers import Timers
 from raftudp.limits import BODY_BYTES_MINIMUM, PART_BYTES_OVERHEAD
 from raftudp.wire.client_messages import Part, PartsReceived, Write
 from raftudp.wire.codec import decode_request, encode_request

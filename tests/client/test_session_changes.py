@@ -6,7 +6,7 @@ import pytest
 
 from raftudp.client.requests import ReadChanges
 from raftudp.client.results import Changes, Listing, Written
-from raftudp.client.watch_progress import WatchProgress
+from raftudp.client.watches.watch_progress import WatchProgress
 from raftudp.errors import ChangesLost, DecodeError, NoAnswer, NotDone
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp.store.change_history import KeyChange

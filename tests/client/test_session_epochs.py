@@ -7,7 +7,7 @@ from __future__ import annotations
 import pytest
 
 from raftudp.client import calls
-from raftudp.client.lock_progress import key_of
+from raftudp.client.locks.lock_progress import key_of
 from raftudp.client.requests import Get, ListKeys, Operation, Question
 from raftudp.client.results import Found, Listing, Swapped, Transacted, Written
 from raftudp.consensus.vocabulary import Cluster

@@ -11,10 +11,10 @@ from itertools import count, product
 import pytest
 
 from raftudp.client import calls
-from raftudp.client.refusals import TEXTS
 from raftudp.client.requests import Get, Question
 from raftudp.client.results import Found, Written
-from raftudp.client.roster import Condition, Roster, Source
+from raftudp.client.session.refusals import TEXTS
+from raftudp.client.session.roster import Condition, Roster, Source
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.encoding.records import decode_command
 from raftudp.errors import (

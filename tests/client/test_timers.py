@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.client.timers import RETRY_US_MAXIMUM, RETRY_US_MINIMUM, Deadlines, RoundTrips
+from raftudp.client.session.timers import RETRY_US_MAXIMUM, RETRY_US_MINIMUM, Deadlines, RoundTrips
 
 STEPS = st.lists(st.tuples(st.sampled_from(["add", "remove", "pass"]), st.integers(0, 20)))
 

@@ -6,7 +6,7 @@ import pytest
 
 from raftudp.client.requests import ListKeys, ReadChanges
 from raftudp.client.results import Change, Changes, Listing
-from raftudp.client.watch_progress import (
+from raftudp.client.watches.watch_progress import (
     STARTS_MAXIMUM,
     WAIT_MS,
     Position,

@@ -12,11 +12,11 @@ from random import Random
 from typing import Any, TypeVar
 
 from raftudp import Rejected
-from raftudp.client.client_session import Session
-from raftudp.client.fast_path import FastPathSession
 from raftudp.client.requests import Operation
 from raftudp.client.results import Value, Written
-from raftudp.client.roster import Source
+from raftudp.client.session.client_session import Session
+from raftudp.client.session.fast_path import FastPathSession
+from raftudp.client.session.roster import Source
 from raftudp.consensus.vocabulary import Cluster, Membership, ServerId, Slot
 from raftudp.diagnosis.commands import Places
 from raftudp.encoding.changes import encode_changes

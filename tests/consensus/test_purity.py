@@ -39,8 +39,7 @@ SHARED = {
     "raftudp.errors",
     "raftudp.feature_level",
     "raftudp.limits",
-    "raftudp.quick",
-    "raftudp.untracked",
+    "raftudp.common.quick",
     *(f"raftudp.machines.{path.stem}" for path in MACHINES),
 }
 FORBIDDEN_CALLS = {
@@ -106,6 +105,8 @@ def test_nothing_impure_is_imported(path: Path) -> None:
             # The native module does the same as the Python code of the store.
             is_native = (path.parent.name, module, name) == ("store", "raftudp", "native")
             assert is_native or module in {own, *SHARED} or module.startswith(f"{own}.")
+        elif name_of(path) == "store/untracked.py":  # it changes no result, only the collector
+            assert module in {"__future__", "ctypes", "sys"}
         else:
             assert module.split(".")[0] in ALLOWED_MODULES, module
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from raftudp.consensus.vocabulary import NO_MEMBERSHIP
-from raftudp.dashboard import recorder as module
-from raftudp.dashboard.recorder import Recorder
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.reports import ServerReport
+from raftudp.gateway.dashboard import recorder as module
+from raftudp.gateway.dashboard.recorder import Recorder
 from raftudp.timeline.lanes import spans
 from raftudp.timeline.story import story
 from raftudp.wire.client_messages import HistoryAnswer, LeaderHint, PastEvent, StatusAnswer

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from raftudp.client.directory import Directory
+from raftudp.client.inspection.directory import Directory
 from raftudp.client.results import Reported, ServerReport
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Membership
 from raftudp.diagnosis.advice import UNRESOLVED
 from raftudp.diagnosis.commands import Places, Prompt
 from raftudp.errors import FoundingError, NameNotResolved, NoAnswer
+from raftudp.kubernetes.replica_pods import NOT_STARTED, StuckPod
 from raftudp.local.process_failure import ProcessFailure
 from raftudp.marker.content import MarkerContent, MarkerState
-from raftudp.network.replica_pods import NOT_STARTED, StuckPod
 from raftudp.wire import client_messages as wire
 from tests.shell.fakes import ADDRESSES, CLUSTER, MEMBERSHIP, FakeCluster, FakeProcessManager
 

@@ -8,7 +8,7 @@ from itertools import combinations_with_replacement, product
 
 import pytest
 
-from raftudp.client.roster import Roster
+from raftudp.client.session.roster import Roster
 from raftudp.diagnosis.evidence import Evidence, LocalProcesses
 from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.plans import InitAfterLoss, Recover, SkipIndex, Wipe
@@ -97,9 +97,9 @@ def test_a_name_that_runs_twice() -> None:
 FIRST_ERROR = """
 import sys
 before = set(sys.modules)
-import raftudp.client.link
+import raftudp.client.connection.link
 from raftudp import Client
-from raftudp.client.roster import Roster
+from raftudp.client.session.roster import Roster
 print(*set(sys.modules) - before)
 assert Roster(("a:1",)).explain(0).finding.cause == "no-answer"
 print(*set(sys.modules) - before)

@@ -19,8 +19,8 @@ from raftudp.administration.cluster_creation import (
     replace_lost_cluster,
 )
 from raftudp.administration.quorum_recovery import Recovered, recover
-from raftudp.client import explanation
-from raftudp.client.roster import Roster, Source
+from raftudp.client.inspection import explanation
+from raftudp.client.session.roster import Roster, Source
 from raftudp.consensus.vocabulary import ServerId
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.own_state import LEADER_MISSED_US, OwnStateJudge

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftudp.client.requests import Administer, Get, ListKeys
-from raftudp.client.roster import Source
+from raftudp.client.session.roster import Source
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.errors import DecodeError
 from raftudp.store.commands import Put

@@ -13,7 +13,7 @@ import time
 from typing import Final
 
 from raftudp import Client, ClientError
-from raftudp.clock import boot_us
+from raftudp.common.clock import boot_us
 
 TTL_S: Final = 2.0
 LONGEST_USE_S: Final = 3.0

@@ -24,7 +24,7 @@ SIMULATE = "raftudp simulate --seeds 1 --seconds 1 --jobs 1"
 INTERRUPTED = """
 import os, sys, threading, time
 import click
-from raftudp.program import run
+from raftudp.common.program import run
 
 def compute():
     while True:

@@ -28,8 +28,8 @@ from raftudp import (
     OutcomeUnknown,
 )
 from raftudp.client import calls
+from raftudp.client.connection.session_thread import ResultQueue
 from raftudp.client.requests import ConditionalChange, Get, Operation
-from raftudp.client.session_thread import ResultQueue
 from raftudp.consensus.vocabulary import ServerId
 from raftudp.limits import MIB
 from raftudp.store.commands import Delete

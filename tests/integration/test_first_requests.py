@@ -8,7 +8,7 @@ from unittest.mock import patch
 import pytest
 
 from raftudp import Client, LocalCluster, NotDone
-from raftudp.client.request_transport import RequestTransport
+from raftudp.client.session.request_transport import RequestTransport
 from raftudp.wire.client_messages import ChallengeRequest, Write
 from raftudp.wire.keys import application_key_text
 from tests.integration.replicas import TIMEOUT_S

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from raftudp import Client, LocalCluster
-from raftudp.connection import recorded
+from raftudp.common.connection import recorded
 from tests.integration.replicas import ROOT, TIMEOUT_S, clean_environment, until_timeout
 
 pytestmark = pytest.mark.timeout(300)

@@ -14,7 +14,7 @@ import pexpect
 import pytest
 
 from raftudp import LocalCluster
-from raftudp.connection import recorded
+from raftudp.common.connection import recorded
 
 DEADLINE_S = 50
 ODD_KEY = "user:1 it's $(echo x),*=é!"
@@ -110,7 +110,7 @@ def test_a_read_loads_only_what_it_needs(up: None, program: str) -> None:
     assert done.returncode == 0 and "cbor2" in loaded
     assert not loaded & {"click", "rich", "readline", "raftudp.local"}
     of_administration = {name for name in loaded if name.startswith("raftudp.administration.")}
-    assert of_administration <= {"raftudp.administration.full_client"}, "it defines Client"
+    assert of_administration <= {"raftudp.client.udp_client"}, "it defines Client"
     assert not loaded & {"asyncio", "raftudp.version", "raftudp.consensus.server"}
     assert not loaded & {"dataclasses", "importlib.metadata", "json", "logging", "structlog"}
 

@@ -13,7 +13,7 @@ import pytest
 
 import raftudp
 from raftudp import LocalCluster, NotDone, RaftudpError
-from raftudp.client.request_transport import RequestTransport
+from raftudp.client.session.request_transport import RequestTransport
 from raftudp.wire.client_messages import ChallengeRequest, Write
 from tests.integration.up_process import run_up
 

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.full_client import Client
+from raftudp.client.udp_client import Client
 from raftudp.errors import RaftudpError
 from raftudp.local.kept_directory import KeptDirectory
 from raftudp.local.local_cluster import LocalCluster

@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 
 from raftudp.errors import KubernetesError
-from raftudp.limits import KUBERNETES_ANSWER_BYTES_MAXIMUM
-from raftudp.network.kubernetes_api import (
+from raftudp.kubernetes.api import (
     DELETED,
     KubernetesApi,
     ObjectEvent,
     namespace_of_this_pod,
     object_path,
 )
+from raftudp.limits import KUBERNETES_ANSWER_BYTES_MAXIMUM
 from tests.network.api_server import (
     ADDRESS,
     ApiServer,

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from raftudp.network.replica_pods import pod_state, remove_stuck
+from raftudp.kubernetes.replica_pods import pod_state, remove_stuck
 from tests.network.api_server import ApiServer, running_api_server
 
 SET = "/apis/apps/v1/namespaces/here/statefulsets/ss"

@@ -7,7 +7,7 @@ from typing import get_args
 import pytest
 
 from raftudp.administration.restore import LOCK
-from raftudp.client.lock_progress import LOCK_PREFIX
+from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp.limits import KEY_BYTES_MAXIMUM, SYSTEM_PREFIX
 from raftudp.store import commands as c
 from raftudp.wire import client_messages as w

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from structlog.testing import capture_logs
 
-from raftudp.access.tokens import record_key
+from raftudp.gateway.access.tokens import record_key
 from raftudp.runtime.telemetry import LINES_PER_SECOND, Telemetry
 from raftudp.store.commands import CompareAndSet, Delete, Put, Transaction
 from tests.replica.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.client.key_file import key_ring
+from raftudp.client.connection.key_file import key_ring
 from raftudp.errors import ConfigurationError
 from raftudp.limits import (
     DATAGRAM_BYTES_LOOPBACK,

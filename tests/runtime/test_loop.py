@@ -17,7 +17,7 @@ from structlog.testing import capture_logs
 
 from raftudp.cli.keygen import keygen
 from raftudp.cli.serve import serve
-from raftudp.clock import monotonic_us
+from raftudp.common.clock import monotonic_us
 from raftudp.consensus.recovered import RecoveredState
 from raftudp.consensus.server import Server, ServerConfiguration
 from raftudp.consensus.vocabulary import (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.client import explanation
+from raftudp.client.inspection import explanation
 
 
 @pytest.fixture(autouse=True)

@@ -16,8 +16,8 @@ import pytest
 from raftudp.administration.administrative_command import Confirm
 from raftudp.administration.cluster_creation import CreatedCluster
 from raftudp.administration.quorum_recovery import Recovered
-from raftudp.client.comparison import Comparison, ServerDigest
-from raftudp.client.data_use import DataUse
+from raftudp.client.inspection.comparison import Comparison, ServerDigest
+from raftudp.client.inspection.data_use import DataUse
 from raftudp.client.results import (
     Change,
     Deleted,

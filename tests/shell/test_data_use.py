@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.client.data_use import DataUse
+from raftudp.client.inspection.data_use import DataUse
 from tests.shell.fakes import Captured, FakeCluster, printed, printed_json, run
 
 MIB = 1024**2

@@ -6,7 +6,7 @@ from textwrap import dedent
 
 import pytest
 
-from raftudp.client.lock_progress import key_of
+from raftudp.client.locks.lock_progress import key_of
 from raftudp.store.commands import Item
 from raftudp_shell.command_results import ExitStatus, TableLayout
 from raftudp_shell.long_results import item_texts

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from raftudp.client.roster import Roster
+from raftudp.client.session.roster import Roster
 from raftudp.diagnosis.advice import QUORUM_LOST
 from raftudp.diagnosis.commands import Places, Prompt
 from raftudp.diagnosis.failed_request import Condition

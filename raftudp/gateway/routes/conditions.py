@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 
 from starlette.requests import Request
 
-from raftudp.client.watch_progress import Position, position_from
+from raftudp.client.watches.watch_progress import Position, position_from
 from raftudp.errors import InvalidRequest
 from raftudp.gateway.caller import Caller, ConditionFailed
 from raftudp.gateway.responses import HttpError

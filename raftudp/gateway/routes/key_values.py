@@ -7,7 +7,7 @@ from typing import Final
 from starlette.requests import Request
 from starlette.responses import Response
 
-from raftudp.client.json_fields import item_fields
+from raftudp.client.inspection.json_fields import item_fields
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.request_input import Query, path_after, read_body
 from raftudp.gateway.responses import DONE, HttpError, json_response, quoted, value_response

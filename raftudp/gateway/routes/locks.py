@@ -8,8 +8,8 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from raftudp.client.calls import LOCK_TTL_S
-from raftudp.client.json_fields import lock_fields
-from raftudp.client.lock_progress import Holder
+from raftudp.client.inspection.json_fields import lock_fields
+from raftudp.client.locks.lock_progress import Holder
 from raftudp.gateway.caller import Caller, LockClaim
 from raftudp.gateway.request_input import Query, path_after, read_body, while_connected
 from raftudp.gateway.responses import DONE, HttpError, json_response

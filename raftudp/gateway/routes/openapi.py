@@ -8,8 +8,8 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from raftudp import limits
-from raftudp.access.rights import Right
-from raftudp.client.json_fields import JsonObject
+from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.gateway.access.rights import Right
 from raftudp.gateway.responses import DONE, EVENT_STREAM, NOT_DONE, UNKNOWN, json_response
 from raftudp.gateway.routing import WithoutToken, route
 from raftudp.version import __version__

@@ -7,7 +7,7 @@ from typing import Final
 from starlette.requests import Request
 from starlette.responses import Response
 
-from raftudp.access.rights import Right
+from raftudp.gateway.access.rights import Right
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.gateway_settings import sign_in_url
 from raftudp.gateway.request_input import Query, json_body, require_known

@@ -7,8 +7,8 @@ from typing import Final
 from starlette.requests import Request
 from starlette.responses import Response
 
-from raftudp.access.rights import Right
-from raftudp.client.json_fields import status_fields, why_fields
+from raftudp.client.inspection.json_fields import status_fields, why_fields
+from raftudp.gateway.access.rights import Right
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.request_input import Query
 from raftudp.gateway.responses import json_response

@@ -7,7 +7,7 @@ from typing import Any, Final
 from starlette.requests import Request
 from starlette.responses import Response
 
-from raftudp.client.json_fields import bytes_from_json
+from raftudp.client.inspection.json_fields import bytes_from_json
 from raftudp.gateway.caller import Caller, LockClaim
 from raftudp.gateway.request_input import Query, json_body, require_known
 from raftudp.gateway.responses import DONE, HttpError, json_response, quoted

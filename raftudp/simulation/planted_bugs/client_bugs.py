@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from raftudp.client import writes as client_writes
-from raftudp.client.administrative_requests import PendingAction, _FinalRefusal
-from raftudp.client.feature_gate import FeatureGate
-from raftudp.client.writes import PendingWrite
+from raftudp.client.session import writes as client_writes
+from raftudp.client.session.administrative_requests import PendingAction, _FinalRefusal
+from raftudp.client.session.feature_gate import FeatureGate
+from raftudp.client.session.writes import PendingWrite
 from raftudp.consensus import levels
 from raftudp.consensus.outputs import Proposal, ReadGrant, Refusal
 from raftudp.consensus.server import Server

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftudp.client.lock_progress import LockProgress
+from raftudp.client.locks.lock_progress import LockProgress
 from raftudp.client.results import Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.replica.lease_expiry import LeaseExpiry

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from raftudp.client.change_requests import PendingChanges
-from raftudp.client.pending import PendingRequest
 from raftudp.client.requests import ListKeys
 from raftudp.client.results import Changes, Listing
-from raftudp.client.watch_progress import WatchProgress, WatchStep
+from raftudp.client.session.change_requests import PendingChanges
+from raftudp.client.session.pending import PendingRequest
+from raftudp.client.watches.watch_progress import WatchProgress, WatchStep
 from raftudp.errors import ClientError
 from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
 from raftudp.simulation.schedules import part_schedules

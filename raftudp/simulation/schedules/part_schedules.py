@@ -6,7 +6,7 @@ from random import Random
 
 from raftudp.client.requests import ListKeys
 from raftudp.client.results import Listing
-from raftudp.client.watch_progress import WatchProgress
+from raftudp.client.watches.watch_progress import WatchProgress
 from raftudp.consensus.outputs import Outputs
 from raftudp.disk.log_file import segment_name
 from raftudp.disk.log_records import writing_of

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from raftudp.client.comparison import Comparison
-from raftudp.client.json_fields import JsonObject
+from raftudp.client.inspection.comparison import Comparison
+from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.judgement import differing_machines

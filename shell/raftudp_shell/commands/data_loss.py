@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from raftudp.client.json_fields import JsonObject
+from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.common.sentences import Names
+from raftudp.common.user_text import split_list
 from raftudp.diagnosis import advice, commands
 from raftudp.diagnosis.commands import (
     INIT,
@@ -17,8 +19,6 @@ from raftudp.diagnosis.commands import (
 from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.plans import Wipe
 from raftudp.errors import NotDone
-from raftudp.sentences import Names
-from raftudp.user_text import split_list
 from raftudp_shell.arguments import YES, WrongUsage
 from raftudp_shell.command_results import (
     DONE,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from itertools import chain
 
-from raftudp.client.json_fields import JsonObject, lock_fields
-from raftudp.client.lock_progress import LOCK_PREFIX, holder_of
+from raftudp.client.inspection.json_fields import JsonObject, lock_fields
+from raftudp.client.locks.lock_progress import LOCK_PREFIX, holder_of
 from raftudp_shell.command_results import CommandResult, FailedCommand, LongResult, TableLayout
 from raftudp_shell.context import CommandContext
 from raftudp_shell.item_table import table_texts

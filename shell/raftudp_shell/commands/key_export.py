@@ -7,7 +7,7 @@ import tempfile
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from raftudp.client.json_fields import JsonObject
+from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.errors import NotDone, RaftudpError
 from raftudp.store.commands import Item
 from raftudp_shell.command_results import CommandResult, FailedCommand, LongResult

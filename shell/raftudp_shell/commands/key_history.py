@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
-from raftudp.client.json_fields import JsonObject, item_fields, text_or_base64
+from raftudp.client.inspection.json_fields import JsonObject, item_fields, text_or_base64
 from raftudp.client.results import Change, Listing
-from raftudp.client.watch_progress import position_from
+from raftudp.client.watches.watch_progress import position_from
 from raftudp.errors import ChangesLost, NotDone
 from raftudp.limits import HISTORY_BLOCK_CHANGES
 from raftudp_shell.arguments import CommandCall, WrongUsage
@@ -29,7 +29,7 @@ from raftudp_shell.reserved_keys import check_printable
 from raftudp_shell.texts import beginning_of, bytes_of, read_command, typed_key, visible
 
 if TYPE_CHECKING:
-    from raftudp.administration.full_client import Client
+    from raftudp.client.udp_client import Client
 
 
 class KeyHistory(NamedTuple):

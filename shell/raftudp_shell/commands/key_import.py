@@ -6,12 +6,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
 from raftudp.administration.backup_file import FIRST_BYTES
-from raftudp.client.json_fields import JsonObject
+from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.requests import ConditionalChange
+from raftudp.common.sizes import size_text
+from raftudp.common.user_text import decode, is_encoding
 from raftudp.errors import NotDone, TextError
 from raftudp.limits import IMPORT_BYTES_MAXIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
-from raftudp.sizes import size_text
-from raftudp.user_text import decode, is_encoding
 from raftudp_shell.arguments import CommandCall, WrongUsage
 from raftudp_shell.command_results import DONE, NOT_DONE, CommandResult, FailedCommand
 from raftudp_shell.context import CommandContext
@@ -23,7 +23,7 @@ from raftudp_shell.value_files import ENCODING_ADVICE, STANDARD_INPUT, read_file
 from raftudp_shell.words import quoted
 
 if TYPE_CHECKING:
-    from raftudp.administration.full_client import Client
+    from raftudp.client.udp_client import Client
 
 _COUNTS: Final = ("added", "changed", "unchanged")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from raftudp.client.json_fields import JsonObject, item_fields, text_or_base64
+from raftudp.client.inspection.json_fields import JsonObject, item_fields, text_or_base64
 from raftudp_shell.arguments import WrongUsage
 from raftudp_shell.command_results import (
     DONE,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from raftudp.client.json_fields import JsonObject, change_fields
+from raftudp.client.inspection.json_fields import JsonObject, change_fields
 from raftudp.client.results import Change, Listing
-from raftudp.client.watch_progress import Position
+from raftudp.client.watches.watch_progress import Position
 from raftudp_shell.arguments import WrongUsage
 from raftudp_shell.command_results import CommandResult, FailedCommand, LongResult
 from raftudp_shell.context import CommandContext

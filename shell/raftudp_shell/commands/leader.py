@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from typing import NamedTuple
 
-from raftudp.client.json_fields import JsonObject
+from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import ServerReport
 from raftudp.errors import NotDone, OutcomeUnknown
 from raftudp_shell.command_results import CommandResult, FailedCommand, failed_action, server_action

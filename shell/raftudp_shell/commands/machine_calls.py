@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftudp.client.json_fields import JsonObject, text_or_base64
+from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
 from raftudp_shell.arguments import CommandCall
 from raftudp_shell.command_results import DONE, CommandResult, FailedCommand, Unwrapped
 from raftudp_shell.commands.single_key import given_value

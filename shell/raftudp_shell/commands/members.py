@@ -8,8 +8,8 @@ from dataclasses import dataclass
 
 from rich.table import Table
 
-from raftudp.client.directory import numbers_in_order
-from raftudp.client.json_fields import JsonObject
+from raftudp.client.inspection.directory import numbers_in_order
+from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import ServerReport
 from raftudp.consensus.vocabulary import Slot
 from raftudp.diagnosis.advice import START_WITH_DISK, WOULD_BE_FEW
@@ -23,7 +23,7 @@ from raftudp.diagnosis.commands import (
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.judgement import SAFE_MEMBERS, tolerated_failures
 from raftudp.errors import NotDone
-from raftudp.network.kubernetes_api import HOST_VARIABLE
+from raftudp.kubernetes.api import HOST_VARIABLE
 from raftudp.wire.client_messages import StatusAnswer
 from raftudp_shell.command_results import CommandResult, FailedCommand, failed_action, server_action
 from raftudp_shell.context import CommandContext

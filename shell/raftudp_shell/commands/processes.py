@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from raftudp.client.results import ServerReport
+from raftudp.common.sentences import listed
 from raftudp.diagnosis.advice import WOULD_STOP
 from raftudp.diagnosis.commands import start_command
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.plans import Wipe
 from raftudp.errors import NotDone, OutcomeUnknown
-from raftudp.sentences import listed
 from raftudp_shell.command_results import CommandResult, failed_action, server_action
 from raftudp_shell.commands.members import is_kubernetes
 from raftudp_shell.context import CommandContext

@@ -6,8 +6,8 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from raftudp.client.data_use import DataUse, data_use
-from raftudp.client.json_fields import JsonObject, milliseconds, status_fields
+from raftudp.client.inspection.data_use import DataUse, data_use
+from raftudp.client.inspection.json_fields import JsonObject, milliseconds, status_fields
 from raftudp.client.results import ServerReport
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import Evidence

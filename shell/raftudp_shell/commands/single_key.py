@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from raftudp.client.json_fields import JsonObject
-from raftudp.durations import parse_duration
+from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.common.durations import parse_duration
 from raftudp_shell.arguments import CommandCall, WrongUsage
 from raftudp_shell.command_results import (
     DONE,

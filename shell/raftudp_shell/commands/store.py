@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from raftudp.client.json_fields import JsonObject, item_fields
+from raftudp.client.inspection.json_fields import JsonObject, item_fields
 from raftudp.client.results import ServerReport
 from raftudp.errors import NotDone, RaftudpError
 from raftudp.wire.client_messages import StatusAnswer

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.client.explanation import investigate
-from raftudp.client.json_fields import JsonObject, why_fields
+from raftudp.client.inspection.explanation import investigate
+from raftudp.client.inspection.json_fields import JsonObject, why_fields
 from raftudp.diagnosis.commands import ANOTHER_TERMINAL
 from raftudp.diagnosis.finding import for_prompt
 from raftudp.diagnosis.judgement import judge

@@ -13,7 +13,7 @@ from http.client import HTTPConnection, HTTPMessage, HTTPResponse
 from typing import Any, NamedTuple
 
 from raftudp import LocalCluster
-from raftudp.access.token_file import create_token_file, read_token_file
+from raftudp.gateway.access.token_file import create_token_file, read_token_file
 from tests.integration.replicas import free_ports
 
 TIMEOUT_S = 60

@@ -19,9 +19,9 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from raftudp import LocalCluster
-from raftudp.access.token_file import read_token_file
 from raftudp.cli.http import http as command
 from raftudp.cli.keygen import keygen
+from raftudp.gateway.access.token_file import read_token_file
 from raftudp.gateway.local_gateway import LocalGateway
 from raftudp.wire.keys import application_key_text
 from tests.command_runner import CommandRunner

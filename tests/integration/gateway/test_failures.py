@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from raftudp import LocalCluster
-from raftudp.access.management import add_token, rights_from
+from raftudp.gateway.access.management import add_token, rights_from
 from tests.integration.gateway.callers import Http, gateway_process, until
 
 

@@ -10,10 +10,10 @@ from itertools import islice
 import pytest
 
 from raftudp import Client, LocalCluster
-from raftudp.access.tokens import hash_of, record_key
 from raftudp.administration.restore import LOCK
 from raftudp.cli.access import access as command
 from raftudp.gateway import sign_in
+from raftudp.gateway.access.tokens import hash_of, record_key
 from raftudp.gateway.app import ROUTES
 from raftudp.gateway.local_gateway import LocalGateway
 from tests.command_runner import CommandRunner

@@ -1,0 +1,75 @@
+"""The shared keys of a client. A key file is read again when it changes."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+from raftudp.common.user_files import read_limited, stamp_of, why_odd
+from raftudp.common.user_text import decode
+from raftudp.errors import ConfigurationError, TextError
+from raftudp.limits import KEY_FILE_BYTES_MAXIMUM
+from raftudp.wire.envelope import KeyRing
+
+CHECK_US: Final = 1_000_000
+"""The shortest time between two checks of the key file."""
+
+
+def key_ring(key: str | bytes | None, key_file: str | Path | None) -> KeyRing | None:
+    """Return the shared keys, or None if nothing is encrypted.
+
+    `key` is the text of a key file, or 32 bytes. Raises ConfigurationError.
+    """
+    if key is not None and key_file is not None:
+        raise ConfigurationError("give either key or key_file, not both")
+    if key_file is not None:
+        try:
+            key = decode(read_limited(key_file, KEY_FILE_BYTES_MAXIMUM))
+        except OSError as error:
+            odd = why_odd(str(key_file))
+            why = f"{error.strerror or error}{f'; this path {odd}' if odd else ''}"
+            raise ConfigurationError(f"the key file {key_file} can't be read ({why})") from None
+        except TextError as error:
+            raise ConfigurationError(
+                f"the key file {key_file} can't be read ({error}); save it as UTF-8, or copy it"
+                " again from a replica"
+            ) from None
+    if key is None:
+        return None
+    return KeyRing([key]) if isinstance(key, bytes) else KeyRing.parse(key)
+
+
+class ClientKeys:
+    """The current keys of a client."""
+
+    def __init__(
+        self, key: str | bytes | None, key_file: str | Path | None, now_us: int = 0
+    ) -> None:
+        """Raises ConfigurationError."""
+        self._path = None if key_file is None else Path(key_file).absolute()  # daemons chdir
+        self._checked_us = now_us
+        self._stamp = None if self._path is None else stamp_of(self._path)
+        self.ring = key_ring(key, key_file)
+
+    def take_change(self, now_us: int) -> KeyRing | None:
+        """Return the new keys if the file has changed since the last call.
+
+        If the file is missing or not valid, the client keeps its keys.
+        """
+        if self._path is None or now_us - self._checked_us < CHECK_US:
+            return None
+        self._checked_us = now_us
+        stamp = stamp_of(self._path)
+        if stamp is None or stamp == self._stamp:
+            return None
+        self._stamp = stamp
+        try:
+            self.ring = key_ring(None, self._path)
+        except ConfigurationError as error:
+            import logging
+
+            logging.getLogger(__name__).warning(
+                "the changed keys are not used, the old ones still are: %s", error
+            )
+            return None
+        return self.ring

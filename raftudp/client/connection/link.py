@@ -1,0 +1,282 @@
+"""A session with its socket. Both clients use it.
+
+It has no thread and no event loop. The client calls `turn` when the socket has data, when something
+was submitted, or when a deadline has passed.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from random import Random
+from typing import Final
+
+from raftudp.client.connection.key_file import ClientKeys
+from raftudp.client.connection.server_addresses import ServerAddresses, parse_servers
+from raftudp.client.requests import Get, Operation
+from raftudp.client.session.client_session import Completion
+from raftudp.client.session.fast_path import FastPathSession
+from raftudp.client.session.refusals import TEXTS
+from raftudp.client.session.request_transport import Outgoing
+from raftudp.client.session.roster import Source
+from raftudp.common.clock import monotonic_us
+from raftudp.common.quick import new_tuple
+from raftudp.consensus.vocabulary import Cluster, ServerId
+from raftudp.diagnosis.commands import Places
+from raftudp.errors import NotDone, RemoteError
+from raftudp.limits import (
+    CLIENT_ID_BYTES_SHOWN,
+    DATAGRAM_BYTES_LOOPBACK,
+    DATAGRAM_BYTES_MINIMUM,
+    DATAGRAMS_PER_WAKEUP,
+    IDENTIFIER_BYTES,
+)
+from raftudp.network.addresses import look_up_for
+from raftudp.network.udp import SocketAddress, UdpSocket
+from raftudp.wire.batches import decrypt_batch, encrypt_requests
+from raftudp.wire.client_messages import RefusalReason, Request
+from raftudp.wire.codec import decode_answer
+from raftudp.wire.envelope import (
+    ANY_SERVER,
+    DatagramDecryptor,
+    DatagramEncryptor,
+    DecryptedDatagram,
+    Kind,
+)
+from raftudp.wire.forks import fork_count
+
+HELD_MAXIMUM: Final = 64
+"""Requests that are kept until their server's name is resolved for the first time."""
+
+WRITES_AT_A_TIME: Final = 100
+"""When this many operations wait to be sent, they are sent at once. The servers then work on them
+while the caller submits the others. Otherwise client and servers would take turns, and leave one of
+two processors idle.
+"""
+READS_AT_A_TIME: Final = 32
+"""The same for reads. Smaller groups are worth it, because the servers need no sync for them."""
+
+WAIT_S_MAXIMUM: Final = 3_600.0
+"""Selectors refuse to wait for more than some days."""
+
+
+def _tell(on_recovery: Callable[[int], None], epoch: int) -> None:
+    """Call the user's function. An exception in it must not end the client."""
+    try:
+        on_recovery(epoch)
+    except Exception:
+        import logging
+
+        logging.getLogger(__name__).exception(
+            "on_recovery, which was told of epoch %d, failed", epoch
+        )
+
+
+def _open_socket() -> UdpSocket:
+    """Open a socket for IPv6 and IPv4, or only for IPv4 if the machine has no IPv6."""
+    try:
+        return UdpSocket("::", 0)
+    except OSError:
+        return UdpSocket("0.0.0.0", 0)  # noqa: S104  # a client answers no requests
+
+
+class Link:
+    """The socket, encryption, addresses and session of one client. Not thread-safe."""
+
+    def __init__(
+        self,
+        servers: str | Sequence[str],
+        key: str | bytes | None,
+        places: Places,
+        wake: Callable[[], None],
+        on_recovery: Callable[[int], None],
+    ) -> None:
+        """Raises ConfigurationError. `places` has the key file, and is used in the commands that
+        errors recommend. `wake` is called from another thread when `turn` must be called.
+        `on_recovery` is called within `turn`.
+        """
+        self._keys = ClientKeys(key, places.key_file, monotonic_us())
+        self._fork_count = fork_count()
+        self.servers = parse_servers(servers)
+        process = os.urandom(IDENTIFIER_BYTES)
+        self._identity = ServerId("", process)
+        self._encryptor = DatagramEncryptor(self._keys.ring, process)
+        self._decryptor = DatagramDecryptor(self._keys.ring)
+        self._overhead_bytes = self._encryptor.overhead(self._identity, ANY_SERVER)
+        self._held: list[Outgoing] = []
+        self._unsent = 0
+        """Operations that were submitted since the last `send`."""
+        self.session = FastPathSession(
+            self.servers,
+            # Logs show the same ID for reads and writes. The rest is secret, unlike the process ID,
+            # so that an application can't write in the session of an administrator.
+            client_id=(process[:CLIENT_ID_BYTES_SHOWN] + os.urandom(IDENTIFIER_BYTES))[
+                :IDENTIFIER_BYTES
+            ],
+            random=Random(os.urandom(IDENTIFIER_BYTES)),  # noqa: S311  # no secret comes from it
+            body_bytes=self._body_bytes,
+            on_recovery=lambda epoch: _tell(on_recovery, epoch),
+            places=places,
+        )
+        self.socket = _open_socket()
+        self._addresses = ServerAddresses(look_up_for(self.socket.family), wake)
+        self.session.roster.resolution_problem = self._addresses.resolution_problem
+        self.session.roster.has_key = self._keys.ring is not None
+        for server in self.servers:
+            self._addresses.address_of(server, monotonic_us())
+
+    @property
+    def is_forked(self) -> bool:
+        """Whether this is a copy in a forked process. Socket and counters belong to the parent."""
+        return self._fork_count != fork_count()
+
+    @property
+    def cluster(self) -> Cluster | None:
+        """The cluster that answered, in its recovery epoch. None before the first answer."""
+        return self.session.roster.cluster
+
+    def require_cluster_key(self) -> None:
+        """Raise NotDone with an application key. Servers tell an application only their members,
+        so a status would have zeros instead of figures.
+        """
+        if self._keys.ring is not None and self._keys.ring.is_for_applications:
+            raise NotDone(f"not done: {TEXTS[RefusalReason.FORBIDDEN]}")
+
+    def _body_bytes(self, server: str) -> int:
+        is_loopback = self._addresses.is_loopback(server)
+        datagram_bytes = DATAGRAM_BYTES_LOOPBACK if is_loopback else DATAGRAM_BYTES_MINIMUM
+        return datagram_bytes - self._overhead_bytes
+
+    def submit(self, operation: Operation, time_us: int, deadline_us: int) -> int:
+        """Start an operation, as `Session.submit` does. It is sent with the next `send`, or now if
+        many wait for that.
+        """
+        handle = self.session.submit(operation, time_us, deadline_us)
+        self._unsent += 1
+        if self._unsent >= (READS_AT_A_TIME if type(operation) is Get else WRITES_AT_A_TIME):
+            self.send(time_us)
+        return handle
+
+    def turn(self) -> list[Completion]:
+        """Process received datagrams and due timers, and send requests. Returns what has ended."""
+        self.send(self.receive())
+        return self.session.take_completions()
+
+    def receive(self, maximum: int = DATAGRAMS_PER_WAKEUP) -> int:
+        """The first half of `turn`: process received datagrams and due timers. Returns the time.
+
+        A caller that expects few datagrams passes a small `maximum`, which saves a system call. It
+        must be called again if more have arrived.
+        """
+        arrived = self.socket.receive_batch(maximum)
+        time_us = monotonic_us()
+        for (_, address), opened in zip(
+            arrived, decrypt_batch(self._decryptor, arrived), strict=True
+        ):
+            if not isinstance(opened, str):
+                self._take(opened, address, time_us)
+        self.session.handle_timer(time_us)
+        return time_us
+
+    def receive_one(self) -> Completion | None:
+        """Receive one datagram. Returns the operation that it completes in the fast path.
+
+        None for everything else. Then call `receive` or `turn`.
+        """
+        arrived = self.socket.receive_batch(1)
+        if not arrived:
+            return None
+        time_us = monotonic_us()
+        (opened,) = decrypt_batch(self._decryptor, arrived)
+        if isinstance(opened, str) or not self._take(opened, arrived[0][1], time_us):
+            return None
+        (completion,) = self.session.take_completions()
+        return completion
+
+    def send(self, time_us: int) -> None:
+        """The second half of `turn`: send requests, also those submitted since the first half."""
+        self._unsent = 0
+        keys = self._keys.take_change(time_us)
+        if keys is not None:
+            self._encryptor.replace_keys(keys)
+            self._decryptor.replace_keys(keys)
+        session = self.session
+        if session.is_quiet and not self._addresses.has_news:
+            request = session.take_request(time_us)
+            if request is not None:
+                self._send_request(*request, time_us)
+            return
+        for reported in session.address_requests.take_reported():
+            self._addresses.take_report(*reported)
+        outgoing = session.take_outgoing(time_us)
+        if self._addresses.refresh():
+            outgoing = self._held + outgoing
+            self._held = []
+        wanted = self._send(outgoing, time_us)
+        silent = session.roster.take_newly_silent()
+        if silent:
+            self._addresses.fell_silent(silent, time_us)
+            wanted |= {server for server in silent if self._addresses.is_reported(server)}
+        if wanted:
+            for server in sorted(wanted):
+                session.address_requests.ask(server, time_us)
+            self._send(session.take_outgoing(time_us), time_us)
+
+    def _take(self, opened: DecryptedDatagram, address: SocketAddress, time_us: int) -> bool:
+        """Process a datagram. Returns whether it completed the operation of the fast path."""
+        kind, sender, receiver, cluster, process, _, body, answer = opened
+        if kind is not Kind.ANSWER or receiver != self._identity:
+            return False
+        if answer is None:  # the native module has not decoded it
+            try:
+                answer = decode_answer(body)
+            except RemoteError:
+                return False  # the request is sent again
+        session = self.session
+        if session.take_usual_answer((sender, process, cluster), answer, time_us):
+            return True
+        server = self._addresses.server_of(address)
+        source = new_tuple(Source, (server, sender, process, cluster))
+        with suppress(RemoteError):  # an answer in parts is not valid; the request is sent again
+            session.receive_answer(source, answer, time_us)
+        return False
+
+    def _send_request(
+        self, server: str, cluster: Cluster | None, request: Request, time_us: int
+    ) -> None:
+        """Send the request of the fast path."""
+        address = self._addresses.address_of(server, time_us)
+        if address is not None:  # otherwise it is lost, and the ordinary session repeats it
+            requests = [((address, cluster), request)]
+            self.socket.send_batch(encrypt_requests(self._encryptor, self._identity, requests))
+
+    def _send(self, outgoing: list[Outgoing], time_us: int) -> set[str]:
+        """Send the datagrams. Returns the servers whose address is not known yet."""
+        without_address: set[str] = set()
+        requests: list[tuple[tuple[SocketAddress, Cluster | None], Request | bytes]] = []
+        for message in outgoing:
+            address = self._addresses.address_of(message.server, time_us)
+            if address is not None:
+                _, body, cluster, _ = message
+                requests.append(((address, cluster), body))
+            else:
+                without_address.add(message.server)
+                if len(self._held) < HELD_MAXIMUM:
+                    self._held.append(message)
+        if requests:
+            self.socket.send_batch(encrypt_requests(self._encryptor, self._identity, requests))
+        return without_address
+
+    def wait_s(self) -> float | None:
+        """Seconds until `turn` must be called, if no datagram arrives. None if there is no
+        deadline.
+        """
+        deadline_us = self.session.next_deadline()
+        if deadline_us is None:
+            return None
+        return min(max(0, deadline_us - monotonic_us()) / 1_000_000, WAIT_S_MAXIMUM)
+
+    def close(self) -> None:
+        """Close the socket."""
+        self.socket.close()

@@ -1,0 +1,232 @@
+"""The addresses of the servers. Names are resolved on another thread.
+
+A name can have several addresses. The client uses one until its server stops answering. Then it
+uses the next one and resolves the name again, because the server may have moved. While a name can't
+be resolved, the client uses the address that another server reports.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections import deque
+from collections.abc import Callable, Iterable, Mapping
+from ipaddress import IPv6Address, ip_address
+from typing import Final, NamedTuple
+
+from raftudp.common.user_text import split_list
+from raftudp.errors import ConfigurationError
+from raftudp.network.addresses import LookUp, Starter, parse_host_port, start_thread
+from raftudp.network.udp import SocketAddress
+
+LOOK_UP_US: Final = 1_000_000
+"""The shortest time between two lookups of the name of a server that does not answer."""
+SERVERS_REMEMBERED_MAXIMUM: Final = 1_024
+
+NOT_ANSWERED: Final = "DNS did not answer"
+
+_PROBLEMS: Final = {
+    socket.EAI_NONAME: "DNS does not know it",
+    socket.EAI_AGAIN: NOT_ANSWERED,
+}
+
+
+def parse_servers(servers: str | Iterable[str]) -> list[str]:
+    """Parse a list of `HOST:PORT`, or a text with commas between them.
+
+    Names, as in `NAME=HOST:PORT` or in a mapping from names to addresses, are ignored. So the
+    replicas' own list can be used, and `LocalCluster.addresses`. Raises ConfigurationError.
+    """
+    given: object = servers  # callers that are not type-checked pass None, for an unset variable
+    if isinstance(given, Mapping):
+        given = given.values()
+    if isinstance(given, bytes | bytearray) or not isinstance(given, Iterable):
+        raise ConfigurationError(f"the servers are a list or text of HOST:PORT, not {given!r}")
+    parsed: list[str] = []
+    for text in [given] if isinstance(given, str) else given:
+        if not isinstance(text, str):
+            raise ConfigurationError(f"a server is given as text, HOST:PORT, not as {text!r}")
+        addresses = [part.rpartition("=")[2] for part in split_list(text)]
+        parsed.extend(str(parse_host_port(address)) for address in addresses)
+    if not parsed:
+        raise ConfigurationError("no servers given; name at least one, as HOST:PORT,...")
+    return list(dict.fromkeys(parsed))
+
+
+def _is_numeric(host: str) -> bool:
+    try:
+        ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+def _is_loopback(address: SocketAddress) -> bool:
+    ip = ip_address(address[0].partition("%")[0])
+    mapped = ip.ipv4_mapped if isinstance(ip, IPv6Address) else None
+    return (mapped or ip).is_loopback
+
+
+class _Found(NamedTuple):
+    """The result of a lookup, or an address that another server reported."""
+
+    server: str
+    addresses: list[SocketAddress]
+    problem: str = ""
+    """Why there are no addresses."""
+    is_reported: bool = False
+
+
+class _ServerAddress:
+    """The address of one server."""
+
+    def __init__(self) -> None:
+        self.addresses: list[SocketAddress] = []
+        """The client uses the first one."""
+        self.is_reported = False
+        """Whether another server reported them, because the name could not be resolved."""
+        self.problem = NOT_ANSWERED
+        """Why the name has no address, if known."""
+        self.is_loopback = False
+        self.is_fixed = False
+        """Whether the server was given by IP address, which needs no lookup."""
+        self.asked_us: int | None = None
+        self.is_under_way = False
+
+
+class ServerAddresses:
+    """The addresses of all servers of a client. It never blocks, and is not thread-safe."""
+
+    def __init__(
+        self, look_up: LookUp, wake: Callable[[], None], start: Starter = start_thread
+    ) -> None:
+        self._look_up = look_up
+        self._wake = wake
+        """Called from another thread when a lookup has ended. Then call `refresh`."""
+        self._start = start
+        self._places: dict[str, _ServerAddress] = {}
+        self._servers: dict[tuple[str, int], str] = {}
+        """By host and port."""
+        self._found: deque[_Found] = deque()
+        """Other threads add to it, `refresh` empties it. That is safe for a deque."""
+
+    def address_of(self, server: str, now_us: int) -> SocketAddress | None:
+        """The address to which requests for a server are sent. None if it is not known yet."""
+        place = self._places.get(server)
+        if place is None:
+            if len(self._places) >= SERVERS_REMEMBERED_MAXIMUM:
+                self._forget(next(iter(self._places)))
+            place = self._places[server] = _ServerAddress()
+            self._ask(server, now_us)
+        return place.addresses[0] if place.addresses else None
+
+    def server_of(self, address: SocketAddress) -> str:
+        """The server with this address. Empty if there is none."""
+        return self._servers.get(address[:2], "")
+
+    def is_loopback(self, server: str) -> bool:
+        """Whether the server is on this machine, as far as is known."""
+        place = self._places.get(server)
+        return place is not None and place.is_loopback
+
+    def resolution_problem(self, server: str) -> str:
+        """Why the server's name can't be resolved. Empty if it has an address."""
+        place = self._places.get(server)
+        return "" if place is None or place.addresses or place.is_fixed else place.problem
+
+    def is_reported(self, server: str) -> bool:
+        """Whether another server reported the address in use."""
+        place = self._places.get(server)
+        return place is not None and place.is_reported
+
+    def take_report(self, server: str, address: str, reporter: str) -> None:
+        """Use an address that another server reported, unless the name was resolved."""
+        place = self._places.get(server)
+        if place is None or place.is_fixed or (place.addresses and not place.is_reported):
+            return
+        host, port = parse_host_port(address)
+        if _is_numeric(host):
+            addresses, _ = self._look_up_safely(host, port)
+            if all(_is_loopback(found) for found in addresses) and not self.is_loopback(reporter):
+                return  # it means the reporter's machine, and not this one
+            self._found.append(_Found(server, addresses, is_reported=True))
+
+    def fell_silent(self, servers: Iterable[str], now_us: int) -> None:
+        """These servers did not answer: use their next addresses, and resolve their names again."""
+        for server in servers:
+            place = self._places.get(server)
+            if place is None or place.is_under_way or place.is_fixed:
+                continue
+            if place.asked_us is None or now_us - place.asked_us >= LOOK_UP_US:
+                self._use(server, place, place.addresses[1:] + place.addresses[:1])
+                self._ask(server, now_us)
+
+    @property
+    def has_news(self) -> bool:
+        """Whether `refresh` has something to process."""
+        return bool(self._found)
+
+    def refresh(self) -> bool:
+        """Process the results of lookups. Returns whether there were any."""
+        is_news = bool(self._found)
+        while self._found:
+            found = self._found.popleft()
+            place = self._places.get(found.server)
+            if place is not None:
+                place.is_under_way = place.is_under_way and found.is_reported
+                self._take(place, found)
+        return is_news
+
+    def _ask(self, server: str, now_us: int) -> None:
+        """Resolve a server's name on another thread. An IP address is converted at once."""
+        place = self._places[server]
+        place.asked_us = now_us
+        try:
+            host, port = parse_host_port(server)
+        except ConfigurationError:
+            return  # a hint from elsewhere that is no address leads nowhere
+        if _is_numeric(host):
+            place.is_fixed = True
+            self._take(place, _Found(server, *self._look_up_safely(host, port)))
+            return
+        place.is_under_way = True
+
+        def work() -> None:
+            self._found.append(_Found(server, *self._look_up_safely(host, port)))
+            self._wake()
+
+        try:
+            self._start(work)
+        except RuntimeError as error:  # no new thread can start while Python shuts down
+            place.is_under_way = False
+            place.problem = str(error)
+
+    def _look_up_safely(self, host: str, port: int) -> tuple[list[SocketAddress], str]:
+        """Return the addresses, or an empty list and the reason."""
+        try:
+            return self._look_up(host, port), ""
+        except socket.gaierror as error:
+            return [], _PROBLEMS.get(error.errno or 0, str(error.strerror))
+        except (OSError, UnicodeError) as error:  # IDNA refuses some names
+            return [], str(error)
+
+    def _take(self, place: _ServerAddress, found: _Found) -> None:
+        """Use the result of a lookup. If it has no address, the old ones stay in use."""
+        if not found.addresses:
+            place.problem = found.problem
+            return
+        place.is_reported = found.is_reported
+        if set(found.addresses) != set(place.addresses):
+            self._use(found.server, place, found.addresses)
+
+    def _use(self, server: str, place: _ServerAddress, addresses: list[SocketAddress]) -> None:
+        for address in place.addresses:
+            if self._servers.get(address[:2]) == server:
+                del self._servers[address[:2]]
+        place.addresses = addresses
+        place.is_loopback = bool(addresses) and all(_is_loopback(a) for a in addresses)
+        for address in addresses:
+            self._servers.setdefault(address[:2], server)
+
+    def _forget(self, server: str) -> None:
+        self._use(server, self._places[server], [])
+        del self._places[server]

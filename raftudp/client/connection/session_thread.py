@@ -1,0 +1,332 @@
+"""The thread that runs the session of a blocking client.
+
+It has no reference to the `Client`. So a client that is not used any more can be garbage-collected,
+which ends the thread.
+"""
+
+from __future__ import annotations
+
+import atexit
+import selectors
+import socket
+import sys
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from queue import SimpleQueue
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from weakref import WeakSet
+
+from raftudp.client import calls
+from raftudp.client.locks.own_locks import OwnLocks
+from raftudp.client.requests import Operation, Release, check_limits
+from raftudp.client.results import Value
+from raftudp.common.clock import monotonic_us
+from raftudp.errors import ClientError, NotDone
+
+if TYPE_CHECKING:
+    from raftudp.client.connection.link import Link
+
+WAKE_BYTES: Final = 4_096
+LOCKS_END_US: Final = 3_000_000
+"""How long a client that is closed waits for answers that show whether its locks are released."""
+BLOCKS_END_US: Final = 2_000_000
+"""How long a program that ends waits for blocks of daemon threads that hold a lock."""
+TURN_END_S: Final = 5.0
+"""How long a program that ends waits for the thread's current turn."""
+LOCKS_POLL_S: Final = 0.01
+"""How often it is checked whether they have ended."""
+
+ResultQueue: TypeAlias = SimpleQueue[Value | ClientError]
+"""The queue that gets the result of a call. A Future is not used: if a waiting thread is
+interrupted, it may stay locked, and this thread would block for ever.
+"""
+
+
+class _Submission(NamedTuple):
+    """An operation for the thread."""
+
+    operation: Operation
+    deadline_us: int
+    outcome: ResultQueue
+
+
+class _Renewal(NamedTuple):
+    """A new link for the thread."""
+
+    link: Link
+    done: SimpleQueue[ClientError | None]
+
+
+class SessionThread:
+    """Runs a session until `end` is called. All methods can be called from any thread."""
+
+    def __init__(
+        self, open_link: Callable[[Callable[[], None]], Link], own_locks: OwnLocks
+    ) -> None:
+        """`open_link` gets a function that wakes the thread. Its exceptions are passed on, and
+        OSError. The thread releases the locks of `own_locks` before it ends.
+        """
+        with ExitStack() as opened:
+            self._waker, self._wakened = socket.socketpair()
+            for end in (self._waker, self._wakened):
+                opened.callback(end.close)
+                end.setblocking(False)
+            self.link = open_link(self.wake)
+            opened.callback(self.link.close)
+            self._selector = selectors.DefaultSelector()
+            opened.callback(self._selector.close)
+            self._selector.register(self._wakened, selectors.EVENT_READ)
+            self._selector.register(self.link.socket, selectors.EVENT_READ)
+            self._lock = threading.Lock()
+            self._in_turn = threading.Lock()
+            self._submissions: deque[_Submission] = deque()
+            self._renewals: deque[_Renewal] = deque()
+            self._interrupted: deque[ResultQueue] = deque()
+            """Calls whose callers were interrupted."""
+            self._outcomes: dict[int, ResultQueue] = {}
+            self._own_locks = own_locks
+            self._is_closed = False
+            self._accepts_releases = True
+            self._calls_ended = threading.Event()
+            """Set when the client was closed and nothing is left, or only locks of blocks that have
+            not ended.
+            """
+            self._thread = threading.Thread(target=self._run, name="raftudp client", daemon=True)
+            self._thread.start()
+            opened.pop_all()  # the thread closes them
+        _RUNNING.add(self)
+
+    # -- from other threads -----------------------------------------------------------------------
+
+    def submit(self, operation: Operation, timeout_s: float, outcome: ResultQueue) -> None:
+        """Pass an operation to the thread. Raises InvalidRequest, or ClientError if the thread has
+        ended.
+        """
+        check_limits(operation)
+        self._require_thread(operation)
+        deadline_us = monotonic_us() + int(timeout_s * 1_000_000)
+        try:
+            if self._enqueue(_Submission(operation, deadline_us, outcome)):
+                self.wake()
+        except BaseException:
+            self.wake()  # it may have been interrupted just before that
+            raise
+
+    def _enqueue(self, submission: _Submission) -> bool:
+        """Add a submission. Returns whether the thread must be woken: it is, if others are waiting
+        already.
+        """
+        with self._lock:
+            self._require_open(submission.operation)
+            self._submissions.append(submission)
+            return len(self._submissions) == 1
+
+    def interrupt(self, outcome: ResultQueue) -> None:
+        """The caller was interrupted: end the call."""
+        self._interrupted.append(outcome)
+        self.wake()
+
+    def renew(self, link: Link) -> None:
+        """Continue with another link. Returns when the thread uses it. Raises ClientError."""
+        renewal = _Renewal(link, SimpleQueue())
+        with ExitStack() as opened:
+            opened.callback(link.close)
+            self._require_thread(None)
+            with self._lock:
+                if self._is_closed:
+                    raise ClientError(calls.CLOSED)
+                self._renewals.append(renewal)
+            opened.pop_all()  # the thread closes it
+        self.wake()
+        error = renewal.done.get()
+        if error is not None:
+            raise error
+
+    def end(self) -> None:
+        """Tell the thread to end. Calls under way raise ClientError."""
+        self._is_closed = True
+        if self.link.is_forked:
+            self._close_files()  # the thread that does it is in the parent process
+        else:
+            self._own_locks.close()
+            self.wake()
+
+    def join(self) -> None:
+        """Wait until the thread has ended, or only waits for blocks that hold a lock. While Python
+        shuts down, the thread is frozen and never ends.
+        """
+        if not (sys.is_finalizing() or self.link.is_forked):
+            self._calls_ended.wait()
+
+    def freeze(self) -> None:
+        """Let the thread finish its turn, and begin no other one."""
+        if not self.link.is_forked:
+            self._in_turn.acquire(timeout=TURN_END_S)
+
+    def tell_blocks(self) -> None:
+        """Tell the blocks that hold a lock to end."""
+        self._own_locks.close()
+
+    @property
+    def has_locks(self) -> bool:
+        """Whether a lock is held, or being released."""
+        return self._own_locks.are_in_use or self.link.session.is_ending_locks
+
+    @property
+    def _is_ending_locks(self) -> bool:
+        return self._own_locks.are_ending or self.link.session.is_ending_locks
+
+    def wake(self) -> None:
+        """Wake the thread."""
+        with suppress(OSError):  # full: it will wake; closed: it has ended
+            self._waker.send(b"\0")
+
+    def _require_open(self, operation: Operation | None) -> None:
+        """Raise ClientError if the client is closed. Locks can still be released."""
+        if self._is_closed and not (isinstance(operation, Release) and self._accepts_releases):
+            raise ClientError(calls.CLOSED)
+
+    def _require_thread(self, operation: Operation | None) -> None:
+        """Raise ClientError if the thread can't answer.
+
+        A forked child has no thread, and perhaps a lock that is never released. While Python shuts
+        down, daemon threads are frozen.
+        """
+        self._require_open(operation)
+        if self.link.is_forked:
+            raise ClientError(calls.FORKED)
+        if sys.is_finalizing():
+            raise ClientError(calls.SHUTTING_DOWN)
+
+    # -- the thread -------------------------------------------------------------------------------
+
+    def _run(self) -> None:
+        try:
+            while not self._is_closed:
+                self._turn(self.link.wait_s())
+            self._release_locks()
+        finally:
+            self._end()
+
+    def _turn(self, wait_s: float | None) -> None:
+        self._selector.select(wait_s)
+        with suppress(BlockingIOError):
+            self._wakened.recv(WAKE_BYTES)
+        with self._in_turn:
+            self._take_submissions()
+            completions = self.link.turn()
+        for handle, value in completions:
+            self._outcomes.pop(handle).put(value)
+
+    def _release_locks(self) -> None:
+        """The client is closed: end all calls, and run the session until no lock needs it."""
+        self._take_submissions()
+        self._end_calls(calls.CLOSED, releases_locks=True)
+        held_us = monotonic_us()
+        end_us = held_us + LOCKS_END_US
+        while self.has_locks:
+            now_us = monotonic_us()
+            if now_us >= end_us or not self._is_ending_locks:
+                self._calls_ended.set()
+            if self._own_locks.are_held:
+                held_us = now_us  # a block that ends late needs time for its release too
+            elif now_us >= held_us + LOCKS_END_US:
+                break
+            wait_s = self.link.wait_s()
+            self._turn(LOCKS_POLL_S if wait_s is None else min(wait_s, LOCKS_POLL_S))
+
+    def _take_submissions(self) -> None:
+        """Take submissions and renewals together, so that an operation submitted after a renewal
+        uses the new link.
+        """
+        with self._lock:
+            submissions = list(self._submissions)
+            self._submissions.clear()
+            renewals = list(self._renewals)
+            self._renewals.clear()
+            # Each interrupted call was submitted earlier, so it is known already or is one of these
+            # submissions.
+            interrupted = [self._interrupted.popleft() for _ in range(len(self._interrupted))]
+        for renewal in renewals:
+            self._selector.unregister(self.link.socket)
+            self._abandon(calls.BEGUN_ANEW)
+            self.link = renewal.link
+            self._selector.register(self.link.socket, selectors.EVENT_READ)
+            renewal.done.put(None)
+        time_us = monotonic_us()
+        for operation, deadline_us, outcome in submissions:
+            handle = self.link.submit(operation, time_us, deadline_us)
+            self._outcomes[handle] = outcome
+        for outcome in interrupted:
+            ended = [handle for handle, known in self._outcomes.items() if known is outcome]
+            for handle in ended:
+                self.link.session.cancel(handle)
+
+    def _end(self) -> None:
+        """End all waiting calls and close all files."""
+        with self._lock:
+            self._is_closed = True
+            self._accepts_releases = False
+            waiting = [submission.outcome for submission in self._submissions]
+            renewals = list(self._renewals)
+        for outcome in waiting:
+            outcome.put(NotDone(calls.CLOSED))
+        for renewal in renewals:
+            renewal.link.close()
+            renewal.done.put(ClientError(calls.CLOSED))
+        self._abandon(calls.CLOSED)
+        for outcome in self._outcomes.values():
+            outcome.put(ClientError(calls.CLOSED))
+        self._close_files()
+        self._calls_ended.set()
+
+    def _close_files(self) -> None:
+        self._selector.close()
+        self._waker.close()
+        self._wakened.close()
+        self.link.close()
+
+    def _abandon(self, why: str) -> None:
+        """End the session's calls and close its socket."""
+        self._end_calls(why)
+        self.link.close()
+
+    def _end_calls(self, why: str, *, releases_locks: bool = False) -> None:
+        self.link.session.abandon(why, releases_locks=releases_locks)
+        for handle, value in self.link.session.take_completions():
+            self._outcomes.pop(handle).put(value)
+
+
+_RUNNING: Final[WeakSet[SessionThread]] = WeakSet()
+
+
+@atexit.register
+def _release_locks_at_exit() -> None:
+    """The program ends while threads hold locks: tell them, and give them a moment to end their
+    blocks. Otherwise others would have to wait until the locks end by themselves.
+    """
+    threads = [thread for thread in _RUNNING if not thread.link.is_forked and thread.has_locks]
+    end_us = monotonic_us() + BLOCKS_END_US
+    for thread in threads:
+        thread.tell_blocks()
+    while monotonic_us() < end_us and any(thread.has_locks for thread in threads):
+        time.sleep(LOCKS_POLL_S)
+
+
+class _FreezeAtExit:
+    """Before version 3.14, Python ends daemon threads wherever they are. Within cbor2, that aborts
+    the process. So the threads are frozen first.
+
+    Other `atexit` functions may still use clients. Python drops this object after the last of them.
+    """
+
+    def __del__(self) -> None:
+        if not threading.main_thread().is_alive():
+            for thread in list(_RUNNING):
+                thread.freeze()
+
+
+atexit.register(lambda _kept: None, _FreezeAtExit())

@@ -1,0 +1,1 @@
+"""Reports on a cluster: status, diagnosis, comparison of replicas, and their JSON form."""

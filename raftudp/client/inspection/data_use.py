@@ -1,0 +1,39 @@
+"""How much data the servers hold, and how much they may hold."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from raftudp.common.sizes import size_text
+from raftudp.wire.client_messages import DiagnosisAnswer
+
+NEARLY_FULL_PERCENT = 80
+
+
+class DataUse(NamedTuple):
+    """What one server says. The names are those of its metrics and of the JSON fields."""
+
+    keys: int
+    data_bytes: int
+    data_memory_bytes: int
+    data_bytes_maximum: int
+
+    @property
+    def text(self) -> str:
+        """In a few words."""
+        keys = "1 key uses" if self.keys == 1 else f"{self.keys:,} keys use"
+        used, maximum = size_text(self.data_memory_bytes), size_text(self.data_bytes_maximum)
+        return f"{keys} {used} of {maximum}"
+
+    @property
+    def is_nearly_full(self) -> bool:
+        """Whether little room is left."""
+        return self.data_memory_bytes * 100 >= self.data_bytes_maximum * NEARLY_FULL_PERCENT
+
+
+def data_use(diagnosis: DiagnosisAnswer | None) -> DataUse | None:
+    """None if the server's version does not tell it."""
+    figures = {figure.name: figure.value for figure in diagnosis.figures} if diagnosis else {}
+    if not figures.keys() >= set(DataUse._fields):
+        return None
+    return DataUse(*(figures[name] for name in DataUse._fields))

@@ -1,0 +1,119 @@
+"""The names and addresses of the servers, from their own answers, and the reports of `status`."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+
+from raftudp.client.connection.server_addresses import parse_servers
+from raftudp.client.requests import Question, TimedQuestions
+from raftudp.client.results import ServerReport, Value
+from raftudp.diagnosis.reports import failure_report
+from raftudp.errors import ClientError, InvalidRequest, NoAnswer, NotDone
+from raftudp.network.addresses import is_short_form
+from raftudp.wire.client_messages import Status, StatusAnswer
+
+SILENT_TIMEOUT_S = 0.3
+"""The timeout of a status request to a server that did not answer the last one."""
+
+
+class Directory:
+    """Names and addresses of all known servers, configured ones first."""
+
+    def __init__(self, servers: Sequence[str]) -> None:
+        self.servers = tuple(servers)
+        """As the user specified them."""
+        self._addresses: dict[str, str] = {}
+        """By name. An address at which a server answered has priority over one from the membership.
+        """
+        self._silent: set[str] = set()
+        """Addresses that did not answer the last request."""
+
+    def questions(self, asked: Collection[str], timeout_s: float) -> TimedQuestions:
+        """The next status requests: first to the given servers, then to other known ones."""
+        less_s = min(timeout_s, SILENT_TIMEOUT_S)
+        return [
+            (Question(Status(0), server), less_s if server in self._silent else timeout_s)
+            for server in dict.fromkeys(self._addresses.values() if asked else self.servers)
+            if server not in asked
+        ]
+
+    def learn(self, outcomes: Mapping[str, Value | ClientError]) -> None:
+        """Process the results of status requests."""
+        for server, outcome in outcomes.items():
+            if isinstance(outcome, StatusAnswer):
+                self._silent.discard(server)
+                self._learn_names(server, outcome)
+            else:
+                self._silent.add(server)
+
+    def expect_silence(self, server: str) -> None:
+        """Record that a server was told to stop."""
+        self._silent.add(server)
+
+    def _learn_names(self, server: str, answer: StatusAnswer) -> None:
+        self._addresses = {
+            name: address for name, address in self._addresses.items() if address != server
+        }
+        self._addresses[answer.name] = server
+        if answer.leader.name:
+            self._addresses.setdefault(answer.leader.name, self._as_given(answer.leader.address))
+        for slot in answer.membership.slots:
+            self._addresses.setdefault(slot.name, self._as_given(slot.address))
+
+    def _as_given(self, address: str) -> str:
+        """Return the configured server that this address means, if the two differ only in the
+        length of the domain name. Otherwise a silent server would be reported twice.
+        """
+        for server in self.servers:
+            if is_short_form(server, address) or is_short_form(address, server):
+                return server
+        return address
+
+    def name_of(self, server: str) -> str | None:
+        """The name of the server at this address, or None."""
+        return next((name for name, known in self._addresses.items() if known == server), None)
+
+    def address_of(self, server: str) -> str | None:
+        """The address of a server that is given by name or as `HOST:PORT`. None if the name is
+        unknown.
+
+        Raises ConfigurationError if a text with a colon is not a valid `HOST:PORT`.
+        """
+        return parse_servers([server])[0] if ":" in server else self._addresses.get(server)
+
+    def require_address(self, server: str, *, is_change: bool) -> str:
+        """The same, but an unknown name raises an error. `is_change`: the call would have changed
+        something.
+        """
+        address = self.address_of(server)
+        if address is not None:
+            return address
+        if self._addresses:
+            known = ", ".join(sorted(self._addresses))
+            raise InvalidRequest(f"there is no server {server!r}. Known servers: {known}")
+        from raftudp.diagnosis.advice import SILENT_ADVICE
+
+        text = (
+            f"the address of {server!r} is not known, because no server answered (asked"
+            f" {', '.join(self.servers)}). {SILENT_ADVICE}"
+        )
+        raise NotDone(f"not done: {text}") if is_change else NoAnswer(text, "silent")
+
+    def report(self, outcomes: Mapping[str, Value | ClientError]) -> list[ServerReport]:
+        """One report for each server, ordered by name. Servers without a known name are last."""
+        reports = [
+            ServerReport(server, outcome.name, outcome, None)
+            if isinstance(outcome, StatusAnswer)
+            else failure_report(server, self.name_of(server), outcome)
+            for server, outcome in outcomes.items()
+        ]
+        return sorted(
+            reports, key=lambda report: (report.name is None, numbers_in_order(report.name or ""))
+        )
+
+
+def numbers_in_order(name: str) -> tuple[str, int, str]:
+    """A sort key that orders ss-2 before ss-10."""
+    stem = name.rstrip("0123456789")
+    digits = name[len(stem) :]
+    return stem, int(digits or "0"), digits

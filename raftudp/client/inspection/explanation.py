@@ -1,0 +1,119 @@
+"""Collects the evidence for a diagnosis. A client loads this module on first use."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final, Protocol
+
+from raftudp.client.connection.listening import listening
+from raftudp.diagnosis.advice import ELECTION
+from raftudp.diagnosis.commands import Places
+from raftudp.diagnosis.evidence import Evidence, LocalProcesses
+from raftudp.diagnosis.finding import Finding
+from raftudp.diagnosis.judgement import judge
+from raftudp.diagnosis.reports import Explanation, ServerReport
+from raftudp.diagnosis.server_lines import explanation_of
+from raftudp.errors import ConfigurationError, FoundingError, KubernetesError
+from raftudp.kubernetes.api import KubernetesApi
+from raftudp.kubernetes.config_map_names import namespace_of
+from raftudp.kubernetes.replica_pods import stuck_pods
+from raftudp.marker.locations import marker_at
+from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer
+
+ELECTION_S: Final = 2.0
+"""An election takes about a second."""
+PAUSE_S: Final = 0.2
+PODS_TIMEOUT_S: Final = 2.0
+
+
+class DiagnosedCluster(Protocol):
+    """What a diagnosis needs of a `Client`."""
+
+    @property
+    def cluster_id(self) -> bytes | None:
+        """The cluster that it has used."""
+
+    def ask_diagnosis(self, servers: Iterable[str]) -> Mapping[str, DiagnosisAnswer]:
+        """What these servers know about their machines and connections."""
+
+    def ask_history(self, servers: Iterable[str]) -> Mapping[str, HistoryAnswer]:
+        """Their latest events."""
+
+
+def explain(
+    client: DiagnosedCluster, status: Callable[[], Sequence[ServerReport]], places: Places
+) -> Explanation:
+    """For `Client.explain`."""
+    return explanation_of(*investigate(lambda: gather(client, status(), places, votes=True)))
+
+
+async def explain_async(
+    status: Callable[[], Awaitable[Sequence[ServerReport]]],
+    ask_diagnosis: Callable[[Sequence[str]], Awaitable[Mapping[str, DiagnosisAnswer]]],
+    ask_history: Callable[[Sequence[str]], Awaitable[Mapping[str, HistoryAnswer]]],
+    places: Places,
+    used_cluster: bytes | None,
+) -> Explanation:
+    """For `AsyncClient.explain`."""
+    import asyncio
+
+    deadline = time.monotonic() + ELECTION_S
+    while True:
+        has_waited, reports = time.monotonic() >= deadline, await status()
+        answering = [report.server for report in reports if report.answer is not None]
+        told = await ask_diagnosis(answering), await ask_history(answering)
+        asked = Evidence(reports, places, *told, used_cluster=used_cluster, has_waited=has_waited)
+        evidence = await asyncio.to_thread(completed, asked)
+        if (found := judge(evidence)).cause != ELECTION.cause:
+            return explanation_of(evidence, found)
+        await asyncio.sleep(PAUSE_S)
+
+
+def investigate(ask: Callable[[], Evidence]) -> tuple[Evidence, Finding]:
+    """Ask and judge. Only during an election the servers are asked again."""
+    deadline = time.monotonic() + ELECTION_S
+    while True:
+        has_waited = time.monotonic() >= deadline
+        evidence = replace(ask(), has_waited=has_waited)
+        if (found := judge(evidence)).cause != ELECTION.cause:
+            return evidence, found
+        time.sleep(PAUSE_S)
+
+
+def gather(
+    client: DiagnosedCluster,
+    reports: Sequence[ServerReport],
+    places: Places,
+    processes: LocalProcesses | None = None,
+    *,
+    votes: bool = False,
+) -> Evidence:
+    """All evidence, from the status of the servers on. `votes`: also the refused votes."""
+    answering = [report.server for report in reports if report.answer is not None]
+    told = client.ask_diagnosis(answering), client.ask_history(answering) if votes else {}
+    return completed(
+        Evidence(reports, places, *told, used_cluster=client.cluster_id, processes=processes)
+    )
+
+
+def completed(evidence: Evidence) -> Evidence:
+    """Add what servers can't tell, if there is a problem: ports, the marker file and pods."""
+    place = evidence.places.marker
+    if evidence.is_open and not evidence.silent:
+        return evidence
+    if evidence.processes is None:
+        silent = [report.server for report in evidence.reports if report.answer is None]
+        evidence = replace(evidence, listening=listening(silent))
+    if place is not None and not (evidence.is_open and namespace_of(place)):  # it may take long
+        try:
+            evidence = replace(evidence, marker=marker_at(place).read())
+        except (ConfigurationError, FoundingError) as error:
+            evidence = replace(evidence, marker_problem=str(error))
+    namespace = namespace_of(place)
+    if namespace and (api := KubernetesApi.of_this_pod(timeout_s=PODS_TIMEOUT_S)):
+        with suppress(KubernetesError):  # this pod may lack the right to ask
+            evidence = replace(evidence, pods=stuck_pods(api, namespace, evidence.silent))
+    return evidence

@@ -1,0 +1,121 @@
+"""The client's results in JSON. The fields are released: see shell/README.md#json-output."""
+
+from __future__ import annotations
+
+import base64
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+from raftudp.client.inspection.data_use import DataUse, data_use
+from raftudp.wire.client_messages import DiagnosisAnswer, Follower, StatusAnswer
+
+if TYPE_CHECKING:
+    from raftudp.client.locks.lock_progress import Holder
+    from raftudp.client.results import Change, ServerReport
+    from raftudp.diagnosis.reports import Explanation
+    from raftudp.store.commands import Item
+
+JsonObject: TypeAlias = dict[str, Any]
+
+
+def text_or_base64(value: bytes | None) -> str | JsonObject | None:
+    """A key or value as text, or as base64 if it is not UTF-8."""
+    if value is None:
+        return None
+    try:
+        return value.decode("utf-8")
+    except UnicodeDecodeError:
+        return {"base64": base64.b64encode(value).decode("ascii")}
+
+
+def bytes_from_json(value: object) -> bytes:
+    """The inverse of `text_or_base64`. Raises ValueError."""
+    match value:
+        case str():
+            return value.encode("utf-8")
+        case {"base64": str(encoded), **others} if not others:
+            return base64.b64decode(encoded, validate=True)
+        case _:
+            raise ValueError('a key or value is a string, or {"base64": "..."}')
+
+
+def item_fields(item: Item | Change) -> JsonObject:
+    """A key with its value and revision."""
+    key, value = text_or_base64(item.key), text_or_base64(item.value)
+    return {"key": key, "value": value, "revision": item.revision}
+
+
+def change_fields(change: Change) -> JsonObject:
+    """A change from a watch."""
+    return {**item_fields(change), "more": change.more}
+
+
+def lock_fields(name: bytes, holder: Holder) -> JsonObject:
+    """A lock that is held."""
+    return {"name": text_or_base64(name), "owner": holder.owner, "token": holder.token}
+
+
+def why_fields(explanation: Explanation) -> JsonObject:
+    """Why the cluster does not work."""
+    return {**explanation._asdict(), "servers": [each._asdict() for each in explanation.servers]}
+
+
+def status_fields(report: ServerReport, diagnosis: DiagnosisAnswer | None) -> JsonObject:
+    """The status of one server. Without a `diagnosis`, the amounts of data are null."""
+    if report.answer is None:
+        return {"name": report.name, "error": report.error}
+    use = data_use(diagnosis)
+    data = dict.fromkeys(DataUse._fields) if use is None else use._asdict()
+    return {**_status(report.answer), **data}
+
+
+def _status(answer: StatusAnswer) -> JsonObject:
+    from raftudp.version import parse_reported_version
+
+    cluster = answer.cluster
+    version, is_native = parse_reported_version(answer.version)
+    fields: JsonObject = {
+        "name": answer.name,
+        "role": answer.role,
+        "term": answer.term,
+        "leader": answer.leader.name or None,
+        "commit_index": answer.commit_index,
+        "last_applied": answer.last_applied,
+        "last_log_index": answer.last_log_index,
+        "incarnation": answer.incarnation.hex(),
+        "cluster_id": cluster.cluster_id.hex() if cluster is not None else None,
+        "epoch": cluster.epoch if cluster is not None else None,
+        "durability": answer.durability,
+        "state": answer.state,
+        "uptime_s": answer.uptime_s,
+        "membership": [
+            {
+                "name": slot.name,
+                "incarnation": slot.incarnation.hex() if slot.incarnation is not None else None,
+                "voter": True,  # only voters have slots
+                "address": slot.address,
+            }
+            for slot in answer.membership.slots
+        ],
+        "version": version,
+        "native_module": is_native,
+    }
+    if answer.is_dismissed:
+        fields["removed"] = True  # it can't join before `member add`
+    if answer.role == "leader":
+        fields["followers"] = [_follower(follower) for follower in answer.followers]
+    return fields
+
+
+def _follower(follower: Follower) -> JsonObject:
+    return {
+        "name": follower.name,
+        "match_index": follower.match_index,
+        "lag_entries": follower.lag_entries,
+        "rtt_ms": milliseconds(follower.rtt_us),
+        "last_heard_ms": milliseconds(follower.last_heard_us),
+    }
+
+
+def milliseconds(microseconds: int | None) -> float | None:
+    """Convert microseconds to milliseconds. None means never heard."""
+    return None if microseconds is None else microseconds / 1000

@@ -1,0 +1,144 @@
+"""What both clients do to get a lock and to keep it. It has no I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from raftudp.client.locks.lock_progress import LockProgress
+from raftudp.client.locks.own_locks import OwnLocks
+from raftudp.client.requests import Operation, ReadChanges
+from raftudp.client.results import Value
+from raftudp.common.clock import boot_us
+from raftudp.consensus.vocabulary import Cluster
+from raftudp.errors import ChangesLost, ClientError, LockHeld, NoAnswer, NotDone, OutcomeUnknown
+from raftudp.store.commands import PutLeased
+
+CHECK_S: Final = 1.0
+"""How often the clock is compared with the end of the lock. A machine that was suspended wakes up
+with timers that are too late.
+"""
+ATTEMPT_S: Final = 0.1
+"""How long the last attempt of a client that waits may take at least. Otherwise it would often be
+given up while it is executed.
+"""
+CLOCK_TOLERANCE_S: Final = 0.01
+"""A call may end a moment before its timeout."""
+_PASSING: Final = (ChangesLost, OutcomeUnknown)
+"""After these errors, another attempt may succeed."""
+
+
+class LockWanted(NamedTuple):
+    """The arguments of a call of `lock`."""
+
+    name: str
+    start: Callable[[], LockProgress]
+    cluster: Callable[[], Cluster | None]
+    """The cluster that answered last."""
+    timeout_s: float
+    own_locks: OwnLocks
+    waits: bool
+    """Whether to wait while another client has the lock."""
+
+
+class LockAttempt:
+    """One attempt to get a lock."""
+
+    def __init__(self, wanted: LockWanted, progress: LockProgress) -> None:
+        now_us, timeout_us = boot_us(), int(wanted.timeout_s * 1_000_000)
+        self.progress: Final = progress
+        self._wanted = wanted
+        self._deadline_us = now_us + timeout_us
+        if wanted.waits:
+            wanted.own_locks.line_up(progress, now_us, timeout_us // 2)
+
+    def _left_s(self) -> float:
+        return (self._deadline_us - boot_us()) / 1_000_000
+
+    def next(self) -> tuple[float, Operation | None]:
+        """What to ask to get the lock, and for how long. Without a request: how long to wait."""
+        progress = self.progress
+        now_us, left_s = boot_us(), self._left_s()
+        if left_s <= 0:
+            raise self.not_free() if progress.has_waited else self._too_late()
+        if progress.due_us > now_us:
+            return min((progress.due_us - now_us) / 1_000_000, left_s), None
+        request = progress.next_request(now_us, self._wanted.cluster())
+        if progress.has_waited and isinstance(request, PutLeased):
+            left_s = max(left_s, ATTEMPT_S)
+        if isinstance(request, ReadChanges):  # the leader must not wait for a client that gave up
+            request = request._replace(wait_ms=min(request.wait_ms, int(left_s * 1_000)))
+        return left_s, request
+
+    def take(self, value: Value | ClientError) -> None:
+        """Handle an answer. Raises the error if there is no use in waiting."""
+        progress = self.progress
+        if not isinstance(value, ClientError):
+            progress.receive(value, boot_us(), self._wanted.cluster())
+            if progress.is_waiting and not self._wanted.waits:
+                raise self.not_free()
+        elif isinstance(value, _PASSING) and self._left_s() > 0:
+            progress.fail(value, boot_us())
+        elif (
+            progress.has_waited
+            and self._left_s() <= CLOCK_TOLERANCE_S
+            and not isinstance(value, OutcomeUnknown)
+        ):
+            raise self.not_free() from None
+        elif isinstance(value, OutcomeUnknown) or (
+            # the time ended before the token was read
+            isinstance(value, NoAnswer)
+            and progress.revision
+            and self._left_s() <= CLOCK_TOLERANCE_S
+        ):
+            raise self._too_late() from value
+        else:
+            raise value
+
+    def take_late(self, value: Value | ClientError) -> None:
+        """Handle an answer that came when the attempt had ended. Then the lock must be released."""
+        if not isinstance(value, ClientError):
+            self.progress.receive(value, boot_us(), self._wanted.cluster())
+
+    def _too_late(self) -> NotDone:
+        """The error if the servers did not answer in time."""
+        wanted = self._wanted
+        return NotDone(
+            f"not done: the servers did not answer in {wanted.timeout_s:g} s whether this client"
+            f" got the lock {wanted.name!r}. If it did, the lock is released in the background"
+        )
+
+    def not_free(self) -> LockHeld:
+        """The error if the lock did not become free."""
+        progress, wanted = self.progress, self._wanted
+        lock = f"the lock {wanted.name!r}"
+        if wanted.own_locks.holds(progress.key, boot_us()):
+            return LockHeld(
+                f"not done: this client itself holds {lock}, in another `with` block. A lock can't"
+                " be taken twice"
+            )
+        if not wanted.waits:
+            return LockHeld(f"not done: another client holds {lock}")
+        if not progress.releases_missed:
+            return LockHeld(f"not done: another client held {lock} for {wanted.timeout_s:g} s")
+        return LockHeld(
+            f"not done: other clients held {lock} for {wanted.timeout_s:g} s. After each release"
+            f" ({progress.releases_missed}) another one was faster"
+        )
+
+
+def next_renewal(progress: LockProgress) -> tuple[float, Operation | None]:
+    """What to ask to keep the lock, and for how long. Without a request: how long to wait."""
+    now_us = boot_us()
+    left_s = max(progress.until_us - now_us, 1) / 1_000_000
+    if progress.due_us > now_us:
+        return min((progress.due_us - now_us) / 1_000_000, left_s, CHECK_S), None
+    return left_s, progress.next_request(now_us, None)
+
+
+def take_renewal(progress: LockProgress, value: Value | ClientError) -> None:
+    """Handle the answer to a renewal."""
+    if isinstance(value, ClientError):
+        progress.fail(value, boot_us())
+    else:
+        progress.receive(value, boot_us())

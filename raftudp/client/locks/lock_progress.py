@@ -1,0 +1,317 @@
+"""What a client must do to get a lock and to keep it. It has no I/O and no clock of its own.
+
+A lock is a key with a time to live, which a client writes if it is absent. If another client has
+the lock, this one asks the leader for its turn. A leader without a queue tells all clients of the
+deletion of the key, from the revision at which it was there. So no release is missed, and a client
+that waits has nothing in the store.
+
+The client counts the time to live from *before* it sent the request that began it. The leader
+counts from when it executed the request, and waits a little longer. So the client knows that its
+lock has ended before any other client can get it.
+
+A lock can have a least time for which it stays taken (`hold`). It is part of the time to live that
+the client asks for, so it needs no client that is still running. It begins with a renewal just
+before the client uses the lock. The write can't begin it: if its answer is lost, nobody uses the
+lock, and it would stay taken all the same.
+
+A renewal and a release name the value, which has the token. After a recovery that lost data, the
+revision can be that of another client's lock. So until the token is known, a revision is used only
+in the recovery epoch in which it was given.
+"""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+from random import Random
+from typing import Final, NamedTuple, TypeAlias
+
+from raftudp.client.requests import WAIT_MS, Get, ReadChanges, Release
+from raftudp.client.results import Changes, Found, Renewed, Swapped, Value
+from raftudp.consensus.vocabulary import Cluster
+from raftudp.errors import ChangesLost, ClientError, InvalidRequest
+from raftudp.limits import KEY_BYTES_MAXIMUM, LEASE_MS_MINIMUM, OWNER_BYTES_MAXIMUM
+from raftudp.store.commands import Item, PutLeased, RenewLease, Transaction
+
+LOCK_PREFIX: Final = b"raftudp/lock/"
+"""The keys of locks begin with this."""
+RENEWALS_PER_TTL: Final = 3
+RETRY_US: Final = 100_000
+"""From a failed request to the next one."""
+SPREAD_US_MAXIMUM: Final = 200_000
+"""Clients that wait try at random moments within this time after a release. Then the first one has
+the lock before most others try.
+"""
+SPREAD_US_MINIMUM: Final = 20_000
+"""The same for a client that has waited for long. So it is faster than those that just came."""
+SPREAD_SHARE: Final = 10
+"""The time shrinks by this part of the time waited."""
+KNOWS_QUEUES: Final = 1
+"""The least fencing token that a client asks for. Leaders raise it to their time of day. Version
+0.3.0 asks for 0, which tells a leader that the client does not wait in its queue.
+"""
+
+LockRequest: TypeAlias = PutLeased | Get | ReadChanges | RenewLease
+
+
+class Holder(NamedTuple):
+    """Who holds a lock."""
+
+    owner: str
+    """As it was given to `lock`; by default host name and process ID."""
+    token: int
+    """The fencing token of the lock."""
+
+
+def key_of(name: object) -> bytes:
+    """The key of a lock, or InvalidRequest."""
+    if not isinstance(name, str) or not name:
+        raise InvalidRequest(f"the name of a lock is a text, not {name!r}")
+    key = LOCK_PREFIX + name.encode(errors="surrogateescape")
+    if len(key) > KEY_BYTES_MAXIMUM:
+        most = KEY_BYTES_MAXIMUM - len(LOCK_PREFIX)
+        raise InvalidRequest(f"the name of a lock has at most {most} bytes")
+    return key
+
+
+def holder_of(item: Item | None) -> Holder | None:
+    """Who holds the lock with this key. None if nobody does, or if this is no value of a lock."""
+    token, _, owner = (b"" if item is None else item.value).partition(b" ")
+    return Holder(owner.decode(errors="replace"), int(token)) if token.isdigit() else None
+
+
+class _Phase(Enum):
+    """What the client is doing."""
+
+    TRYING = auto()
+    """It writes the key if it is absent."""
+    READING = auto()
+    """It has the lock, and reads its token."""
+    BEGINNING = auto()
+    """It has the lock, and must renew it first: the answers took long, or the lock has a hold."""
+    WAITING = auto()
+    """Another client has the lock."""
+    HELD = auto()
+    LOST = auto()
+
+
+class LockProgress:
+    """One lock of one client.
+
+    Ask `next_request` when `due_us` has come, and pass the result to `receive`, or the error to
+    `fail`. There is one request at a time.
+    """
+
+    def __init__(
+        self, key: bytes, owner: bytes, ttl_ms: int, random: Random, *, hold_ms: int = 0
+    ) -> None:
+        """`hold_ms`: the least time for which the lock stays taken."""
+        if len(owner) > OWNER_BYTES_MAXIMUM:
+            raise InvalidRequest(f"the owner of a lock has at most {OWNER_BYTES_MAXIMUM} bytes")
+        self.key: Final = key
+        self._owner = owner
+        self._ttl_ms = ttl_ms
+        self._hold_ms = hold_ms
+        self._stays_until_us = 0
+        """The lock stays taken until then, also if it is released. 0: it has no hold."""
+        self._asked_us = 0
+        """The time to live in the latest request that had one."""
+        self._random = random
+        self._phase = _Phase.TRYING
+        self._sent_us = 0
+        """When the latest request was sent."""
+        self._cluster: Cluster | None = None
+        """The cluster of the latest attempt, in its recovery epoch. None if it is not known."""
+        self._is_read_stale = False
+        """While reading the token: whether any replica may answer. It has the token if it has this
+        client's write. Otherwise the leader is asked.
+        """
+        self._read_up_to = 0
+        """While waiting: all changes up to this revision are known. The leader's queue is in the
+        order of these revisions.
+        """
+        self._is_free = False
+        """While waiting: nobody had the lock at that revision."""
+        self._try_us = 0
+        """If it is free: when to try to get it."""
+        self._pause_us = 0
+        """How long to leave the lock to others at first, if the leader has no queue."""
+        self._waiting_since_us: int | None = None
+        """When this client learned first that another one had the lock."""
+        self.releases_missed = 0
+        """How often the lock was released while this client waited, and another one got it."""
+        self.revision = 0
+        """The revision of the key, once this client has the lock."""
+        self.value = b""
+        """The value of the key, once its token was read."""
+        self.token = 0
+        """The fencing token, once the lock is held."""
+        self.due_us = 0
+        """When `next_request` must be called."""
+        self.until_us = 0
+        """The lock is held until then, unless it is renewed."""
+
+    @property
+    def is_held(self) -> bool:
+        """Whether this client got the lock. See `until_us` for how long."""
+        return self._phase is _Phase.HELD
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether this client had the lock, and the replicas say that it ended."""
+        return self._phase is _Phase.LOST
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether another client has the lock."""
+        return self._phase is _Phase.WAITING
+
+    @property
+    def has_waited(self) -> bool:
+        """Whether another client had the lock when this one wanted it."""
+        return self._waiting_since_us is not None
+
+    def wait_behind(self, earlier: LockProgress, pause_us: int) -> None:
+        """This client had the lock until now, so clients that wait for it go first. If the leader
+        has no queue, they get it in a pause of this length.
+        """
+        self._phase, self._pause_us = _Phase.WAITING, pause_us
+        self._cluster, self._read_up_to = earlier._cluster, earlier.revision
+
+    def next_request(self, now_us: int, cluster: Cluster | None) -> LockRequest:
+        """What to ask for now. `cluster` is the one that answered last."""
+        self._sent_us = now_us
+        if self._phase is _Phase.WAITING:
+            where = self._cluster or cluster
+            if where is not None and not (self._is_free and now_us >= self._try_us):
+                wait_us = WAIT_MS * 1_000 if self.has_waited else 0
+                if self._is_free:
+                    wait_us = self._try_us - now_us
+                wait_ms = -(-wait_us // 1_000)
+                return ReadChanges(self.key, where, self._read_up_to, wait_ms, is_for_lock=True)
+            self._phase = _Phase.TRYING
+        if self._phase is _Phase.READING:
+            return Get(self.key, stale=self._is_read_stale)
+        if self._phase is _Phase.TRYING:
+            if cluster != self._cluster:
+                self._read_up_to = 0
+            self._cluster = cluster
+            self._asked_us = self._ttl_ms * 1_000
+            return PutLeased(self.key, self._owner, self._ttl_ms, 0, KNOWS_QUEUES)
+        if self._phase is _Phase.BEGINNING and self._hold_ms:
+            self._stays_until_us = now_us + self._hold_ms * 1_000
+        return self._renewal(now_us, self._ttl_ms)
+
+    def _renewal(self, now_us: int, least_ms: int) -> RenewLease:
+        """Renew the lock for the rest of its hold, or for longer."""
+        ttl_ms = max(-(-(self._stays_until_us - now_us) // 1_000), least_ms)
+        self._asked_us = ttl_ms * 1_000
+        return RenewLease(self.key, self.value, ttl_ms)
+
+    def release(self, now_us: int, cluster: Cluster | None = None) -> Release | None:
+        """The request that releases the lock, if this client may have it. `cluster` is the one that
+        answered last. A lock that must stay taken gets the time that is left.
+        """
+        if not self.revision or self.is_lost or not (self.value or self._is_in(cluster)):
+            return None
+        if self.is_held and now_us < self._stays_until_us:
+            return Release(self._renewal(now_us, LEASE_MS_MINIMUM), None)
+        where = None if self.value else self._cluster
+        expected = ((self.key, self.value or self.revision),)
+        return Release(Transaction(expected, (), (self.key,)), where)
+
+    def _is_in(self, cluster: Cluster | None) -> bool:
+        """Whether the latest attempt was made in this cluster and epoch, as far as is known."""
+        return cluster is None or self._cluster in (None, cluster)
+
+    def receive(self, value: Value, now_us: int, cluster: Cluster | None = None) -> None:
+        """The request was answered. `cluster` is the one that answered last."""
+        self.due_us = now_us
+        if self._cluster is None:
+            self._cluster = cluster
+        match value:
+            case Swapped(swapped, revision):
+                self._receive_attempt(revision, now_us, swapped=swapped)
+            case Found(item):
+                self._receive_token(item if self._is_in(cluster) else None, now_us)
+            case Changes():
+                self._receive_changes(value, now_us)
+            case Renewed(done):
+                self._receive_renewal(now_us, done=done)
+            case _:
+                raise AssertionError("a lock asks for nothing else")
+
+    def fail(self, error: ClientError, now_us: int) -> None:
+        """The request failed: try again later."""
+        self.due_us = now_us + RETRY_US
+        if isinstance(error, ChangesLost):
+            self._phase, self._read_up_to = _Phase.TRYING, 0
+
+    def _receive_attempt(self, revision: int, now_us: int, *, swapped: bool) -> None:
+        if swapped:
+            self.revision = revision
+            self.until_us = self._sent_us + self._asked_us
+            self._phase, self._is_read_stale = _Phase.READING, True
+            return
+        if self._waiting_since_us is None:
+            self._waiting_since_us = now_us
+        self.releases_missed += self._is_free
+        self._phase, self._is_free = _Phase.WAITING, False
+        self._read_up_to = self._read_up_to or revision
+
+    def _receive_token(self, item: Item | None, now_us: int) -> None:
+        token, _, owner = (b"" if item is None else item.value).partition(b" ")
+        if item is None or (item.revision, owner) != (self.revision, self._owner):
+            if self._is_read_stale:
+                self._is_read_stale = False
+            else:
+                self._try_again()
+            return
+        self.token, self.value = int(token), item.value
+        if now_us < self.until_us and not self._hold_ms:
+            self._phase = _Phase.HELD
+            self._plan_renewal()
+        else:
+            self._phase = _Phase.BEGINNING
+
+    def _try_again(self) -> None:
+        """The lock has expired before it was held."""
+        self._phase, self.revision, self.value = _Phase.TRYING, 0, b""
+
+    def _plan_renewal(self) -> None:
+        sent_us = self.until_us - self._asked_us
+        self.due_us = sent_us + self._ttl_ms * 1_000 // RENEWALS_PER_TTL
+
+    def _receive_renewal(self, now_us: int, *, done: bool) -> None:
+        if done:
+            self.until_us = self._sent_us + self._asked_us
+            if self._phase is _Phase.HELD or now_us < self.until_us:
+                self._phase = _Phase.HELD
+                self._plan_renewal()
+        elif self._phase is _Phase.BEGINNING:
+            self._try_again()
+        else:
+            self._phase = _Phase.LOST
+
+    def _receive_changes(self, changes: Changes, now_us: int) -> None:
+        if changes.is_turn:
+            self._is_free, self._try_us = True, now_us
+            return
+        self._read_up_to = changes.revision
+        for key, value, _ in changes.changes:
+            if key != self.key:
+                continue
+            if value is None and not self._is_free:
+                self._try_us = now_us + self._delay_us(now_us)
+            elif value is not None and self._is_free:
+                self.releases_missed += 1
+            self._is_free = value is None
+        if self._waiting_since_us is None and not self._is_free:
+            self._waiting_since_us = now_us
+
+    def _delay_us(self, now_us: int) -> int:
+        """How long after a release to try."""
+        if self._waiting_since_us is None:
+            return self._pause_us
+        waited_us = now_us - self._waiting_since_us
+        spread_us = max(SPREAD_US_MAXIMUM - waited_us // SPREAD_SHARE, SPREAD_US_MINIMUM)
+        return int(self._random.random() * spread_us)

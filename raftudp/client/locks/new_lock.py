@@ -1,0 +1,31 @@
+"""Checks the arguments of `lock`, and gives the lock its owner and its random numbers."""
+
+from __future__ import annotations
+
+import os
+import socket
+from random import Random
+
+from raftudp.client.calls import in_bytes, in_ms, is_number
+from raftudp.client.locks.lock_progress import LockProgress, key_of
+from raftudp.client.requests import check_ttl
+from raftudp.errors import InvalidRequest
+from raftudp.limits import LEASE_MS_MAXIMUM
+
+
+def new_lock(name: str, ttl: float, owner: str | None, hold: float = 0.0) -> LockProgress:
+    """The state of a lock that was not asked for yet. Raises InvalidRequest."""
+    if owner is None:
+        owner = f"{socket.gethostname()}:{os.getpid()}"
+    ttl_ms = in_ms(ttl)
+    check_ttl(ttl_ms)
+    random = Random(os.urandom(8))  # noqa: S311  # it only spreads attempts
+    return LockProgress(key_of(name), in_bytes(owner), ttl_ms, random, hold_ms=_hold_ms(hold))
+
+
+def _hold_ms(hold: object) -> int:
+    """The least time for which a lock stays taken, in milliseconds. Raises InvalidRequest."""
+    most_s = LEASE_MS_MAXIMUM // 1_000
+    if is_number(hold) and 0 <= hold <= most_s:
+        return round(hold * 1_000)
+    raise InvalidRequest(f"hold is a number of seconds from 0 to {most_s:,}, not {hold!r}")

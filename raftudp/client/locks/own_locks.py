@@ -1,0 +1,137 @@
+"""Which locks a client uses and holds, and when it must let others go first.
+
+A client that releases a lock could take it again before those who wait hear of the release. So it
+asks the leader for its turn first. If the leader has no queue, a client that does this for a while
+pauses once, for longer than the delay of a watch.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from typing import Final, NamedTuple, Protocol
+
+from raftudp.client.locks.lock_progress import LockProgress
+
+TURN_US: Final = 200_000
+"""For how long a client may take the same lock again and again without a pause."""
+PAUSE_US: Final = 100_000
+"""From a release to the next attempt, when the turn is over."""
+
+
+class LockUse(Protocol):
+    """One use of a lock, from the first attempt to the end of the release."""
+
+    @property
+    def is_held(self) -> bool:
+        """Whether a block has the lock, and its time is not over."""
+
+    @property
+    def is_ending(self) -> bool:
+        """Whether no block has the lock. Then this ends soon if the client is closed."""
+
+    def client_closed(self) -> None:
+        """Tell the block to end."""
+
+
+class _Turn(NamedTuple):
+    """A time in which a client held a lock, with breaks that are shorter than the pause."""
+
+    began_us: int
+    ended_us: int
+    progress: LockProgress
+    """Of the last lock."""
+
+
+class _Held(NamedTuple):
+    """A lock that the client holds, until it ends."""
+
+    turn_began_us: int
+    progress: LockProgress
+
+
+class OwnLocks:
+    """The locks of one client, by their keys. Any number of threads can use it."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._held: dict[bytes, _Held] = {}
+        self._ended: dict[bytes, _Turn] = {}
+        """Turns that ended a moment ago, in the order of their ends."""
+        self._uses: set[LockUse] = set()
+        """It is used without `_lock`, which may be locked for ever in a forked process."""
+        self.is_closed = False
+        self.on_end: Callable[[], None] = lambda: None
+        """Called when a lock was released."""
+
+    def add(self, use: LockUse) -> None:
+        """A block wants a lock."""
+        self._uses.add(use)
+
+    def remove(self, use: LockUse) -> None:
+        """A block has ended, and its lock was released."""
+        self._uses.discard(use)
+        self.on_end()
+
+    def close(self) -> None:
+        """Tell all blocks that the client was closed. Their locks are not renewed any more."""
+        self.is_closed = True
+        for use in self._uses.copy():
+            use.client_closed()
+
+    @property
+    def are_held(self) -> bool:
+        """Whether any block has a lock."""
+        return any(use.is_held for use in self._uses.copy())
+
+    @property
+    def are_ending(self) -> bool:
+        """Whether any use is about to end. See `LockUse.is_ending`."""
+        return any(use.is_ending for use in self._uses.copy())
+
+    @property
+    def are_in_use(self) -> bool:
+        """Whether any lock is wanted, held or being released.
+
+        Another thread takes a use through these states, so they are checked in the same order.
+        """
+        return self.are_ending or self.are_held or self.are_ending
+
+    def holds(self, key: bytes, now_us: int) -> bool:
+        """Whether this client itself holds the lock."""
+        held = self._held.get(key)
+        return held is not None and held.progress.is_held and now_us < held.progress.until_us
+
+    def pause_us(self, key: bytes, now_us: int) -> int:
+        """How long to wait before the first attempt to get a lock."""
+        turn = self._ended.get(key)
+        if turn is None or turn.ended_us - turn.began_us < TURN_US:
+            return 0
+        return max(turn.ended_us + PAUSE_US - now_us, 0)
+
+    def line_up(self, progress: LockProgress, now_us: int, pause_us_maximum: int) -> None:
+        """The client wants a lock. If it had the same one until now, let others go first."""
+        turn = self._ended.get(progress.key)
+        if turn is not None and now_us < turn.ended_us + PAUSE_US:
+            pause_us = min(self.pause_us(progress.key, now_us), pause_us_maximum)
+            progress.wait_behind(turn.progress, pause_us)
+
+    def begin(self, progress: LockProgress, now_us: int) -> None:
+        """The client got a lock."""
+        with self._lock:
+            turn = self._ended.pop(progress.key, None)
+            continues = turn is not None and now_us < turn.ended_us + PAUSE_US
+            began_us = turn.began_us if turn is not None and continues else now_us
+            self._held[progress.key] = _Held(began_us, progress)
+
+    def end(self, progress: LockProgress, now_us: int) -> None:
+        """The client releases a lock, or has lost it."""
+        key = progress.key
+        with self._lock:
+            held = self._held.get(key)
+            if held is None or held.progress is not progress:
+                return  # lost, and another thread got it since
+            del self._held[key]
+            self._ended[key] = _Turn(held.turn_began_us, now_us, progress)
+            while self._ended[first := next(iter(self._ended))].ended_us + PAUSE_US <= now_us:
+                del self._ended[first]

@@ -1,0 +1,82 @@
+"""Asks reachable servers for the IP addresses of servers whose names can't be resolved here.
+
+Members know each other by names that a client may not be able to resolve, for example in another
+namespace of Kubernetes, or while DNS does not answer.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from functools import partial
+from typing import Final, NamedTuple, TypeVar
+
+from raftudp.client.session.pending import PendingRequests
+from raftudp.client.session.roster import Source
+from raftudp.wire.client_messages import AddressAnswer, AddressRequest
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+ASK_US: Final = 500_000
+"""The shortest time between two requests for the same address."""
+ASKED_AT_A_TIME: Final = 3
+REQUESTS_REMEMBERED_MAXIMUM: Final = 64
+
+
+class ReportedAddress(NamedTuple):
+    """The address of a server, as another server reported it."""
+
+    server: str
+    """`host:port` with the name."""
+    address: str
+    """`host:port` with an IP address."""
+    reporter: str
+    """The `host:port` of the server that reported it."""
+
+
+class AddressRequests:
+    """The address requests of one session."""
+
+    def __init__(self, requests: PendingRequests) -> None:
+        self._requests = requests
+        self._asked: OrderedDict[int, str] = OrderedDict()
+        """For each request: the server whose address is needed."""
+        self._asked_us: OrderedDict[str, int] = OrderedDict()
+        """When each server's address was last requested."""
+        self._reported: list[ReportedAddress] = []
+
+    def ask(self, server: str, now_us: int) -> None:
+        """Ask the servers that answered most recently, unless that was done a short time ago."""
+        asked_us = self._asked_us.get(server)
+        if asked_us is not None and now_us - asked_us < ASK_US:
+            return
+        answering = [
+            known
+            for known in self._requests.roster.servers.values()
+            if known.address != server
+            and known.answered_us is not None
+            and not known.unanswered_count
+        ]
+        answering.sort(key=lambda known: known.answered_us or 0, reverse=True)
+        message = partial(AddressRequest, server=server)
+        for known in answering[:ASKED_AT_A_TIME]:
+            number = self._requests.send_once(known.address, message, now_us)
+            _remember(self._asked, number, server)
+            _remember(self._asked_us, server, now_us)
+
+    def receive(self, source: Source, answer: AddressAnswer) -> None:
+        """Process an answer."""
+        server = self._asked.pop(answer.request, None)
+        if server is not None and answer.address:
+            self._reported.append(ReportedAddress(server, answer.address, source.server))
+
+    def take_reported(self) -> list[ReportedAddress]:
+        """The addresses that were reported since the last call."""
+        reported, self._reported = self._reported, []
+        return reported
+
+
+def _remember(known: OrderedDict[K, V], key: K, value: V) -> None:
+    known[key] = value
+    if len(known) > REQUESTS_REMEMBERED_MAXIMUM:
+        known.popitem(last=False)

@@ -1,0 +1,292 @@
+"""Administrative requests. Each one ends as done, not done or unknown.
+
+For each request, the client first gets a challenge from one process. The request under this
+challenge is an *attempt*. The process runs it at most once, and answers repetitions as it answered
+the first time.
+
+*Done* needs an answer that says so. *Not done* needs a final refusal, and a refusal of every
+earlier attempt by the process that it names, because a leader that lost its majority may have left
+the change in its log. If an earlier attempt is still open after the final refusal, its process is
+asked again until the caller's time is over. Everything else is *unknown*.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import NamedTuple
+
+from raftudp.client.requests import Administer
+from raftudp.client.results import Administered
+from raftudp.client.session.pending import PendingRequest, Submission
+from raftudp.client.session.refusals import NOT_THE_LEADER, OF_VERSIONS, RETRY_LATER, refusal_text
+from raftudp.client.session.request_table import REQUESTS
+from raftudp.client.session.response_timer import ResponseTimer
+from raftudp.client.session.roster import KnownServer, Source
+from raftudp.errors import NoAnswer, NotDone, OutcomeUnknown
+from raftudp.feature_level import MACHINES, SKIPS
+from raftudp.wire.client_messages import (
+    Action,
+    AddMember,
+    Admin,
+    AdminAnswer,
+    Answer,
+    ChallengeAnswer,
+    ChallengeRequest,
+    ForceSkip,
+    RaiseLevel,
+    RefusalReason,
+    RemoveMember,
+    RequestRefused,
+    SkipCommand,
+    StartMachine,
+    Stop,
+    Transfer,
+)
+
+
+class ActionAttempt:
+    """The request with one challenge."""
+
+    def __init__(self, message: Admin, server: KnownServer, process: bytes) -> None:
+        self.message = message
+        self.server = server
+        self.process = process
+        """The process that created the challenge."""
+        self.times_sent = 0
+        self.first_sent_us = 0
+        self.is_accepted = False
+        """The process appended the change to its log, and lost leadership before the commit."""
+        self.can_answer = True
+        """Whether the process may still report the outcome."""
+        self.is_due = True
+        """Whether it must be sent."""
+        self.response_timer: ResponseTimer | None = None
+
+    def stop_waiting(self) -> None:
+        """Cancel the timer."""
+        if self.response_timer is not None:
+            self.response_timer.cancel()
+            self.response_timer = None
+
+
+class _FinalRefusal(NamedTuple):
+    """A server refused the request, and asking again would not help."""
+
+    server: KnownServer
+    reason: RefusalReason
+    text: str
+
+
+class PendingAction(PendingRequest):
+    """One request. `number` is that of its request for a challenge; each attempt has another."""
+
+    def __init__(self, submission: Submission, operation: Administer, client_name: str) -> None:
+        """Request IDs begin with `client_name`."""
+        super().__init__(submission, REQUESTS[Admin], operation.server)
+        self.action = operation.action
+        self.level = _level_of(self.action)
+        self._client_name = client_name
+        self._is_challenge_due = True
+        self._challenger: KnownServer | None = None
+        """The server that was asked for the latest challenge."""
+        self._latest: ActionAttempt | None = None
+        """None while there is no challenge."""
+        self._open_attempts: dict[int, ActionAttempt] = {}
+        """Attempts that were not refused for good, by number, oldest first."""
+        self._refusal: _FinalRefusal | None = None
+        """The final refusal, while earlier attempts are still open."""
+        self._obstacle = ""
+        """A refusal that may not last, and that the caller can do something about."""
+        self._unconfirmed_skip = 0
+        """The number of an attempt to skip that got NOT_READY. Its entry may be in the log."""
+
+    @property
+    def waits_for_leader(self) -> bool:
+        """After the final refusal, only the processes of earlier attempts are asked."""
+        return self.is_for_leader and self._refusal is None
+
+    def send(self, now_us: int) -> None:
+        """Send the attempts that are due, and ask for a challenge if one is needed."""
+        transport, expect = self.requests.transport, self.requests.response_timers.expect
+        if not transport.has_room():
+            self.enqueue()
+            return
+        for attempt in self._open_attempts.values():
+            if attempt.is_due and attempt.can_answer:
+                delivery = transport.send(attempt.server.address, attempt.message, now_us)
+                repeat, tries = partial(self._repeat, attempt), attempt.times_sent
+                attempt.response_timer = expect(attempt.server, delivery, tries, repeat, now_us)
+                attempt.is_due, attempt.times_sent = False, tries + 1
+                attempt.first_sent_us = attempt.first_sent_us or now_us
+        if self._is_challenge_due and (server := self.choose_server(self.requests.search.leader)):
+            self._is_challenge_due, self._challenger = False, server
+            delivery = transport.send(server.address, ChallengeRequest(self.number), now_us)
+            self.response_timer = expect(server, delivery, self.tries, self._want_challenge, now_us)
+            self.tries += 1
+
+    def _want_challenge(self) -> None:
+        self._is_challenge_due = True
+        self.enqueue()
+
+    def _repeat(self, attempt: ActionAttempt) -> None:
+        attempt.is_due = True
+        self.enqueue()
+
+    def renumber(self) -> None:
+        """Start again without a challenge."""
+        self._latest = self._challenger = None
+        self._is_challenge_due = False
+        super().renumber()
+
+    def leader_changed(self) -> None:
+        """Ask the new leader, if the previous one did not answer."""
+        if self._challenger in (None, self.requests.search.leader):
+            return
+        if self._latest is not None:
+            if isinstance(self.action, Transfer):
+                return  # it may be why another server leads: the new leader would hand over
+            self._latest.stop_waiting()
+        self.renumber()
+        self._want_challenge()
+
+    def epoch_changed(self) -> None:
+        """What the old epoch did with the request proves nothing."""
+        if not self.is_for_leader:
+            return
+        for attempt in self._open_attempts.values():
+            self._close(attempt)
+            attempt.is_accepted = False
+        if self._refusal is not None or not self._may_repeat():
+            self._fail("the cluster was recovered in the meantime")
+        elif self._challenger is not None:
+            self.renumber()
+            self._want_challenge()
+
+    def _may_repeat(self) -> bool:
+        """Whether the request may run a second time, if an open attempt was executed."""
+        return not (isinstance(self.action, Transfer) and self._open_attempts)
+
+    def receive(self, source: Source, answer: Answer, _now_us: int) -> None:
+        """Process a challenge, or the answer that the request was executed."""
+        requests, challenger = self.requests, self._challenger
+        if isinstance(answer, AdminAnswer) and answer.request in self._open_attempts:
+            server = requests.roster.server_of(source)
+            self.finish(Administered(server.address if server else source.server))
+        elif isinstance(answer, ChallengeAnswer) and answer.request == self.number and challenger:
+            self.stop_waiting()
+            self._is_challenge_due = False
+            message = Admin(next(requests.numbers), answer.challenge, self.action)
+            requests.by_number[message.request] = requests.by_number.pop(self.number)
+            self._latest = ActionAttempt(message, challenger, source.process)
+            self._open_attempts[message.request] = self._latest
+            self.enqueue()
+
+    def refused(self, source: Source, answer: RequestRefused, number: int, now_us: int) -> None:
+        """Process a refusal. With PENDING_LOST, the request may have been executed."""
+        attempt = self._open_attempts.get(number)
+        if attempt is not None:
+            if source.process != attempt.process and isinstance(self.action, Stop):
+                self.finish(Administered(attempt.server.address))  # that process has ended
+                return
+            self._note_refusal(attempt, source, answer.reason)
+        if self._refusal is not None:
+            self._conclude(self._refusal)
+        elif attempt in (None, self._latest) and self._challenger is not None:
+            self._act_on_refusal(self._challenger, answer, now_us)
+
+    def _note_refusal(self, attempt: ActionAttempt, source: Source, reason: RefusalReason) -> None:
+        """Record what a refusal shows about an attempt."""
+        self._close(attempt)
+        if source.process != attempt.process:
+            return  # its process may have run it before it ended
+        if reason is RefusalReason.CHALLENGE and attempt.times_sent > 1:
+            return  # an earlier copy may have been run, and its challenge forgotten
+        if reason is RefusalReason.NOT_READY and isinstance(self.action, SkipCommand | ForceSkip):
+            self._unconfirmed_skip = attempt.message.request
+        if reason is RefusalReason.PENDING_LOST:
+            attempt.is_accepted = True
+        else:
+            del self._open_attempts[attempt.message.request]
+
+    def _close(self, attempt: ActionAttempt) -> None:
+        """Stop waiting for the process of this attempt."""
+        attempt.can_answer = False
+        attempt.stop_waiting()
+        self.requests.by_number.pop(attempt.message.request, None)
+
+    def _act_on_refusal(self, server: KnownServer, answer: RequestRefused, now_us: int) -> None:
+        """Ask again if that can help."""
+        _, reason, hint = answer
+        text = refusal_text(server, reason, hint.name, self.level)
+        self.renumber()
+        if not self._may_repeat():
+            self._fail(text)
+        elif reason in RETRY_LATER:
+            if reason in OF_VERSIONS:
+                self._obstacle = text
+            self.requests.response_timers.later(self._want_challenge, now_us)
+        elif self.is_for_leader and reason in NOT_THE_LEADER:
+            self.requests.search.refused(server, reason, hint, now_us)
+            self._want_challenge()
+        else:
+            self._conclude(_FinalRefusal(server, reason, text))
+
+    def _conclude(self, refusal: _FinalRefusal) -> None:
+        """The latest attempt was refused for good. The outcome depends on the earlier ones."""
+        attempts = self._open_attempts.values()
+        is_accepted = any(attempt.is_accepted for attempt in attempts)
+        if not attempts:
+            self.finish(NotDone(refusal.text))
+        elif is_accepted and _is_done_already(self.action, refusal.reason):
+            self.finish(Administered(refusal.server.address))
+        elif any(attempt.can_answer for attempt in attempts):
+            self._refusal = refusal
+            for attempt in attempts:
+                attempt.is_due |= attempt.response_timer is None
+            self.enqueue()
+        else:
+            self._fail(refusal.text)
+
+    def explain(self) -> NoAnswer | str:
+        """Why the request has no outcome yet."""
+        return self._refusal.text if self._refusal else self._obstacle or self.why_unanswered()
+
+    def give_up(self, why: NoAnswer | None = None) -> None:
+        """End with an error. Without `why`, the caller's time is over."""
+        self._fail(why or self.explain())
+
+    def _fail(self, why: NoAnswer | str) -> None:
+        """End as not done if every attempt was refused for good, otherwise as unknown."""
+        if not (self._open_attempts or self._unconfirmed_skip):
+            self.finish(NotDone("not done: ").because(why))
+            return
+        number = next(iter(self._open_attempts), self._unconfirmed_skip)
+        request_id = f"{self._client_name}-r{number}"
+        text = f"result unknown: request {request_id} may have been done. Reason: "
+        self.finish(OutcomeUnknown(text, request_id).because(why))
+
+    def drop(self) -> None:
+        """End without a result."""
+        for attempt in self._open_attempts.values():
+            self._close(attempt)
+        super().drop()
+
+
+def _level_of(action: Action) -> int:
+    """The feature level that the request needs."""
+    if isinstance(action, RaiseLevel):
+        return action.level
+    return {StartMachine: MACHINES, SkipCommand: SKIPS, ForceSkip: SKIPS}.get(type(action), 0)
+
+
+def _is_done_already(action: Action, reason: RefusalReason) -> bool:
+    """Whether a refusal proves that an accepted change was executed: the removed name is no longer
+    a member, or the added name is no longer excluded.
+    """
+    match action:
+        case RemoveMember():
+            return reason is RefusalReason.UNKNOWN_MEMBER
+        case AddMember():
+            return reason in (RefusalReason.UNKNOWN_MEMBER, RefusalReason.ALREADY_MEMBER)
+        case _:
+            return False

@@ -1,0 +1,439 @@
+"""A client's communication with the replicas, without socket, clock or randomness.
+
+The caller calls these methods in this order, whenever something has happened:
+
+    session.receive(source, body, now_us)    for each decrypted answer
+    session.submit(operation, now_us, deadline_us)
+    session.handle_timer(now_us)             once, whether or not a timer is due
+    session.take_outgoing(now_us)            the requests to encrypt and send
+    session.take_completions()
+    session.next_deadline()                  when to continue if no datagram arrives
+
+Times are microseconds of one monotonic clock. Servers are identified by the addresses that the user
+gave, as text.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from itertools import count
+from random import Random
+from typing import NamedTuple
+
+from raftudp.client.requests import (
+    Administer,
+    AskMachine,
+    Get,
+    ListKeys,
+    Operation,
+    Question,
+    ReadChanges,
+    Release,
+    check_limits,
+)
+from raftudp.client.results import Value
+from raftudp.client.session.address_requests import AddressRequests
+from raftudp.client.session.administrative_requests import PendingAction
+from raftudp.client.session.change_requests import PendingChanges, WatchedServers
+from raftudp.client.session.leadership import LeaderSearch
+from raftudp.client.session.lock_endings import ENDING_US, LockEndings, wants_lock
+from raftudp.client.session.member_discovery import MemberDiscovery
+from raftudp.client.session.pending import PendingRequests, Submission
+from raftudp.client.session.questions import GetBatches, PendingGet, PendingList, PendingQuestion
+from raftudp.client.session.request_table import SCOPES, Scope
+from raftudp.client.session.request_transport import Outgoing, RequestTransport
+from raftudp.client.session.response_timer import ResponseTimers
+from raftudp.client.session.roster import KnownServer, Roster, Source
+from raftudp.client.session.timers import Deadlines, Timers
+from raftudp.client.session.writes import RECOVERED, PendingWrite, Writes
+from raftudp.common.quick import new_tuple
+from raftudp.diagnosis.commands import NOWHERE, Places
+from raftudp.errors import ClientError, NoAnswer, NotDone
+from raftudp.limits import CLIENT_ID_BYTES_SHOWN, IDENTIFIER_BYTES
+from raftudp.store.commands import Put
+from raftudp.wire.client_messages import (
+    AddressAnswer,
+    Answer,
+    Ask,
+    Called,
+    HelloAnswer,
+    LockTurn,
+    Part,
+    PartsReceived,
+    ReadAnswer,
+    Request,
+    RequestRefused,
+    StatusAnswer,
+    WatchAnswer,
+    WriteAnswer,
+    WriteRefused,
+)
+from raftudp.wire.codec import decode_answer, encode_request
+
+
+class Completion(NamedTuple):
+    """An operation has ended."""
+
+    handle: int
+    """The handle that `submit` returned."""
+    value: Value | ClientError
+
+
+class Session:
+    """The protocol of one client. The module's docstring says how to use it."""
+
+    def __init__(
+        self,
+        servers: Sequence[str],
+        *,
+        client_id: bytes,
+        random: Random,
+        body_bytes: Callable[[str], int],
+        on_recovery: Callable[[int], None] = lambda _epoch: None,
+        encode: Callable[[Request], bytes] = encode_request,
+        places: Places = NOWHERE,
+    ) -> None:
+        """`servers` has at least one address. `client_id` must be new random bytes. `random` must
+        have a random seed, because it creates more client IDs.
+
+        `body_bytes` returns the largest body that fits into a datagram to a server. `on_recovery`
+        is called with the new epoch after the cluster was recovered. `encode` returns the bytes of
+        a request. The simulator passes requests on as objects, so its function encodes only those
+        that may not fit into a datagram. `places` are used in the commands that errors recommend.
+        """
+        assert servers, "a session knows at least one server"
+        assert len(client_id) == IDENTIFIER_BYTES
+        self._handles = count(1)
+        self._deadlines = Deadlines()
+        self._client_name = client_id[:CLIENT_ID_BYTES_SHOWN].hex()
+        self._completions: list[Completion] = []
+        self._timers = Timers()
+        self.roster = Roster(tuple(dict.fromkeys(servers)), places)
+        self._numbers = count(1)
+        self._on_recovery = on_recovery
+        self._encode = encode
+        self._transport = RequestTransport(
+            self._timers, random, body_bytes, self.roster.cluster_at, encode
+        )
+        self._search = LeaderSearch(
+            roster=self.roster,
+            timers=self._timers,
+            random=random,
+            numbers=self._numbers,
+            send_hello=self._transport.send,
+            is_wanted=self._is_leader_wanted,
+            on_leader=self._leader_changed,
+            on_lost=self._give_up_leader,
+        )
+        self._response_timers = ResponseTimers(self._timers, self._transport, self._search, random)
+        self._requests = PendingRequests(
+            numbers=self._numbers,
+            roster=self.roster,
+            search=self._search,
+            transport=self._transport,
+            response_timers=self._response_timers,
+            complete=self._complete,
+        )
+        self.address_requests = AddressRequests(self._requests)
+        self._member_discovery = MemberDiscovery(self._requests, self._timers)
+        self._writes = Writes(client_id, self._requests, random)
+        self._gets = GetBatches(self._transport)
+        self._watched = WatchedServers(self._requests, random)
+        self._endings = LockEndings()
+
+    def submit(self, operation: Operation, now_us: int, deadline_us: int) -> int:
+        """Start an operation. Returns the handle that its completion will have.
+
+        Raises InvalidRequest if the operation is not valid.
+        """
+        check_limits(operation)
+        handle = next(self._handles)
+        self._deadlines.add(handle, deadline_us)
+        self._start(handle, operation, now_us)
+        return handle
+
+    def _start(self, handle: int, operation: Operation, now_us: int) -> None:
+        if type(operation) is Put:  # the most frequent operation
+            self._writes.submit(handle, operation, now_us)
+            return
+        submission = new_tuple(Submission, (self._requests, handle, now_us))
+        match operation:
+            case Get():
+                PendingGet(submission, operation, self._gets)
+            case ListKeys():
+                PendingList(submission, operation, self._deadlines)
+            case Question():
+                PendingQuestion(submission, operation)
+            case AskMachine(query, stale):
+                PendingQuestion(submission, Question(Ask(0, stale, query)))
+            case ReadChanges():
+                PendingChanges(submission, operation, self._watched)
+            case Administer():
+                PendingAction(submission, operation, self._client_name)
+            case Release(_, cluster) if cluster not in (None, self.roster.cluster):
+                self._complete(handle, NotDone(RECOVERED))
+            case Release():
+                self._endings.releases.add(handle)
+                self._writes.submit(handle, operation.write, now_us)
+            case _:
+                self._writes.submit(handle, operation, now_us)
+
+    def receive(self, source: Source, body: bytes, now_us: int) -> None:
+        """Process the body of an authentic answer. Raises DecodeError if it is not valid."""
+        self.receive_answer(source, decode_answer(body), now_us)
+
+    def receive_answer(self, source: Source, answer: Answer, now_us: int) -> None:
+        """Process an authentic answer that is already decoded."""
+        server = self._server_of(source, answer)
+        if isinstance(answer, HelloAnswer) and answer.is_open:
+            self.roster.note_open(source.cluster)
+        scope = SCOPES.get(type(answer))
+        if not self.roster.admit(source, server, now_us):
+            if server is not None:
+                self._search.receive_foreign(server, now_us)
+            if isinstance(answer, RequestRefused):
+                self._pass_refusal(source, answer, now_us, only=Scope.PROCESS)
+            if scope is not Scope.PROCESS:
+                return
+        else:
+            if isinstance(answer, WriteRefused):
+                # Process the refusal before the new epoch. Otherwise a write that was certainly
+                # not done would end as unknown.
+                self._writes.receive_refusal(source, answer, now_us)
+            self._note_epoch(source, now_us)
+        if scope is Scope.STORE:
+            self._served(source)
+        self._dispatch(server, source, answer, now_us)
+
+    def _dispatch(
+        self, server: KnownServer | None, source: Source, answer: Answer, now_us: int
+    ) -> None:
+        """Give an answer to its request. Only answers without a number in `pending` have a case."""
+        match answer:
+            case WriteAnswer():
+                self._writes.receive_results(source, answer)
+            case Called():
+                self._writes.receive_call(source, answer)
+            case WriteRefused():
+                pass  # it was processed before the epoch
+            case ReadAnswer(applied_index, results):
+                for place, result in enumerate(results):
+                    get = self._requests.by_number.get(result.request)
+                    if type(get) is PendingGet:
+                        get.receive_value(server, result, applied_index, is_first=place == 0)
+            case Part():
+                address = source.server if server is None else server.address
+                body = self._transport.receive_part(address, source.process, answer, now_us)
+                if body is not None:
+                    self._receive_whole(source, decode_answer(body), now_us)
+            case PartsReceived():
+                self._transport.receive_acknowledgement(answer, now_us)
+            case RequestRefused():
+                self._receive_refusal(source, answer, now_us)
+            case _:
+                self._learn(server, source, answer, now_us)
+                if request := self._requests.by_number.get(answer.request):
+                    request.receive(source, answer, now_us)
+
+    def _learn(
+        self, server: KnownServer | None, source: Source, answer: Answer, now_us: int
+    ) -> None:
+        """Record what an answer shows about the servers, also if no request waits for it."""
+        if isinstance(answer, HelloAnswer):
+            self._receive_hello(server, source, answer, now_us)
+        elif isinstance(answer, AddressAnswer):
+            self.address_requests.receive(source, answer)
+        elif isinstance(answer, StatusAnswer):
+            self._note_process(source, now_us)
+            self._member_discovery.receive(answer)
+            self._watched.receive_status(source, answer)
+        elif isinstance(answer, WatchAnswer | LockTurn) and server is not None:
+            self._watched.knows_watches(server)
+
+    def _server_of(self, source: Source, answer: Answer) -> KnownServer | None:
+        """The server that answered. For a Hello, the one that was asked."""
+        asked: KnownServer | None = None
+        if isinstance(answer, HelloAnswer):
+            asked = self._search.asked(answer.request)
+        elif isinstance(answer, RequestRefused):
+            hellos = (self._search.asked(number) for number in answer.requests)
+            asked = next((server for server in hellos if server is not None), None)
+        return asked or self.roster.server_of(source)
+
+    def _note_process(self, source: Source, now_us: int) -> None:
+        """If the server was restarted, stop using its old process ID. Messages for the old process
+        would be lost.
+        """
+        server = self.roster.server_of(source)
+        if server is not None and server.process not in (None, source.process):
+            self._search.abandon(server, now_us)
+            self.roster.forget_process(server)
+
+    def _receive_refusal(self, source: Source, answer: RequestRefused, now_us: int) -> None:
+        for number in answer.requests:
+            if self._search.asked(number) is not None:
+                self._search.receive_refusal(number, answer.reason, now_us)
+        if server := self.roster.server_of(source):
+            self.roster.note_refusal(server, answer.reason, answer.leader)
+        self._pass_refusal(source, answer, now_us)
+
+    def _pass_refusal(
+        self, source: Source, answer: RequestRefused, now_us: int, only: Scope | None = None
+    ) -> None:
+        for number in answer.requests:
+            request = self._requests.by_number.get(number)
+            if request is not None and only in (None, request.kind.scope):
+                request.refused(source, answer, number, now_us)
+
+    def _receive_whole(self, source: Source, answer: Answer, now_us: int) -> None:
+        """Process an answer that was received in parts. Parts inside it are ignored."""
+        if not isinstance(answer, Part | PartsReceived):
+            self.receive_answer(source, answer, now_us)
+
+    def _receive_hello(
+        self, server: KnownServer | None, source: Source, answer: HelloAnswer, now_us: int
+    ) -> None:
+        if self._search.asked(answer.request) is None or server is None:
+            return
+        if answer.is_open:
+            self._served(source)
+        self._search.receive(server, source, answer, now_us)
+        if not answer.leader.name:
+            self._member_discovery.has_no_leader(server)
+
+    def _served(self, source: Source) -> None:
+        """Record that the source's cluster accepts clients in this recovery epoch."""
+        is_new = self.roster.remember(source.cluster, is_open=True)
+        assert not is_new, "a new epoch was noted before"
+
+    def _note_epoch(self, source: Source, now_us: int) -> None:
+        """After a recovery of the cluster, discard the state of the older epoch."""
+        if not self.roster.remember(source.cluster, is_open=False):
+            return
+        leader = self._search.leader
+        if leader is not None:
+            self._search.abandon(leader, now_us)
+        self._endings.epoch_changed()
+        self._writes.epoch_changed()
+        for request in self._requests:
+            request.epoch_changed()
+        assert self.epoch is not None
+        self._on_recovery(self.epoch)
+
+    @property
+    def epoch(self) -> int | None:
+        """The recovery epoch of this session's cluster. None until it is known."""
+        return None if self.roster.cluster is None else self.roster.cluster.epoch
+
+    @property
+    def cluster_id(self) -> bytes | None:
+        """The ID of this session's cluster. None until it is known."""
+        return None if self.roster.cluster is None else self.roster.cluster.cluster_id
+
+    def handle_timer(self, now_us: int) -> None:
+        """Run due timers, and end operations whose deadline has passed."""
+        self._timers.fire(now_us)
+        next_us = self._deadlines.next_us()
+        if next_us is not None and next_us <= now_us:
+            for handle in self._deadlines.due(now_us):
+                self._expire(handle)
+
+    def take_outgoing(self, now_us: int) -> list[Outgoing]:
+        """The requests to send now. Operations that were submitted since the last call are sent
+        together.
+        """
+        for release in self._endings.take_next():
+            handle = next(self._handles)
+            self._endings.add(handle, release)
+            self._deadlines.add(handle, now_us + ENDING_US)
+            self._writes.submit(handle, release, now_us)
+        self._writes.flush(now_us)
+        self._requests.flush(now_us)
+        self._gets.flush(now_us)
+        self._member_discovery.flush(now_us)
+        return self._transport.take_outgoing()
+
+    def take_completions(self) -> list[Completion]:
+        """The operations that have ended since the last call."""
+        completions, self._completions = self._completions, []
+        return completions
+
+    def next_deadline(self) -> int | None:
+        """When `handle_timer` must be called, or None."""
+        timer_us, deadline_us = self._timers.next_us(), self._deadlines.next_us()
+        if timer_us is None or deadline_us is None:
+            return deadline_us if timer_us is None else timer_us
+        return min(timer_us, deadline_us)
+
+    def _is_leader_wanted(self) -> bool:
+        return any(pending.waits_for_leader for pending in self._requests.by_handle.values())
+
+    def _give_up_leader(self, since_us: int) -> None:
+        """No leader is possible: end the operations that need one, before their deadlines."""
+        why = self.roster.explain(since_us)
+        self._requests.give_up(why, lambda pending: pending.is_for_leader)
+
+    def _leader_changed(self) -> None:
+        self._member_discovery.leader_changed()
+        self._writes.leader_changed()
+        for request in self._requests:
+            if request.waits_for_leader:
+                request.leader_changed()
+
+    def _complete(self, handle: int, value: Value | ClientError) -> None:
+        self._deadlines.remove(handle)
+        if handle in self._endings:
+            self._endings.take_answer(handle, value)
+            return
+        self._endings.releases.discard(handle)
+        self._completions.append(new_tuple(Completion, (handle, value)))
+
+    def cancel(self, handle: int) -> None:
+        """End an operation as if its time were over, because the caller no longer waits.
+
+        A write that was sent may have been executed. It is not repeated, because it could then be
+        executed after the caller's next write.
+        """
+        if handle in self._deadlines:
+            self._expire(handle)
+
+    @property
+    def is_ending_locks(self) -> bool:
+        """Whether locks are being released, or may have been taken without a caller."""
+        return bool(self._endings)
+
+    def abandon(self, why: str, *, releases_locks: bool = False) -> None:
+        """End all operations, with this reason. With `releases_locks`, the session must still be
+        run while `is_ending_locks`.
+        """
+        reason = NoAnswer(why, "closed")
+        if releases_locks:
+            for handle in list(self._deadlines):
+                error = self._leave_to_itself(handle, reason)
+                if error is not None:
+                    self._complete(handle, error)
+        else:
+            self._endings = LockEndings()
+        self._requests.give_up(reason, lambda pending: pending.handle not in self._endings)
+
+    def _leave_to_itself(self, handle: int, why: NoAnswer | None = None) -> ClientError | None:
+        """End the call of a write that must go on because of a lock, and return its error. None if
+        the handle is not that of such a call. Without `why`, the time of the call is over.
+        """
+        write = self._requests.by_handle.get(handle)
+        if not isinstance(write, PendingWrite) or handle in self._endings:
+            return None
+        may_take_lock = wants_lock(write.operation) and write.may_have_arrived
+        if not may_take_lock and handle not in self._endings.releases:
+            return None
+        write.handle = successor = next(self._handles)
+        self._requests.by_handle[successor] = self._requests.by_handle.pop(handle)
+        self._endings.add(successor, write.operation)
+        self._deadlines.add(successor, self._deadlines.time_of(handle) + ENDING_US)
+        return self._writes.error_of(write, why)
+
+    def _expire(self, handle: int) -> None:
+        if error := self._leave_to_itself(handle):
+            self._complete(handle, error)
+        else:
+            self._requests.by_handle[handle].give_up()

@@ -1,0 +1,255 @@
+"""The fast path: a single small write or read, sent to a leader that answers.
+
+The ordinary `Session` is prepared for everything that can happen to a request. That takes most of
+the processor time of a client with one request at a time. Nearly always, the leader answers and
+nothing else happens. So this session keeps such a request in a few fields. If anything else
+happens, the ordinary session takes over, as if it had sent the request itself. `tests/client` runs
+the same tests with both.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple, TypeAlias
+
+from raftudp.client.requests import Get, Operation
+from raftudp.client.results import Found, Written
+from raftudp.client.session.client_session import Completion, Session
+from raftudp.client.session.pending import Submission
+from raftudp.client.session.questions import PendingGet, expect_answers
+from raftudp.client.session.request_transport import Delivery, Outgoing
+from raftudp.client.session.response_timer import SentRequest
+from raftudp.client.session.roster import KnownServer, Source
+from raftudp.client.session.writes import WriteSession
+from raftudp.common.quick import new_tuple
+from raftudp.consensus.vocabulary import Cluster, ServerId
+from raftudp.encoding.records import encode_put
+from raftudp.limits import BODY_BYTES_MINIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
+from raftudp.store.commands import Item, Outcome, Put
+from raftudp.wire import client_messages as messages
+from raftudp.wire.client_messages import Answer, GetRequest, Read, ReadAnswer
+
+SMALL_BYTES: Final = 768
+"""The greatest total size of a key and its value. Every datagram has room for it."""
+assert min(KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM) >= SMALL_BYTES, "what is small is within limits"
+assert SMALL_BYTES + 128 <= BODY_BYTES_MINIMUM, "a request has some 100 bytes besides"
+
+
+Sender: TypeAlias = tuple[ServerId, bytes, Cluster | None]
+"""The sender of an answer: its identity, its process, and the cluster that it names."""
+
+
+class _Route(NamedTuple):
+    """The leader and session of the fast path."""
+
+    leader: KnownServer
+    sender: Sender
+    """The sender of the leader's answers."""
+    writes: WriteSession
+
+
+class _Request:
+    """The only pending request."""
+
+    __slots__ = (
+        "asked_us",
+        "attempt",
+        "deadline_us",
+        "due_us",
+        "handle",
+        "number",
+        "operation",
+        "submitted_us",
+    )
+
+    def __init__(
+        self, handle: int, operation: Put | Get, submitted_us: int, deadline_us: int
+    ) -> None:
+        self.handle = handle
+        self.operation = operation
+        self.submitted_us = submitted_us
+        self.deadline_us = deadline_us
+        self.due_us = deadline_us
+        """When the ordinary session must take over."""
+        self.asked_us: int | None = None
+        """When it was sent, or None."""
+        self.number = 0
+        """The number in the answer: the sequence number of a write, or the number of a read."""
+        self.attempt = 0
+        """The number of a write's attempt."""
+
+
+class FastPathSession(Session):
+    """A session that uses the fast path when possible. It is used like `Session`."""
+
+    _source: Source | None = None
+    """The sender of the latest answer outside the fast path."""
+    _path: _Route | None = None
+    """None while the fast path is not used."""
+    _request: _Request | None = None
+    """None while no request uses the fast path."""
+    is_quiet = False
+    """Whether nothing has happened outside the fast path since the last `take_outgoing`. Then there
+    is nothing to send but `take_request`.
+    """
+
+    def submit(self, operation: Operation, now_us: int, deadline_us: int) -> int:
+        """Start an operation, like `Session.submit`."""
+        path = self._path
+        if path is None and not self._deadlines:
+            path = self._find_path()
+        if path is not None and self._request is None and _may_take(path, operation):
+            assert type(operation) is Put or type(operation) is Get
+            handle = next(self._handles)
+            self._request = _Request(handle, operation, now_us, deadline_us)
+            return handle
+        self._leave()
+        return super().submit(operation, now_us, deadline_us)
+
+    def _find_path(self) -> _Route | None:
+        """Return a path if the latest answer came from the leader. No request may be pending."""
+        source, leader, writes = self._source, self._search.serving, self._writes.idle_session()
+        if (
+            source is None
+            or leader is None
+            or writes is None
+            or leader.process != source.process
+            or source.cluster is None
+            or source.cluster != self.roster.cluster
+        ):
+            return None
+        sender = (source.identity, source.process, source.cluster)
+        self._path = _Route(leader, sender, writes)
+        return self._path
+
+    def take_outgoing(self, now_us: int) -> list[Outgoing]:
+        """The requests to send now, like `Session.take_outgoing`."""
+        outgoing = super().take_outgoing(now_us)
+        self.is_quiet = True
+        request = self.take_request(now_us)
+        if request is not None:
+            server, cluster, message = request
+            outgoing.append(Outgoing(server, self._encode(message), cluster, message))
+        return outgoing
+
+    def take_request(self, now_us: int) -> tuple[str, Cluster | None, messages.Request] | None:
+        """The request of the fast path, if it was not sent yet: for which server, the cluster to
+        name, and the message.
+        """
+        path, request = self._path, self._request
+        if path is None or request is None or request.asked_us is not None:
+            return None
+        operation = request.operation
+        _, process, cluster = path.sender
+        if isinstance(operation, Put):
+            writes = path.writes
+            request.number = sequence = writes.next_idle_sequence()
+            request.attempt = self._writes.next_attempt()
+            command = encode_put(writes.client_id, writes.opened_at, sequence, sequence, operation)
+            write = (process, request.attempt, (command,))
+            message: messages.Request = new_tuple(messages.Write, write)
+        else:
+            request.number = next(self._numbers)
+            get = new_tuple(GetRequest, (request.number, operation.key))
+            message = new_tuple(Read, (False, (get,)))
+        request.asked_us = now_us
+        request.due_us = min(now_us + self._response_timers.soonest_us, request.deadline_us)
+        return path.leader.address, cluster, message
+
+    def receive_answer(self, source: Source, answer: Answer, now_us: int) -> None:
+        """Process an authentic answer, like `Session.receive_answer`."""
+        sender = (source.identity, source.process, source.cluster)
+        if self.take_usual_answer(sender, answer, now_us):
+            return
+        self._leave()
+        super().receive_answer(source, answer, now_us)
+        self._source = source
+
+    def take_usual_answer(self, sender: Sender, answer: Answer, now_us: int) -> bool:
+        """Complete the request of the fast path if this is its answer. Returns whether it is.
+
+        Otherwise nothing has changed. Then call `receive_answer`.
+        """
+        path, request = self._path, self._request
+        if path is None or request is None or request.asked_us is None or sender != path.sender:
+            return False
+        operation = request.operation
+        is_write = type(operation) is Put  # reads have numbers of their own
+        value: Written | Found | None = None
+        if is_write and type(answer) is messages.WriteAnswer:
+            client_id, results = answer
+            writes = path.writes
+            if len(results) == 1 and client_id == writes.client_id:
+                sequence, outcome, revision = results[0]
+                if sequence == request.number and outcome is Outcome.DONE:
+                    value = new_tuple(Written, (revision, f"{writes.request_prefix}{sequence}"))
+        elif not is_write and type(answer) is ReadAnswer and len(answer.results) == 1:
+            number, content, revision = answer.results[0]
+            if number == request.number:
+                key = operation.key
+                item = None if content is None else new_tuple(Item, (key, content, revision))
+                value = new_tuple(Found, (item, answer.applied_index))
+        if value is None:
+            return False
+        leader = path.leader
+        leader.answered_us, leader.unanswered_count = now_us, 0
+        self._response_timers.answered(leader, request.asked_us)
+        self._request = None
+        self._completions.append(new_tuple(Completion, (request.handle, value)))
+        return True
+
+    def handle_timer(self, now_us: int) -> None:
+        """Process timers that are due."""
+        due_us = self.next_deadline()
+        if due_us is not None and now_us >= due_us:
+            self._leave()
+            super().handle_timer(now_us)
+
+    def next_deadline(self) -> int | None:
+        """When `handle_timer` must be called, or None."""
+        request = self._request
+        if request is None:
+            return super().next_deadline()
+        timer_us = self._timers.next_us()
+        return request.due_us if timer_us is None else min(request.due_us, timer_us)
+
+    def cancel(self, handle: int) -> None:
+        """End an operation whose caller no longer waits."""
+        self._leave()
+        super().cancel(handle)
+
+    def abandon(self, why: str, *, releases_locks: bool = False) -> None:
+        """End all operations."""
+        self._leave()
+        super().abandon(why, releases_locks=releases_locks)
+
+    def _leave(self) -> None:
+        """Pass the request to the ordinary session, which continues as if it had sent it."""
+        path, request = self._path, self._request
+        self._path = self._request = None
+        self.is_quiet = False
+        if path is None or request is None:
+            return
+        handle, operation, submitted_us = request.handle, request.operation, request.submitted_us
+        self._deadlines.add(handle, request.deadline_us)
+        if request.asked_us is None:
+            self._start(handle, operation, submitted_us)
+        elif isinstance(operation, Put):
+            asked = SentRequest(path.leader, request.number, request.asked_us)
+            self._writes.take_over(handle, operation, submitted_us, asked, request.attempt)
+        else:
+            submission = Submission(self._requests, handle, submitted_us)
+            get = PendingGet(submission, operation, self._gets, request.number)
+            del self._requests.queue[get]  # it was sent
+            expect_answers([get], path.leader, Delivery(request.asked_us), request.asked_us)
+
+
+def _may_take(path: _Route, operation: Operation) -> bool:
+    """Whether the fast path can be used: for a small write in an open session, or a small
+    linearizable read.
+    """
+    if type(operation) is Put:
+        key, value = operation
+        return 0 < len(key) <= SMALL_BYTES - len(value) and path.writes.opened_at > 0
+    return (
+        isinstance(operation, Get) and not operation.stale and 0 < len(operation.key) <= SMALL_BYTES
+    )

@@ -1,0 +1,294 @@
+"""Finds the leader. It is searched while a request needs it, and hints are followed.
+
+A hint only says where to ask. A server counts as the leader if it says so itself, or if it is
+already known and the previous leader names it. Both can be wrong. The server then refuses the
+request.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterator
+from random import Random
+from typing import Final, NamedTuple, TypeAlias
+
+from raftudp.client.session.roster import KnownServer, Roster, Source
+from raftudp.client.session.timers import RoundTrips, Timer, Timers, retry_us
+from raftudp.diagnosis.failed_request import Condition
+from raftudp.wire.client_messages import Hello, HelloAnswer, LeaderHint, RefusalReason
+
+ASKED_AT_A_TIME: Final = 3
+"""Servers that are asked in one round. One that is down then costs no time."""
+ROUND_US_MAXIMUM: Final = 150_000
+"""The longest time between rounds. It is short, because an election takes a few hundred
+milliseconds. If answers take longer, rounds are further apart.
+"""
+PAUSE_US: Final = 50_000
+"""The pause before others are asked, after a server said that it does not lead and knows no leader.
+"""
+HINTS_PER_ROUND: Final = 3
+"""Hints that are followed at once. More wait for the next round, because two servers may name each
+other.
+"""
+ROUNDS_BEFORE_GIVING_UP: Final = 3
+"""A server that did not answer in this many rounds is unreachable. The search does not wait for it.
+"""
+HELLOS_REMEMBERED_MAXIMUM: Final = 256
+
+
+class _PendingHello(NamedTuple):
+    """An unanswered Hello."""
+
+    server: KnownServer
+    when_us: int
+
+
+SendHello: TypeAlias = Callable[[str, Hello, int], object]
+
+
+class LeaderSearch:
+    """Finds the leader and remembers it, until a request to it is not answered."""
+
+    def __init__(
+        self,
+        *,
+        roster: Roster,
+        timers: Timers,
+        random: Random,
+        numbers: Iterator[int],
+        send_hello: SendHello,
+        is_wanted: Callable[[], bool],
+        on_leader: Callable[[], None],
+        on_lost: Callable[[int], None],
+    ) -> None:
+        self._roster = roster
+        self._timers = timers
+        self._random = random
+        self._numbers = numbers
+        self._send_hello = send_hello
+        self._is_wanted = is_wanted
+        self._on_leader = on_leader
+        self._on_lost = on_lost
+        """Called if no leader is possible, according to all answers since the given time."""
+        self.leader: KnownServer | None = None
+        """The leader, if known. It may not be open to clients yet."""
+        self._is_doubted = False
+        self._asked: OrderedDict[int, _PendingHello] = OrderedDict()
+        self._round_trips = RoundTrips()
+        """Round trips of Hellos. If many clients lose their leader, too many questions would keep
+        the servers from electing a new one.
+        """
+        self._round_timer: Timer | None = None
+        self._rounds = 0
+        self._since_us = 0
+        """When the first round of this search began."""
+        self._hints_left = HINTS_PER_ROUND
+
+    @property
+    def open_leader(self) -> KnownServer | None:
+        """The leader, if it is open to clients."""
+        return self.leader if self.leader is not None and self.leader.is_open else None
+
+    @property
+    def serving(self) -> KnownServer | None:
+        """The leader, if it is open to clients and answers."""
+        return None if self._is_doubted else self.open_leader
+
+    def want(self, now_us: int) -> None:
+        """A request needs the leader: start a search, unless one is running."""
+        if self._round_timer is None and self.serving is None:
+            self._ask_round(now_us)
+
+    def doubt(self, server: KnownServer, now_us: int) -> None:
+        """The server did not answer a request."""
+        self._roster.went_unanswered(server)
+        if server is not self.leader:
+            return
+        if not self._is_doubted:
+            self._is_doubted = True
+            self._rounds = 0
+        self.want(now_us)
+
+    def confirm(self, server: KnownServer | None) -> None:
+        """The server did something that only a leader can do."""
+        if server is not None and server is self.leader:
+            self._is_doubted = False
+            self._rounds = 0
+            self._hints_left = HINTS_PER_ROUND
+
+    def refused(
+        self, server: KnownServer, reason: RefusalReason, hint: LeaderHint, now_us: int
+    ) -> None:
+        """The server refused a request that a leader would accept."""
+        leader = self.leader
+        if leader is None:
+            return
+        if server is not leader:
+            # A server that moved is known at two addresses, and answers by its process.
+            if leader.process is None or server.process != leader.process:
+                return
+            server = leader
+        if reason is RefusalReason.OTHER_PROCESS:
+            self.leader = None
+            self._roster.forget_process(server)
+            self._ask(server, now_us)
+            self._pause(now_us)
+            return
+        if reason is RefusalReason.NOT_OPEN:
+            server.is_open = False
+        self.leader = None
+        self._pause(now_us)
+        if hint.name and hint.name != server.name:
+            self._follow(hint, now_us)
+
+    def abandon(self, server: KnownServer, now_us: int) -> None:
+        """Stop using this server as the leader, and search again after a pause."""
+        if server is self.leader:
+            self.leader = None
+            self._pause(now_us)
+
+    def receive_foreign(self, server: KnownServer, now_us: int) -> None:
+        """The server belongs to another cluster or to an older epoch, as the roster has
+        recorded.
+        """
+        self.abandon(server, now_us)
+        answered = [number for number, asked in self._asked.items() if asked.server is server]
+        for number in answered:
+            del self._asked[number]
+        if answered:
+            self._give_up_if_all_agree()
+
+    def _pause(self, now_us: int) -> None:
+        """Start the next round after a short pause."""
+        if self._round_timer is not None:
+            self._round_timer.cancel()
+        self._rounds = 0
+        spread_us = int(PAUSE_US * (1 + self._random.random()))
+        self._round_timer = self._timers.schedule(now_us + spread_us, self._ask_round)
+
+    def _ask_round(self, now_us: int) -> None:
+        """Ask the next few servers, and a leader that did not answer, until a leader is known."""
+        self._round_timer = None
+        self._hints_left = HINTS_PER_ROUND
+        if self.serving is not None or not self._is_wanted():
+            return
+        asked = self._rounds * ASKED_AT_A_TIME // len(self._roster.servers)
+        if asked >= ROUNDS_BEFORE_GIVING_UP and self._needs_administrator():
+            self._give_up()
+            return
+        if self._rounds == 0:
+            self._since_us = now_us
+        servers = self._roster.take_turns(ASKED_AT_A_TIME)
+        if self.leader is not None and self.leader not in servers:
+            servers.append(self.leader)
+        unanswered = [asked.server for asked in self._asked.values()]
+        for server in servers:
+            if server in unanswered:
+                self._roster.went_unanswered(server)
+                # A leader that is not open gets no requests, so only an unanswered Hello shows that
+                # it is gone.
+                self._is_doubted = self._is_doubted or server is self.leader
+            self._ask(server, now_us)
+        soonest_us = self._round_trips.timeout_us
+        longest_us = max(ROUND_US_MAXIMUM, soonest_us)
+        wait_us = retry_us(self._rounds, self._random, longest_us, soonest_us)
+        self._rounds += 1
+        self._round_timer = self._timers.schedule(now_us + wait_us, self._ask_round)
+
+    def _ask(self, server: KnownServer, now_us: int) -> None:
+        request = next(self._numbers)
+        self._asked[request] = _PendingHello(server, now_us)
+        if len(self._asked) > HELLOS_REMEMBERED_MAXIMUM:
+            self._asked.popitem(last=False)
+        self._send_hello(server.address, Hello(request), now_us)
+
+    def asked(self, request: int) -> KnownServer | None:
+        """The server to which this Hello was sent. None if no answer is expected."""
+        asked = self._asked.get(request)
+        return None if asked is None else asked.server
+
+    def receive_refusal(self, request: int, reason: RefusalReason, now_us: int) -> None:
+        """A server says that no leader is possible. Others may know better, so wait until all have
+        answered or had time to.
+        """
+        server = self._asked.pop(request).server
+        self._roster.note_refusal(server, reason, LeaderHint("", ""))
+        self.abandon(server, now_us)
+        self._give_up_if_all_agree()
+
+    def _give_up_if_all_agree(self) -> None:
+        """Give up if every server has reported that no leader is possible."""
+        everybody = len(self._roster.servers)
+        if (
+            len(self._roster.with_condition_since(self._since_us)) == everybody
+            and self._needs_administrator()
+        ):
+            self._give_up()
+
+    def _needs_administrator(self) -> bool:
+        return self.leader is None and self._roster.needs_administrator(self._since_us)
+
+    def _give_up(self) -> None:
+        """End the search, and tell the waiting requests. The next request that needs the leader
+        starts a new one.
+        """
+        if self._round_timer is not None:
+            self._round_timer.cancel()
+            self._round_timer = None
+        self._rounds = 0
+        self._on_lost(self._since_us)
+
+    def receive(
+        self, server: KnownServer, source: Source, answer: HelloAnswer, now_us: int
+    ) -> None:
+        """Process a server's answer: who it is, and who leads in its view."""
+        asked_now = self._asked.get(answer.request)
+        if asked_now is not None:
+            self._round_trips.note(now_us - asked_now.when_us)
+        answered = [number for number, asked in self._asked.items() if asked.server is server]
+        for number in answered:
+            if number <= answer.request:
+                del self._asked[number]
+        was_open = server.is_open
+        is_other_process = self._roster.handle_hello(server, source, answer)
+        claims_to_lead = answer.leader.name and answer.leader.name == source.identity.name
+        # An empty server is never the leader, even if the leader has the same name.
+        if claims_to_lead and source.cluster is not None:
+            self._claimed(server, is_other_process or not was_open)
+            return
+        if server is self.leader:
+            self.leader = None
+        if answer.leader.address == server.address:
+            # Another server has the leader's address now, so its name was resolved too early.
+            self._roster.went_unanswered(server)
+        if answer.leader.name:
+            self._follow(answer.leader, now_us)
+
+    def _claimed(self, server: KnownServer, is_news: bool) -> None:
+        """The server says that it leads. A leader that still answers is not replaced, because the
+        other server may have lost leadership without knowing.
+        """
+        if server is self.leader:
+            if is_news:
+                self._on_leader()
+        elif self.leader is None or self._is_doubted:
+            self._lead(server)
+
+    def _lead(self, server: KnownServer) -> None:
+        self.leader = server
+        self._is_doubted = False
+        self._on_leader()
+
+    def _follow(self, hint: LeaderHint, now_us: int) -> None:
+        """Ask the server that a hint names. It is asked at once, unless hints lead in a circle."""
+        server = self._roster.locate(hint)
+        if server is self.leader or (self.leader is not None and not self._is_doubted):
+            return
+        if self._hints_left == 0:
+            return
+        self._hints_left -= 1
+        is_known = server.process is not None and server.is_open and server.unanswered_count == 0
+        if is_known and self.leader is None and server.condition is Condition.SERVING:
+            self._lead(server)
+        else:
+            self._ask(server, now_us)

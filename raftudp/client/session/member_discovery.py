@@ -1,0 +1,83 @@
+"""Asks a server for the names and addresses of all members.
+
+A client may have been given a single server. If that server leads and then fails, the client would
+not know any other one. So it asks the leader. If there is no leader, errors name the servers to
+start, so the client asks for the names of those that have never answered.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.client.session.pending import PendingRequests
+from raftudp.client.session.roster import KnownServer
+from raftudp.client.session.timers import Timer, Timers
+from raftudp.wire.client_messages import Status, StatusAnswer
+
+ENOUGH_SERVERS: Final = 3
+"""A client that was given so many servers does not ask: two of them can fail."""
+ASK_AGAIN_US: Final = 500_000
+TRIES_MAXIMUM: Final = 3
+
+
+class MemberDiscovery:
+    """The member discovery of one session."""
+
+    def __init__(self, requests: PendingRequests, timers: Timers) -> None:
+        self._requests = requests
+        self._roster = requests.roster
+        self._timers = timers
+        self._is_needed = len(self._roster.servers) < ENOUGH_SERVERS
+        self._is_due = False
+        self._tries = 0
+        self._timer: Timer | None = None
+        self._names_wanted_from: KnownServer | None = None
+        self._name_tries = 0
+
+    def leader_changed(self) -> None:
+        """There is a leader. The next `flush` asks it."""
+        if self._is_needed:
+            self._end()
+            self._is_due = True
+
+    def has_no_leader(self, server: KnownServer) -> None:
+        """This server answered that it knows no leader. The next `flush` asks it for the names of
+        the others, if one is missing.
+        """
+        is_named = all(known.name is not None for known in self._roster.servers.values())
+        if not is_named and self._name_tries < TRIES_MAXIMUM:
+            self._names_wanted_from = server
+
+    def flush(self, now_us: int) -> None:
+        """Ask if that is necessary."""
+        if self._names_wanted_from is not None:
+            self._name_tries += 1
+            self._requests.send_once(self._names_wanted_from.address, Status, now_us)
+            self._names_wanted_from = None
+        leader = self._requests.search.open_leader
+        if not self._is_due or leader is None:
+            return
+        self._is_due = False
+        self._tries += 1
+        self._requests.send_once(leader.address, Status, now_us)
+        if self._tries < TRIES_MAXIMUM:
+            self._timer = self._timers.schedule(now_us + ASK_AGAIN_US, self._ask_again)
+
+    def _ask_again(self, _now_us: int) -> None:
+        self._timer = None
+        self._is_due = True
+
+    def receive(self, answer: StatusAnswer) -> None:
+        """Process a server's status, no matter who requested it."""
+        members = tuple(slot.address for slot in answer.membership.slots)
+        if members:
+            self._end()
+            self._roster.members = members
+            self._roster.note_names(answer.membership)
+
+    def _end(self) -> None:
+        self._is_due = False
+        self._tries = 0
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None

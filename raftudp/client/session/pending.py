@@ -1,0 +1,208 @@
+"""The operations that wait for an outcome. The session finds each one by its handle.
+
+An answer finds its request by its number. Only the results of writes name a replicated session and
+a sequence number instead: see `writes`.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+from raftudp.client.results import Value
+from raftudp.client.session.leadership import LeaderSearch
+from raftudp.client.session.request_table import Receiver, RequestKind
+from raftudp.client.session.request_transport import RequestTransport
+from raftudp.client.session.response_timer import ResponseTimer, ResponseTimers
+from raftudp.client.session.roster import KnownServer, Roster, Source
+from raftudp.errors import ClientError, NoAnswer
+from raftudp.wire.client_messages import Answer, Request, RequestRefused
+
+
+class PendingRequests:
+    """The pending requests of one session, and the parts of the session that they use."""
+
+    def __init__(
+        self,
+        *,
+        numbers: Iterator[int],
+        roster: Roster,
+        search: LeaderSearch,
+        transport: RequestTransport,
+        response_timers: ResponseTimers,
+        complete: Callable[[int, Value | ClientError], None],
+    ) -> None:
+        self.numbers = numbers
+        self.roster = roster
+        self.search = search
+        self.transport = transport
+        self.response_timers = response_timers
+        self.complete = complete
+        self.by_handle: dict[int, PendingOperation] = {}
+        self.by_number: dict[int, PendingRequest] = {}
+        self.queue: dict[PendingRequest, None] = {}
+        """What the next `flush` sends, in order."""
+        self.leaderless: dict[PendingRequest, None] = {}
+        """What waits for a leader. It is not in the queue, so that not every `flush` checks it."""
+
+    def __iter__(self) -> Iterator[PendingRequest]:
+        """All requests, without the writes. They may end during the iteration."""
+        pending = list(self.by_handle.values())
+        return (one for one in pending if isinstance(one, PendingRequest) and not one.is_ended)
+
+    def give_up(self, why: NoAnswer, is_affected: Callable[[PendingOperation], bool]) -> None:
+        """End operations with an error: first the writes, because they may wait for a request."""
+        pending = filter(is_affected, self.by_handle.values())
+        for one in sorted(pending, key=lambda one: isinstance(one, PendingRequest)):
+            if not one.is_ended:
+                one.give_up(why)
+
+    def send_once(self, server: str, message: Callable[[int], Request], now_us: int) -> int:
+        """Send a question that no caller waits for. Returns the number that `message` got."""
+        number = next(self.numbers)
+        self.transport.send(server, message(number), now_us)
+        return number
+
+    def flush(self, now_us: int) -> None:
+        """Send what waits."""
+        if self.leaderless and self.search.leader is not None:
+            self.queue, self.leaderless = self.leaderless | self.queue, {}
+        if self.queue:
+            queue, self.queue = self.queue, {}
+            for request in queue:
+                request.send(now_us)
+        if self.leaderless:
+            self.search.want(now_us)
+
+
+class Submission(NamedTuple):
+    """Where and when an operation was submitted."""
+
+    requests: PendingRequests
+    handle: int
+    time_us: int
+
+
+class PendingOperation(ABC):
+    """A request or a write, until it ends."""
+
+    handle: int | None
+    is_ended: bool
+    is_for_leader = True
+
+    @property
+    def waits_for_leader(self) -> bool:
+        """Whether the leader must be searched for this request."""
+        return self.is_for_leader
+
+    @abstractmethod
+    def give_up(self, why: NoAnswer | None = None) -> None:
+        """End with an error. Without `why`, the caller's time is over."""
+
+
+class PendingRequest(PendingOperation):
+    """One request, until it ends. A new one is in the queue."""
+
+    handle: int
+    is_ended = False
+    response_timer: ResponseTimer | None = None
+    """The timer of the latest message."""
+    tries = 0
+    """How often it was sent with its current number."""
+
+    def __init__(
+        self,
+        submission: Submission,
+        kind: RequestKind,
+        server: str | None = None,
+        *,
+        stale: bool = False,
+        number: int | None = None,
+    ) -> None:
+        self.requests, self.handle, self.submitted_us = submission
+        self.kind = kind
+        self.directed_to = server
+        """The address of the only server that is asked, if the caller named one."""
+        self.is_for_leader = kind.receiver is Receiver.LEADER and server is None and not stale
+        requests = self.requests
+        self.number = number or next(requests.numbers)
+        requests.by_handle[self.handle] = requests.by_number[self.number] = self
+        requests.queue[self] = None
+
+    @abstractmethod
+    def send(self, now_us: int) -> None:
+        """Send the next message."""
+
+    @abstractmethod
+    def receive(self, source: Source, answer: Answer, now_us: int) -> None:
+        """Process an answer that has the number of this request."""
+
+    @abstractmethod
+    def refused(self, source: Source, answer: RequestRefused, number: int, now_us: int) -> None:
+        """Process the refusal of the message with this number."""
+
+    @abstractmethod
+    def epoch_changed(self) -> None:
+        """The cluster was recovered."""
+
+    def leader_changed(self) -> None:
+        """Ask the new leader, if the previous one did not answer. Only if `waits_for_leader`."""
+        timer = self.response_timer
+        if timer is not None and timer.server is not self.requests.search.leader:
+            self.enqueue()
+
+    def choose_server(self, leader: KnownServer | None) -> KnownServer | None:
+        """The server to ask now. If there is none, the request waits for a leader."""
+        if self.directed_to is not None:
+            return self.requests.roster.server_at(self.directed_to)
+        if not self.is_for_leader:
+            return self.requests.roster.most_likely()
+        if leader is None:
+            self.requests.leaderless[self] = None
+        return leader
+
+    def enqueue(self) -> None:
+        """Let the next `flush` call `send`."""
+        if not self.is_ended:
+            self.requests.queue[self] = None
+
+    def renumber(self) -> None:
+        """Use a new number, so that late answers to the previous step are ignored."""
+        self.stop_waiting()
+        self.requests.by_number.pop(self.number, None)
+        self.number, self.tries = next(self.requests.numbers), 0
+        self.requests.by_number[self.number] = self
+
+    def stop_waiting(self) -> None:
+        """Cancel the timer, unless other requests in the same message still wait."""
+        timer, self.response_timer = self.response_timer, None
+        if timer is not None:
+            timer.unanswered -= 1
+            if timer.unanswered == 0:
+                timer.cancel()
+
+    def why_unanswered(self) -> NoAnswer:
+        """Why there is no answer, as far as is known."""
+        if self.directed_to is None:
+            return self.requests.roster.explain(self.submitted_us)
+        return self.requests.roster.explain_silence(self.directed_to)
+
+    def give_up(self, why: NoAnswer | None = None) -> None:
+        """End with an error. Without `why`, the caller's time is over."""
+        self.finish(NoAnswer("", why.reason).because(why) if why else self.why_unanswered())
+
+    def finish(self, value: Value | ClientError) -> None:
+        """End with this result."""
+        self.drop()
+        self.requests.complete(self.handle, value)
+
+    def drop(self) -> None:
+        """End without a result."""
+        self.is_ended = True
+        self.stop_waiting()
+        requests = self.requests
+        del requests.by_handle[self.handle]
+        requests.by_number.pop(self.number, None)
+        requests.queue.pop(self, None)
+        requests.leaderless.pop(self, None)

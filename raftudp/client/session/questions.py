@@ -1,0 +1,270 @@
+"""Requests that change nothing. They are repeated until answered, which does no harm.
+
+A repeated question keeps its number, also at another server. So the first answer completes it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from raftudp.client.requests import Get, ListKeys, Question
+from raftudp.client.results import Fetched, Found, Listing, Replied
+from raftudp.client.session.pending import PendingRequest, Submission
+from raftudp.client.session.refusals import (
+    DATA_LOST,
+    NOT_THE_LEADER,
+    PERMANENT,
+    RETRY_LATER,
+    TEXTS,
+    refusal_text,
+)
+from raftudp.client.session.request_table import REQUESTS, Scope
+from raftudp.client.session.request_transport import Delivery, RequestTransport
+from raftudp.client.session.roster import KnownServer, Source
+from raftudp.client.session.timers import Deadlines
+from raftudp.errors import BackupGone, NoAnswer, NotDone
+from raftudp.limits import COMMANDS_PER_REQUEST_MAXIMUM, LIST_ITEMS_MAXIMUM
+from raftudp.store.commands import Item
+from raftudp.wire.client_messages import (
+    Answer,
+    AskAnswer,
+    BackupBlock,
+    GetRequest,
+    GetResult,
+    List,
+    ListAnswer,
+    Read,
+    RefusalReason,
+    Request,
+    RequestRefused,
+    StatusAnswer,
+)
+
+READ_OVERHEAD_BYTES: Final = 16
+"""The fields of a Read beside its gets."""
+GET_OVERHEAD_BYTES: Final = 16
+"""The fields of a get beside its key."""
+
+
+class PendingQuestion(PendingRequest):
+    """Any question in the table of requests. Its result is the answer."""
+
+    asked_us = 0
+    """When the current server was first asked."""
+    _was_refused_for_epoch = False
+
+    def __init__(self, submission: Submission, question: Question) -> None:
+        message, server = question
+        stale = getattr(message, "stale", False)
+        super().__init__(submission, REQUESTS[type(message)], server, stale=stale)
+        self._message: Any = message
+
+    def _numbered_message(self) -> Request:
+        message: Request = self._message._replace(request=self.number)
+        return message
+
+    def send(self, now_us: int) -> None:
+        """Ask the server that can answer."""
+        server = self.choose_server(self.requests.search.open_leader)
+        if server is None:
+            return
+        transport = self.requests.transport
+        if transport.has_room():
+            delivery = transport.send(server.address, self._numbered_message(), now_us)
+            expect_answers([self], server, delivery, now_us)
+        else:
+            self.enqueue()
+
+    def receive(self, source: Source, answer: Answer, now_us: int) -> None:
+        """Process the answer, if it is of the kind in the table."""
+        if type(answer) in self.kind.answers:
+            if self.is_for_leader:
+                self.requests.search.confirm(self.requests.roster.server_of(source))
+            self._take(source, answer, now_us)
+
+    def _take(self, source: Source, answer: Answer, _now_us: int) -> None:
+        roster, address = self.requests.roster, self.directed_to
+        if isinstance(answer, StatusAnswer) and address is not None:
+            if any(s.address == address and s.name != answer.name for s in answer.membership.slots):
+                # Another server answers at this member's address, so DNS was out of date.
+                roster.went_unanswered(roster.server_at(address))
+        if isinstance(answer, AskAnswer):  # the same result as that of a command
+            self.finish(Replied(answer.data, answer.status, answer.applied_index))
+        elif isinstance(answer, BackupBlock):  # only this server has the next block
+            server = roster.server_of(source)
+            self.finish(Fetched(server.address if server else source.server, answer))
+        else:
+            self.finish(answer)
+
+    def refused(self, source: Source, answer: RequestRefused, _number: int, now_us: int) -> None:
+        """Ask again if that can help."""
+        roster, timer, reason = self.requests.roster, self.response_timer, answer.reason
+        if timer is None or roster.server_of(source) not in (None, timer.server):
+            return  # another server was asked since
+        server, is_on_store = timer.server, self.kind.scope is Scope.STORE
+        # The refusal named the new recovery epoch, so the next message names it too.
+        is_old_epoch = is_on_store and reason is RefusalReason.OTHER_EPOCH
+        if self.is_for_leader and (reason in NOT_THE_LEADER or is_old_epoch):
+            self.requests.search.refused(server, reason, answer.leader, now_us)
+            self.enqueue()
+        elif is_old_epoch and not self._was_refused_for_epoch:
+            self._was_refused_for_epoch = True
+            self.enqueue()
+        elif is_old_epoch or reason in RETRY_LATER:
+            self.requests.response_timers.later(self.enqueue, now_us)
+        elif is_on_store and reason in DATA_LOST:
+            self.finish(roster.explain_server(server))
+        elif reason is RefusalReason.NO_BACKUP:
+            self.finish(BackupGone(TEXTS[reason]))
+        elif reason is RefusalReason.NO_MACHINE:
+            member = server.name or server.address
+            self.finish(NotDone(f"not done: {refusal_text(server, reason, member)}"))
+        elif reason in PERMANENT or self.directed_to is not None:
+            self.finish(NotDone(refusal_text(server, reason)))
+        else:
+            roster.went_unanswered(server)  # so that another server is chosen
+            self.requests.response_timers.later(self.enqueue, now_us)
+
+    def epoch_changed(self) -> None:
+        """Start a question about the data again."""
+        if self.kind.scope is Scope.STORE and self.response_timer is not None:
+            self.renumber()
+            self.enqueue()
+
+    def give_up(self, why: NoAnswer | None = None) -> None:
+        """If the time is over, the timer runs on: later questions then avoid a silent server."""
+        if why is None and self.response_timer and not self.response_timer.delivery.is_under_way:
+            self.response_timer = None
+        super().give_up(why)
+
+
+def expect_answers(
+    questions: Sequence[PendingQuestion], server: KnownServer, delivery: Delivery, now_us: int
+) -> None:
+    """Wait for the answers to questions that were sent in one message."""
+
+    def ask_again() -> None:
+        for question in questions:
+            if question.response_timer is timer:
+                question.enqueue()
+
+    tries = max(question.tries for question in questions)
+    timer = questions[0].requests.response_timers.expect(server, delivery, tries, ask_again, now_us)
+    timer.unanswered = len(questions)
+    for question in questions:
+        if question.response_timer is None or question.response_timer.server is not server:
+            question.asked_us = now_us
+        question.tries += 1
+        question.response_timer = timer
+
+
+class PendingList(PendingQuestion):
+    """A list of keys. Each page has its own number, and the whole timeout."""
+
+    def __init__(self, submission: Submission, wanted: ListKeys, deadlines: Deadlines) -> None:
+        PendingRequest.__init__(self, submission, REQUESTS[List], wanted.server, stale=wanted.stale)
+        self._wanted = wanted
+        self._deadlines = deadlines
+        self._timeout_us = deadlines.time_of(self.handle) - self.submitted_us
+        self._items: list[Item] = []
+        self._first_applied_index = 0
+
+    def _numbered_message(self) -> List:
+        wanted, items, left = self._wanted, self._items, LIST_ITEMS_MAXIMUM
+        if wanted.limit is not None:
+            left = min(left, wanted.limit - len(items))
+        after = items[-1].key if items else wanted.after
+        return List(self.number, wanted.stale, wanted.prefix, after, left)
+
+    def _take(self, source: Source, answer: Answer, now_us: int) -> None:
+        assert isinstance(answer, ListAnswer), "the table says so"
+        if not self._items:
+            self._first_applied_index = answer.applied_index
+        self._items.extend(answer.items)
+        limit, is_one_page = self._wanted.limit, self._wanted.is_one_page
+        more = answer.more and bool(answer.items)
+        if more and not is_one_page and (limit is None or len(self._items) < limit):
+            self.renumber()
+            self.enqueue()
+            self._deadlines.remove(self.handle)
+            self._deadlines.add(self.handle, now_us + self._timeout_us)
+            return
+        items, first = tuple(self._items[:limit]), self._first_applied_index
+        more = more and is_one_page
+        self.finish(Listing(items, answer.applied_index, first, source.cluster, more))
+
+    def epoch_changed(self) -> None:
+        """Start again with the first page."""
+        self._items.clear()
+        super().epoch_changed()
+
+    def why_unanswered(self) -> NoAnswer:
+        """The server that was named may have said why it has no data."""
+        server = self.requests.roster.servers.get(self.directed_to or "")
+        if server is not None and (server.condition_us or -1) >= self.submitted_us:
+            return self.requests.roster.explain_server(server)
+        return super().why_unanswered()
+
+
+class PendingGet(PendingQuestion):
+    """The read of one key. It shares its message with others."""
+
+    def __init__(
+        self, submission: Submission, get: Get, batches: GetBatches, number: int | None = None
+    ) -> None:
+        PendingRequest.__init__(self, submission, REQUESTS[Read], stale=get.stale, number=number)
+        self.key, self._stale = get
+        self._batches = batches
+
+    def send(self, _now_us: int) -> None:
+        """Join the other gets for the same server."""
+        server = self.choose_server(self.requests.search.open_leader)
+        if server is not None:
+            self._batches.gets.setdefault((server, self._stale), []).append(self)
+
+    def receive_value(
+        self, server: KnownServer | None, result: GetResult, applied_index: int, *, is_first: bool
+    ) -> None:
+        """Process the value. Only the first one of a message counts for the round-trip time."""
+        if self.is_for_leader:
+            self.requests.search.confirm(server)
+        timer = self.response_timer
+        if is_first and timer is not None and timer.server is server:
+            self.requests.response_timers.answered(timer.server, self.asked_us)
+        item = None if result.value is None else Item(self.key, result.value, result.revision)
+        self.finish(Found(item, applied_index))
+
+
+class GetBatches:
+    """Sends the gets of one `flush`, as many in each datagram as fit."""
+
+    def __init__(self, transport: RequestTransport) -> None:
+        self._transport = transport
+        self.gets: dict[tuple[KnownServer, bool], list[PendingGet]] = {}
+        """By server, and by whether they are stale."""
+
+    def flush(self, now_us: int) -> None:
+        """Send them."""
+        for (server, stale), gets in self.gets.items():
+            budget = self._transport.body_bytes(server.address) - READ_OVERHEAD_BYTES
+            batch: list[PendingGet] = []
+            batch_bytes = 0
+            for get in gets:
+                size = GET_OVERHEAD_BYTES + len(get.key)
+                if size > budget and not self._transport.has_room():
+                    get.enqueue()
+                    continue
+                if batch_bytes + size > budget or len(batch) == COMMANDS_PER_REQUEST_MAXIMUM:
+                    self._send(server, stale, batch, now_us)
+                    batch, batch_bytes = [], 0
+                batch.append(get)
+                batch_bytes += size
+            self._send(server, stale, batch, now_us)
+        self.gets.clear()
+
+    def _send(self, server: KnownServer, stale: bool, batch: list[PendingGet], now_us: int) -> None:
+        if batch:
+            read = Read(stale, tuple([GetRequest(get.number, get.key) for get in batch]))
+            delivery = self._transport.send(server.address, read, now_us)
+            expect_answers(batch, server, delivery, now_us)

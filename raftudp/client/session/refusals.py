@@ -1,0 +1,117 @@
+"""What each refusal means: its text, and whether to ask again."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.client.session.roster import KnownServer
+from raftudp.feature_level import VERSIONS_WITHOUT
+from raftudp.wire.client_messages import RefusalReason
+
+RETRY_LATER: Final = frozenset(
+    {
+        RefusalReason.OVERLOADED,
+        RefusalReason.NOT_READY,
+        RefusalReason.CHALLENGE,
+        RefusalReason.VERSION_UNKNOWN,
+    }
+)
+PERMANENT: Final = frozenset(
+    {RefusalReason.INVALID, RefusalReason.TOO_LARGE, RefusalReason.FORBIDDEN}
+)
+DATA_LOST: Final = frozenset({RefusalReason.QUORUM_LOST, RefusalReason.TOTAL_LOSS})
+NOT_THE_LEADER: Final = frozenset(
+    {
+        RefusalReason.NOT_LEADER,
+        RefusalReason.TRANSFERRING,
+        RefusalReason.NOT_OPEN,
+        RefusalReason.BLANK,
+        RefusalReason.PENDING_LOST,
+        *DATA_LOST,
+    }
+)
+"""Another server may accept the request. Lost data is believed only if no server disagrees."""
+OF_VERSIONS: Final = frozenset(
+    {
+        RefusalReason.NOT_SUPPORTED,
+        RefusalReason.VERSION_UNKNOWN,
+        RefusalReason.NO_MACHINE,
+        RefusalReason.OTHER_MACHINE,
+    }
+)
+"""These refusals name a member instead of the leader, and so do their texts."""
+TEXTS: Final = {
+    RefusalReason.NOT_LEADER: "it is not the leader",
+    RefusalReason.NOT_OPEN: (
+        "the cluster is not open to clients yet ('status' shows what to do if that lasts)"
+    ),
+    RefusalReason.TRANSFERRING: "leadership is already being transferred",
+    RefusalReason.NO_TARGET: "only a member that answered recently can become the leader",
+    RefusalReason.BLANK: "it is empty: it belongs to no cluster",
+    RefusalReason.ALREADY_BOUND: "it already belongs to a cluster, or has restarted since",
+    RefusalReason.TOO_LARGE: "the request is too large",
+    RefusalReason.NOT_READY: "it is not ready yet",
+    RefusalReason.OVERLOADED: "it is overloaded",
+    RefusalReason.OTHER_PROCESS: "it was restarted",
+    RefusalReason.INVALID: "the request is invalid",
+    RefusalReason.CHALLENGE: "the challenge has expired",
+    RefusalReason.PENDING_LOST: "it has lost leadership",
+    RefusalReason.UNKNOWN_SERVER: "it knows no server with that name",
+    RefusalReason.UNKNOWN_MEMBER: "no member has that name ('members' lists them)",
+    RefusalReason.ALREADY_MEMBER: "that name is already a member",
+    RefusalReason.LAST_MEMBER: "it is the only member, and can't be removed",
+    RefusalReason.UNSAFE: (
+        "not all other members are running and caught up, so a change could stop the cluster."
+        " 'status' shows them. Try again when they are. If several members are missing, first start"
+        " all of them but one (an empty server with the same name is enough), then remove that one"
+    ),
+    RefusalReason.OTHER_EPOCH: (
+        "the recovery epoch is not higher than the present one, or belongs to another cluster"
+    ),
+    RefusalReason.QUORUM_LOST: (
+        "quorum lost: a majority of the members lost their data, and the cluster must be recovered"
+        " ('status' shows how)"
+    ),
+    RefusalReason.FORBIDDEN: (
+        "the application key does not allow this. Use the cluster key for servers, members,"
+        " backups and the keys under raftudp/system/"
+    ),
+    RefusalReason.CHANGES_KEYS: (
+        "after this skip, other client sessions could expire, so a later write of keys could be"
+        " lost or run twice. Restart the replicas with more memory, or accept this with --force"
+    ),
+    RefusalReason.NO_BACKUP: "it no longer has that backup",
+    RefusalReason.TOTAL_LOSS: (
+        "total loss: all servers are empty, but a cluster existed ('status' shows how to"
+        " create a new one)"
+    ),
+    RefusalReason.NOT_SUPPORTED: (
+        "{member} runs {version}, which does not support this: finish the update"
+    ),
+    RefusalReason.STORE_FULL: (
+        "the store is full, and this write adds data. Delete keys that are not needed, or restart"
+        " the replicas with more memory or a higher --data-bytes-maximum ('status' shows how much"
+        " is used)"
+    ),
+    RefusalReason.VERSION_UNKNOWN: (
+        "{member} has not answered the leader yet, so it is not known whether its version supports"
+        " this: start it, or remove it from the cluster"
+    ),
+    RefusalReason.NO_MACHINE: (
+        "{member} runs no state machine: start all replicas with --machine MODULE:CLASS"
+    ),
+    RefusalReason.OTHER_MACHINE: (
+        "{member} runs another state machine than the leader, or an earlier version: start all"
+        " replicas with the same --machine"
+    ),
+}
+
+
+def refusal_text(
+    server: KnownServer, reason: RefusalReason, member: str = "", level: int = 0
+) -> str:
+    """Which server refused a request and why, or which `member` does not support a `level`."""
+    if reason in OF_VERSIONS:
+        version = VERSIONS_WITHOUT.get(level)
+        return TEXTS[reason].format(member=member or "a member", version=version)
+    return f"{server.name or server.address} refused the request: {TEXTS[reason]}"

@@ -1,0 +1,139 @@
+"""Timers for answers: a request is repeated if its answer does not come in time."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from random import Random
+from typing import NamedTuple
+
+from raftudp.client.session.leadership import LeaderSearch
+from raftudp.client.session.request_transport import Delivery, RequestTransport
+from raftudp.client.session.roster import KnownServer
+from raftudp.client.session.timers import RoundTrips, Timer, Timers, retry_us
+
+
+class SentRequest(NamedTuple):
+    """A request that was sent to a server."""
+
+    server: KnownServer
+    number: int
+    """The sequence number of a write."""
+    when_us: int
+
+
+class ResponseTimer:
+    """Waits for the answers to one request."""
+
+    __slots__ = ("_on_timeout", "_shared", "_timer", "_wait_us", "delivery", "server", "unanswered")
+
+    def __init__(
+        self,
+        shared: ResponseTimers,
+        server: KnownServer,
+        delivery: Delivery,
+        wait_us: int,
+        on_timeout: Callable[[], None],
+    ) -> None:
+        self._shared = shared
+        self.server = server
+        self.delivery = delivery
+        self.unanswered = 1
+        """How many answers are missing."""
+        self._wait_us = wait_us
+        self._on_timeout = on_timeout
+        self._timer: Timer | None = None
+
+    def cancel(self) -> None:
+        """Stop waiting, and send no more parts of the request."""
+        self.delivery.cancel()
+        if self._timer is not None:
+            self._timer.cancel()
+            self._end()
+
+    def wait_until(self, when_us: int) -> None:
+        """Check at this time for an answer."""
+        self._timer = self._shared.timers.schedule(when_us, self._check)
+
+    def _check(self, now_us: int) -> None:
+        delivery, server, wait_us = self.delivery, self.server, self._wait_us
+        due_us = delivery.progress_us + wait_us
+        if self._shared.transport.is_receiving_from(server.address, now_us - wait_us):
+            due_us = now_us + wait_us
+        if due_us > now_us:
+            self.wait_until(due_us)
+            return
+        if (server.answered_us or 0) <= delivery.progress_us:
+            self._shared.search.doubt(server, now_us)
+        if delivery.is_under_way:
+            self.wait_until(now_us + wait_us)
+        else:
+            on_timeout = self._on_timeout
+            self._end()
+            on_timeout()
+
+    def _end(self) -> None:
+        """Remove the callback, which refers to this object. Otherwise only the garbage collector
+        could free both.
+        """
+        self._timer = None
+        self._on_timeout = _already_ended
+
+
+def _already_ended() -> None:
+    raise AssertionError("a response timer ends once")
+
+
+class ResponseTimers:
+    """Creates response timers. Each repetition of a request waits longer."""
+
+    def __init__(
+        self, timers: Timers, transport: RequestTransport, search: LeaderSearch, random: Random
+    ) -> None:
+        self.timers = timers
+        self.transport = transport
+        self.search = search
+        self._random = random
+        self._round_trips = RoundTrips()
+
+    def expect(
+        self,
+        server: KnownServer,
+        delivery: Delivery,
+        tries: int,
+        on_timeout: Callable[[], None],
+        now_us: int,
+        *,
+        held_us: int = 0,
+    ) -> ResponseTimer:
+        """Call `on_timeout` if no answer comes in time.
+
+        `tries`: how many earlier requests got no answer. `held_us`: how long the server may wait
+        before it answers.
+
+        The time starts when the last part of the request arrived, as far as is known. It is
+        extended while a large answer of this server arrives, because that may be the answer.
+        """
+        wait_us = held_us + retry_us(tries, self._random, minimum_us=self._round_trips.timeout_us)
+        response_timer = ResponseTimer(self, server, delivery, wait_us, on_timeout)
+        response_timer.wait_until(now_us + wait_us)
+        return response_timer
+
+    @property
+    def soonest_us(self) -> int:
+        """The shortest time after which the answer to a first request counts as late."""
+        return self._round_trips.timeout_us * 3 // 4
+
+    def answered(self, server: KnownServer, asked_us: int) -> None:
+        """Record the round-trip time since the first request, which was sent at `asked_us`. Call
+        this only if no other server was asked.
+
+        The time counts from the first request, also if it was repeated. Otherwise an answer that
+        always takes longer than the timeout would never make the timeout longer.
+        """
+        if server.answered_us is not None:
+            self._round_trips.note(server.answered_us - asked_us)
+
+    def later(self, action: Callable[[], None], now_us: int) -> None:
+        """Run an action after a short pause, for example after a refusal that is temporary."""
+        wait_us = retry_us(1, self._random)
+        self.timers.schedule(now_us + wait_us, lambda _: action())

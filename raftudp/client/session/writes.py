@@ -1,0 +1,679 @@
+"""Writes in replicated sessions. They are repeated until they have one of three outcomes.
+
+*Done* needs a result. *Not done* needs certainty: nothing was sent, or every attempt that may have
+arrived was refused for good. Everything else is *unknown*.
+
+An attempt is one Write message, in a datagram or in parts. It has a number and names one process,
+which accepts it at most once. So a refusal by this process is final. A refusal by another process
+is not, because the named process may have accepted the original.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+from itertools import count
+from random import Random
+from typing import Final, assert_never
+
+from raftudp.client.results import Deleted, Renewed, Replied, Swapped, Transacted, Value, Written
+from raftudp.client.session.feature_gate import FeatureGate, FeatureRequest
+from raftudp.client.session.pending import PendingOperation, PendingRequests
+from raftudp.client.session.refusals import PERMANENT, TEXTS
+from raftudp.client.session.request_transport import Delivery
+from raftudp.client.session.response_timer import ResponseTimer, SentRequest
+from raftudp.client.session.roster import KnownServer, Source
+from raftudp.common.quick import new_tuple
+from raftudp.encoding.records import encode_command, encode_put
+from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, SessionExpired, StoreFull
+from raftudp.limits import (
+    CLIENT_ID_BYTES_SHOWN,
+    COMMANDS_PER_REQUEST_MAXIMUM,
+    SESSION_OUTSTANDING_MAXIMUM,
+)
+from raftudp.store.commands import (
+    Call,
+    Command,
+    CompareAndSet,
+    CompareMachines,
+    Delete,
+    ExpireLease,
+    OpenSession,
+    Operation,
+    Outcome,
+    Put,
+    PutLeased,
+    RenewLease,
+    RestoreMachine,
+    Transaction,
+    UseMachine,
+    level_of,
+)
+from raftudp.wire import client_messages as messages
+from raftudp.wire.client_messages import Called, RefusalReason, WriteRefused, WriteResult
+
+WRITE_OVERHEAD_BYTES: Final = 48
+"""The bytes of a Write without its commands."""
+COMMAND_HEAD_BYTES: Final = 5
+"""The bytes before each command of a Write."""
+
+RECOVERED: Final = (
+    "not done: the cluster was recovered, and the revision may now be that of another write. Read"
+    " the key again"
+)
+
+_RETRY_LATER: Final = frozenset({RefusalReason.OVERLOADED, RefusalReason.NOT_READY})
+_PERMANENT: Final = PERMANENT | {RefusalReason.STORE_FULL}
+
+_REASONS_WITH_LEADER: Final = frozenset({"slow", "closed"})
+"""With the other reasons of `NoAnswer`, the key can't be read either."""
+
+
+class PendingWrite(PendingOperation):
+    """One write, until it has an outcome."""
+
+    def __init__(
+        self, writes: Writes, handle: int | None, operation: Operation, submitted_us: int
+    ) -> None:
+        self._writes = writes
+        self.handle = handle
+        """None for the command that opens a session, because no caller waits for it."""
+        self.operation = operation
+        self.submitted_us = submitted_us
+        self.session: WriteSession | None = None
+        """None until the write has a sequence number."""
+        self.sequence = 0
+        self.is_queued = False
+        self.is_ended = False
+        self.attempts: dict[int, Attempt] = {}
+        """The attempts that were not refused for good."""
+        self.latest: Attempt | None = None
+        self.refusal: RefusalReason | None = None
+        """The latest refusal."""
+
+    @property
+    def request_id(self) -> str:
+        """The ID of the write in the replicas' logs."""
+        assert self.session is not None, "only a write that was sent has an ID"
+        return f"{self.session.request_prefix}{self.sequence}"
+
+    @property
+    def may_have_arrived(self) -> bool:
+        """Whether an attempt may have been accepted by the process that it names."""
+        return any(attempt.delivery.may_have_arrived for attempt in self.attempts.values())
+
+    def value_of(self, result: WriteResult) -> Value:
+        """The result for the caller."""
+        if isinstance(self.operation, Put):  # the most frequent, and faster than a pattern
+            return new_tuple(Written, (result.revision, self.request_id))
+        match self.operation:
+            case PutLeased(expected=None):
+                return Written(result.revision, self.request_id)
+            case Delete():
+                found = result.outcome is not Outcome.ABSENT
+                return Deleted(found, result.revision, self.request_id)
+            case CompareAndSet() | PutLeased():
+                swapped = result.outcome is not Outcome.DIFFERENT
+                return Swapped(swapped, result.revision, self.request_id)
+            case Transaction():
+                done = result.outcome is not Outcome.DIFFERENT
+                return Transacted(done, result.revision, self.request_id)
+            case RenewLease():
+                done = result.outcome is not Outcome.DIFFERENT
+                return Renewed(done, result.revision, self.request_id)
+            case Call() | RestoreMachine():
+                raise AssertionError("a Called answers it")
+            case OpenSession() | UseMachine() | CompareMachines() | ExpireLease():
+                raise AssertionError("no caller waits for the opening of a session")
+
+    def give_up(self, why: NoAnswer | None = None) -> None:
+        """End as not done or unknown."""
+        self._writes.finish(self, self._writes.error_of(self, why))
+
+    def leave_session(self) -> None:
+        """Remove the write from its session, as before it got a sequence number."""
+        assert not self.attempts, "a write that may have arrived keeps its sequence number"
+        self.session = None
+        self.sequence = 0
+        self.is_queued = False
+        self.latest = None
+
+
+class Attempt:
+    """One Write message."""
+
+    def __init__(
+        self, number: int, process: bytes, delivery: Delivery, writes: dict[int, PendingWrite]
+    ) -> None:
+        self.number = number
+        self.process = process
+        """The only process that can accept it."""
+        self.delivery = delivery
+        self.writes = writes
+        """The writes in it that have no outcome yet, by sequence number."""
+        self.response_timer: ResponseTimer | None = None
+
+    def drop(self, write: PendingWrite) -> None:
+        """Remove a write that can't get an outcome from this attempt."""
+        self.writes.pop(write.sequence, None)
+        write.attempts.pop(self.number, None)
+
+
+class WriteSession:
+    """A session of the replicated store: a client ID, and sequence numbers in order."""
+
+    def __init__(self, client_id: bytes) -> None:
+        self.client_id = client_id
+        self.opened_at = 0
+        """The log index of the command that opened it. 0 if that is not known yet."""
+        self.is_opening = False
+        self.next_sequence = 1
+        self.pending: dict[int, PendingWrite] = {}
+        """Writes without an outcome, by sequence number, lowest first. 0 is the command that opens
+        the session.
+        """
+        self.request_prefix = f"{client_id[:CLIENT_ID_BYTES_SHOWN].hex()}-"
+        """The beginning of the request IDs in the replicas' logs."""
+        self._first_incomplete = 1
+        """No lower sequence number is pending."""
+
+    def first_incomplete(self) -> int:
+        """The lowest sequence number without an outcome."""
+        first, pending, end = self._first_incomplete, self.pending, self.next_sequence
+        while first < end and first not in pending:
+            first += 1
+        self._first_incomplete = first
+        return first
+
+    def has_room(self) -> bool:
+        """Whether the store accepts one more write. It limits the distance from the lowest
+        incomplete one.
+        """
+        return self.next_sequence - self.first_incomplete() < SESSION_OUTSTANDING_MAXIMUM
+
+    def add(self, write: PendingWrite, sequence: int) -> None:
+        """Add a write with this sequence number."""
+        write.session = self
+        write.sequence = sequence
+        self.pending[sequence] = write
+
+    def next_idle_sequence(self) -> int:
+        """The next sequence number, if no other write is pending."""
+        assert not self.pending
+        sequence = self._first_incomplete = self.next_sequence
+        self.next_sequence += 1
+        return sequence
+
+    def add_next(self, write: PendingWrite) -> None:
+        """Add a write with the next sequence number."""
+        self.add(write, self.next_sequence)
+        self.next_sequence += 1
+
+
+class Writes:
+    """All writes of one client. `flush` sends the waiting ones."""
+
+    def __init__(self, client_id: bytes, requests: PendingRequests, random: Random) -> None:
+        self._requests = requests
+        self._roster = requests.roster
+        self._search = requests.search
+        self._transport = requests.transport
+        self._response_timers = requests.response_timers
+        self._random = random
+        self._gate = FeatureGate(requests, self._feature_answered)
+        self._held: dict[PendingWrite, FeatureRequest] = {}
+        """Writes that wait until the cluster supports them."""
+        self._current = WriteSession(client_id)
+        self._sessions = {client_id: self._current}
+        """The current session, and earlier ones that still have pending writes, by client ID."""
+        self._waiting: deque[PendingWrite] = deque()
+        """Writes without a sequence number."""
+        self._ready: deque[PendingWrite] = deque()
+        """Writes that must be sent, for the first time or again."""
+        self._attempts: dict[int, Attempt] = {}
+        self._attempt_numbers: Iterator[int] = count(1)
+
+    def _unfinished(self) -> list[PendingWrite]:
+        return [one for one in self._requests.by_handle.values() if isinstance(one, PendingWrite)]
+
+    def submit(self, handle: int, operation: Operation, now_us: int) -> None:
+        """Add a write. The next `flush` sends it."""
+        write = PendingWrite(self, handle, operation, now_us)
+        self._requests.by_handle[handle] = write
+        self._waiting.append(write)
+
+    def idle_session(self) -> WriteSession | None:
+        """The session of the next write, if nothing is pending."""
+        return None if self._current.pending or self._requests.by_handle else self._current
+
+    def take_over(
+        self, handle: int, operation: Put, submitted_us: int, asked: SentRequest, attempt: int
+    ) -> None:
+        """Add a write that was already sent in the idle session."""
+        server, sequence, asked_us = asked
+        assert server.process is not None, "it was sent to some process"
+        write = PendingWrite(self, handle, operation, submitted_us)
+        self._requests.by_handle[handle] = write
+        self._current.add(write, sequence)
+        delivery = Delivery(asked_us)
+        self._start_timer(
+            server, Attempt(attempt, server.process, delivery, {sequence: write}), asked_us
+        )
+
+    # -- sending ----------------------------------------------------------------------------------
+
+    def flush(self, now_us: int) -> None:
+        """Send the waiting writes to the leader, with as many commands in each datagram as fit."""
+        while self._waiting and self._waiting[0].is_ended:
+            self._waiting.popleft()
+        if not self._waiting and not self._ready:
+            return
+        self._search.want(now_us)
+        leader = self._search.open_leader
+        if leader is None or leader.process is None:
+            return
+        self._open_session()
+        self._give_sequences()
+        held_back: deque[PendingWrite] = deque()
+        batch: list[tuple[PendingWrite, bytes]] = []
+        budget = self._transport.body_bytes(leader.address) - WRITE_OVERHEAD_BYTES
+        batch_bytes = 0
+        while self._ready:
+            write = self._ready.popleft()
+            if write.is_ended:
+                continue
+            command = self._encode(write)
+            size = COMMAND_HEAD_BYTES + len(command)
+            if size > budget and not self._transport.has_room():
+                held_back.append(write)
+                continue
+            if batch and (
+                write.session is not batch[0][0].session
+                or batch_bytes + size > budget
+                or len(batch) == COMMANDS_PER_REQUEST_MAXIMUM
+            ):
+                self._send(leader, batch, now_us)
+                batch, batch_bytes = [], 0
+            batch.append((write, command))
+            batch_bytes += size
+        if batch:
+            self._send(leader, batch, now_us)
+        self._ready = held_back
+
+    def _open_session(self) -> None:
+        """Open a session if writes are waiting for one."""
+        session = self._current
+        if self._waiting and session.opened_at == 0 and not session.is_opening:
+            session.is_opening = True
+            opening = PendingWrite(self, None, OpenSession(), 0)
+            session.add(opening, 0)
+            self._queue(opening)
+
+    def _give_sequences(self) -> None:
+        session = self._current
+        while self._waiting and session.opened_at and session.has_room():
+            write = self._waiting.popleft()
+            if write.is_ended:
+                continue
+            if type(write.operation) is not Put:  # the most frequent operation
+                if request := self._gate.request_for(write.operation, write.submitted_us):
+                    self._held[write] = request
+                    continue
+            session.add_next(write)
+            self._queue(write)
+
+    def _feature_answered(self, request: FeatureRequest, answer: Value | ClientError) -> None:
+        """Send the writes that waited for this request, or end them with its error."""
+        for write in [write for write, awaited in self._held.items() if awaited is request]:
+            del self._held[write]
+            if isinstance(answer, ClientError):
+                self.finish(write, NotDone("").because(answer))
+            else:
+                self._waiting.append(write)
+
+    def _queue(self, write: PendingWrite) -> None:
+        if not write.is_queued:
+            write.is_queued = True
+            self._ready.append(write)
+
+    @staticmethod
+    def _encode(write: PendingWrite) -> bytes:
+        """Encode a write.
+
+        `first_incomplete` is higher than the sequence numbers of writes that ended as unknown. That
+        is safe, because they are never sent again. Once the replicas apply a command with this
+        value, they reject late copies of them with SEQUENCE_FORGOTTEN. So such a write takes effect
+        before the later commands of its session, or never. There is one exception: while an older
+        write is still pending, a delayed datagram can still run it.
+        """
+        session = write.session
+        assert session is not None, "a write is queued after it got its session"
+        first_incomplete = session.first_incomplete() if write.sequence else 0
+        operation = write.operation
+        if type(operation) is Put:
+            return encode_put(
+                session.client_id, session.opened_at, write.sequence, first_incomplete, operation
+            )
+        return encode_command(
+            Command(
+                session.client_id,
+                session.opened_at if write.sequence else 0,
+                write.sequence,
+                first_incomplete,
+                operation,
+            )
+        )
+
+    def _send(
+        self, leader: KnownServer, batch: list[tuple[PendingWrite, bytes]], now_us: int
+    ) -> None:
+        assert leader.process is not None, "flush has seen to it"
+        number = self.next_attempt()
+        commands = tuple([command for _, command in batch])
+        request = messages.Write(leader.process, number, commands)
+        delivery = self._transport.send(leader.address, request, now_us)
+        writes = {write.sequence: write for write, _ in batch}
+        self._start_timer(leader, Attempt(number, leader.process, delivery, writes), now_us)
+
+    def next_attempt(self) -> int:
+        """The number of the next attempt."""
+        return next(self._attempt_numbers)
+
+    def _start_timer(self, leader: KnownServer, attempt: Attempt, now_us: int) -> None:
+        """Wait for the answer to an attempt that was sent."""
+        number, writes, delivery = attempt.number, attempt.writes, attempt.delivery
+        self._attempts[number] = attempt
+        tries = 1
+        for write in writes.values():
+            write.is_queued = False
+            write.attempts[number] = attempt
+            write.latest = attempt
+            tries = max(tries, len(write.attempts))
+        attempt.response_timer = self._response_timers.expect(
+            leader, delivery, tries - 1, lambda: self._send_anew(attempt), now_us
+        )
+
+    def _send_anew(self, attempt: Attempt) -> None:
+        """Send the attempt's writes again, except those that are already in a newer attempt."""
+        if attempt.response_timer is not None:
+            attempt.response_timer.cancel()
+        self._queue_again([write for write in attempt.writes.values() if write.latest is attempt])
+
+    def _queue_again(self, writes: list[PendingWrite]) -> None:
+        for write in writes:
+            if write.is_ended or write.session is None:
+                continue
+            if write.handle is None and not self._unfinished():
+                # No write needs this session any more. The next write opens a new one.
+                write.session.is_opening = False
+                self._end(write)
+            else:
+                self._queue(write)
+
+    def leader_changed(self) -> None:
+        """The leader has changed: send it everything that the previous one did not answer."""
+        leader = self._search.leader
+        for attempt in list(self._attempts.values()):
+            if leader is None or attempt.process != leader.process:
+                self._send_anew(attempt)
+
+    # -- outcomes ---------------------------------------------------------------------------------
+
+    def receive_results(self, source: Source, answer: messages.WriteAnswer) -> None:
+        """Process results. They come from the replica that led when the commands were applied."""
+        session = self._sessions.get(answer.client_id)
+        server = self._roster.server_of(source)
+        self._search.confirm(server)
+        if session is None:
+            return
+        for place, result in enumerate(answer.results):
+            write = session.pending.get(result.sequence)
+            if write is not None:
+                if place == 0 and server is not None:  # the others waited as long
+                    self._note_round_trip(write, server)
+                self._take_result(write, result)
+            elif session is self._current:
+                self._gate.learn(result)
+
+    def _note_round_trip(self, write: PendingWrite, server: KnownServer) -> None:
+        """Record the round-trip time, if no other server was asked."""
+        attempts = write.attempts.values()
+        first = next(iter(attempts), None)
+        if first is None or first.process != server.process:
+            return
+        if len(attempts) == 1 or all(attempt.process == server.process for attempt in attempts):
+            self._response_timers.answered(server, first.delivery.progress_us)
+
+    def receive_call(self, source: Source, answer: Called) -> None:
+        """Process the answer of the user's own state machine, which takes the place of a result."""
+        session = self._sessions.get(answer.client_id)
+        server = self._roster.server_of(source)
+        self._search.confirm(server)
+        write = None if session is None else session.pending.get(answer.sequence)
+        if write is not None and write.handle is not None:
+            if server is not None:
+                self._note_round_trip(write, server)
+            self.finish(write, Replied(answer.data, answer.status, answer.revision))
+
+    def _take_result(self, write: PendingWrite, result: WriteResult) -> None:
+        session = write.session
+        assert session is not None, "only a session's writes get results"
+        if write.handle is None:
+            if result.outcome is Outcome.DONE:
+                session.opened_at = result.revision
+                self._end(write)
+            return
+        if result.outcome is Outcome.DONE:  # by far the most frequent
+            self.finish(write, write.value_of(result))
+            return
+        match result.outcome:
+            case Outcome.ABSENT | Outcome.DIFFERENT:
+                self.finish(write, write.value_of(result))
+            case Outcome.ANSWERED:
+                pass  # a Called has the answer
+            case Outcome.INVALID:
+                # Every copy has the same bytes, so no other one was applied either.
+                self.finish(write, NotDone("not done: the replicas rejected the command"))
+            case Outcome.SESSION_EXPIRED:
+                if session is self._current:
+                    self._start_session()
+                self._session_expired(write)
+            case Outcome.SEQUENCE_FORGOTTEN | Outcome.TOO_MANY_OUTSTANDING:
+                # This client does not skip pending sequence numbers and respects the limit, so the
+                # replicas have lost the session.
+                self._session_expired(write)
+            case _:
+                assert_never(result.outcome)
+
+    def _session_expired(self, write: PendingWrite) -> None:
+        """The session has expired. This copy of the write was not executed, but another one may
+        have been.
+
+        If there is no other copy, the write is sent again in a new session. So a client that was
+        idle for long notices nothing.
+        """
+        session = write.session
+        if session is None:
+            return  # all copies had been refused, so it went over to the new session
+        copies = list(write.attempts.values())
+        if len(copies) > 1 or any(copy.delivery.may_arrive_twice for copy in copies):
+            error = SessionExpired(
+                f"result unknown: write {write.request_id} may have been done, but the replicas no"
+                " longer have this client's session. Read the key to check",
+                write.request_id,
+            )
+            self.finish(write, error)
+            return
+        self._forget_attempts_of(write)
+        session.pending.pop(write.sequence)
+        write.leave_session()
+        self._ready = deque(other for other in self._ready if other is not write)
+        self._waiting.append(write)
+        self._forget_if_done(session)
+
+    def _start_session(self) -> None:
+        """Start a new session with another client ID, because results name only the client ID.
+
+        Writes that were never sent move to the new session. The others stay in the old one until
+        they are answered, and are never run in the new one.
+        """
+        old = self._current
+        self._current = WriteSession(self._random.randbytes(len(old.client_id)))
+        self._sessions[self._current.client_id] = self._current
+        unsent = [write for write in old.pending.values() if not write.attempts]
+        for write in reversed(unsent):
+            old.pending.pop(write.sequence)
+            write.leave_session()
+            if write.handle is not None:
+                self._waiting.appendleft(write)
+        self._ready = deque(write for write in self._ready if write.session is not None)
+        self._forget_if_done(old)
+
+    def receive_refusal(self, source: Source, answer: WriteRefused, now_us: int) -> None:
+        """Process a refusal. With PENDING_LOST, the replica does not know the outcome."""
+        session = self._sessions.get(answer.client_id)
+        if session is None:
+            return
+        # A request that arrived twice may be refused twice in one answer.
+        sequences = dict.fromkeys(answer.sequences)
+        writes = [session.pending[s] for s in sequences if s in session.pending]
+        attempt = self._attempts.get(answer.attempt)
+        if attempt is not None and attempt.process == source.process:
+            for write in writes:
+                if not attempt.delivery.may_arrive_twice:
+                    attempt.drop(write)
+            if not attempt.writes:
+                self._forget_attempt(attempt)
+        server = self._roster.server_of(source)
+        if server is not None:
+            self._roster.note_refusal(server, answer.reason, answer.leader)
+        for write in writes:
+            write.refusal = answer.reason
+        self._act_on_refusal(answer, writes, attempt, server, now_us)
+
+    def _act_on_refusal(
+        self,
+        answer: WriteRefused,
+        writes: list[PendingWrite],
+        attempt: Attempt | None,
+        server: KnownServer | None,
+        now_us: int,
+    ) -> None:
+        if answer.reason in _PERMANENT:
+            for write in writes:
+                if write.handle is not None:
+                    self.finish(write, self._failed(write, "was refused", None))
+            return
+        is_latest = attempt is not None and any(write.latest is attempt for write in writes)
+        if not is_latest and answer.reason is not RefusalReason.PENDING_LOST:
+            return
+        if answer.reason in _RETRY_LATER:
+            self._response_timers.later(lambda: self._queue_again(writes), now_us)
+            return
+        if server is not None:
+            self._search.refused(server, answer.reason, answer.leader, now_us)
+        self._queue_again(writes)
+
+    def error_of(self, write: PendingWrite, why: NoAnswer | None) -> ClientError:
+        """The error for a caller that waits no longer. Without `why`, its time is over."""
+        if why is not None:
+            return self._failed(write, "can't be completed", why)
+        if write in self._held:
+            return NotDone("not done: ").because(self._held[write].explain())
+        why = self._roster.explain(write.submitted_us)
+        return self._failed(write, "was not answered in time", why)
+
+    @staticmethod
+    def _failed(write: PendingWrite, what: str, why: NoAnswer | None) -> ClientError:
+        """The error for a failed write: not done if every attempt that may have arrived was refused
+        for good, otherwise unknown.
+        """
+        refusal = f" (last refused: {TEXTS[write.refusal]})" if write.refusal else ""
+        if write.may_have_arrived:
+            reason = ". Reason: " if why else ""
+            is_working = why is None or why.reason in _REASONS_WITH_LEADER
+            check = "Read" if is_working else "When the cluster works again, read"
+            return OutcomeUnknown(
+                f"result unknown: write {write.request_id} {what}. {check} the key to"
+                f" check{reason}",
+                write.request_id,
+            ).because(why or "")
+        if write.refusal is RefusalReason.STORE_FULL:
+            return StoreFull(f"not done: {TEXTS[write.refusal]}")
+        if why is None and write.refusal in _PERMANENT:
+            return NotDone(f"not done{refusal}")
+        return NotDone(f"not done{refusal}: ").because(why or f"the write {what}")
+
+    def epoch_changed(self) -> None:
+        """The cluster was recovered. Writes that may have run in the old epoch must never run
+        again.
+
+        The others wait for their feature level again, because the recovered log may not have it. If
+        they name a revision, they end: in the new epoch, it can be that of another write.
+        """
+        what = "was not answered before the cluster was recovered"
+        self._gate = FeatureGate(self._requests, self._feature_answered)
+        for write in self._unfinished():
+            assert write.handle is not None, "it was found by its handle"
+            if not level_of(write.operation) or write.may_have_arrived:
+                continue
+            if _names_revision(write.operation):
+                self.finish(write, NotDone(RECOVERED))
+            else:
+                self._end(write)
+                self.submit(write.handle, write.operation, write.submitted_us)
+        for session in list(self._sessions.values()):
+            for write in list(session.pending.values()):
+                if write.handle is not None and write.may_have_arrived:
+                    self.finish(write, self._failed(write, what, None))
+                else:
+                    self._forget_attempts_of(write)
+        self._start_session()
+
+    def finish(self, write: PendingWrite, value: Value | ClientError) -> None:
+        """End a write with this outcome."""
+        handle = write.handle
+        assert handle is not None, "no caller waits for the opening of a session"
+        self._end(write)
+        self._requests.complete(handle, value)
+
+    def _end(self, write: PendingWrite) -> None:
+        """Remove a write completely."""
+        write.is_ended = True
+        if write.handle is not None:
+            del self._requests.by_handle[write.handle]
+        if self._held and (request := self._held.pop(write, None)):
+            if request not in self._held.values():
+                request.drop()
+        self._forget_attempts_of(write)
+        session = write.session
+        if session is not None:
+            session.pending.pop(write.sequence, None)
+            self._forget_if_done(session)
+
+    def _forget_attempts_of(self, write: PendingWrite) -> None:
+        for attempt in write.attempts.values():
+            attempt.writes.pop(write.sequence, None)
+            if not attempt.writes:
+                self._forget_attempt(attempt)
+        write.attempts.clear()
+
+    def _forget_attempt(self, attempt: Attempt) -> None:
+        if attempt.response_timer is not None:
+            attempt.response_timer.cancel()
+        self._attempts.pop(attempt.number, None)
+
+    def _forget_if_done(self, session: WriteSession) -> None:
+        if session is not self._current and not session.pending:
+            self._sessions.pop(session.client_id, None)
+
+
+def _names_revision(operation: Operation) -> bool:
+    """Whether a key must have a certain revision. Revision 0 means that it is absent."""
+    match operation:
+        case Transaction(expected):
+            return any(isinstance(content, int) and content for _, content in expected)
+        case PutLeased() | RenewLease():
+            return isinstance(operation.expected, int) and operation.expected > 0
+        case _:
+            return False

@@ -1,0 +1,1 @@
+"""Watches of a prefix, and mirrors that a watch keeps current."""

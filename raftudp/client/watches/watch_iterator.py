@@ -1,0 +1,186 @@
+"""The iterators that `watch` returns."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from queue import SimpleQueue
+
+from raftudp.client import calls
+from raftudp.client.connection.session_thread import ResultQueue, SessionThread
+from raftudp.client.not_copied import NotCopied
+from raftudp.client.results import Change, Changes, Listing, Value
+from raftudp.client.watches.watch_progress import WatchProgress, WatchStep
+from raftudp.errors import ChangesLost, ClientError
+
+
+def _answer_of(value: Value | ClientError) -> Listing | Changes:
+    """The answer to a watch's request, or its error raised."""
+    if isinstance(value, ClientError):
+        raise value
+    assert isinstance(value, Listing | Changes), "a watch asks for nothing else"
+    return value
+
+
+class WatchState(NotCopied):
+    """What both kinds of watches know without a request."""
+
+    _progress: WatchProgress
+
+    @property
+    def position(self) -> str | None:
+        """The place after the latest change that was returned. None until all contents were.
+
+        `client.watch(prefix, after=position)` continues there, also in another process.
+        """
+        return self._progress.position
+
+    @property
+    def is_starting(self) -> bool:
+        """Whether the contents were not read completely yet."""
+        return self._progress.is_starting
+
+    @property
+    def is_current(self) -> bool:
+        """Whether the last answer had everything that its replica knew."""
+        return self._progress.is_current
+
+    def take_all(self) -> list[Change]:
+        """All changes that were read, without waiting for more. None of them is incomplete."""
+        return list(iter(self._progress.next_change, None))
+
+
+class Watch(WatchState):
+    """The current contents under a prefix, and then each change as it is made.
+
+        with client.watch("settings/") as watch:
+            for change in watch:
+                print(change.key, change.value)
+
+    Each change arrives once and in order, whatever happens to replicas and datagrams. `next` waits
+    for it. It raises `ChangesLost` if changes are missing, and `NoAnswer` if no replica answers
+    within the timeout. After `NoAnswer`, the iteration can continue where it stopped.
+    """
+
+    def __init__(
+        self, client: object, thread: SessionThread, progress: WatchProgress, timeout_s: float
+    ) -> None:
+        """`client` owns the thread. This reference keeps the client, and so the thread, alive."""
+        self._client = client
+        self._thread = thread
+        self._progress = progress
+        self._timeout_s = timeout_s
+        self._outcome: ResultQueue | None = None
+        """What `next` waits for."""
+        self._is_closed = False
+
+    def __enter__(self) -> Watch:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """End the iteration, also one that waits in another thread."""
+        self._is_closed = True
+        outcome = self._outcome
+        if outcome is not None:
+            outcome.put(ClientError(calls.CLOSED))
+            self._thread.interrupt(outcome)
+
+    def __iter__(self) -> Watch:
+        return self
+
+    def __next__(self) -> Change:
+        while not self._is_closed:
+            change = self._progress.next_change()
+            if change is not None:
+                return change
+            self.read()
+        raise StopIteration
+
+    def read(self) -> None:
+        """Ask once for more, and wait for the answer. There may be nothing new."""
+        try:
+            answer = self._ask(self._progress.next_request(self._timeout_s))
+        except ChangesLost as error:
+            self._progress.lose(error)
+        except ClientError:
+            if not self._is_closed:
+                raise
+        else:
+            self._progress.receive(answer)
+
+    def _ask(self, operation: WatchStep) -> Listing | Changes:
+        outcome: ResultQueue = SimpleQueue()
+        self._outcome = outcome
+        try:
+            if self._is_closed:
+                outcome.put(ClientError(calls.CLOSED))
+            else:
+                self._thread.submit(operation, self._timeout_s, outcome)
+            value = outcome.get()
+        except ClientError:
+            raise  # it was not taken
+        except BaseException:  # Ctrl-C, or what another signal's handler raises
+            self._thread.interrupt(outcome)
+            raise
+        finally:
+            self._outcome = None
+        return _answer_of(value)
+
+
+class AsyncWatch(WatchState):
+    """As `Watch`, for `async for` and `async with`."""
+
+    def __init__(
+        self,
+        ask: Callable[[WatchStep, float], Awaitable[Value | ClientError]],
+        progress: WatchProgress,
+        timeout_s: float,
+    ) -> None:
+        self._ask = ask
+        self._progress = progress
+        self._timeout_s = timeout_s
+        self._asked: asyncio.Future[Value | ClientError] | None = None
+        """What the iteration waits for."""
+        self._is_closed = False
+
+    async def __aenter__(self) -> AsyncWatch:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """End the iteration, also one that waits in another task."""
+        self._is_closed = True
+        if self._asked is not None:
+            self._asked.cancel()
+
+    def __aiter__(self) -> AsyncWatch:
+        return self
+
+    async def __anext__(self) -> Change:
+        while not self._is_closed:
+            change = self._progress.next_change()
+            if change is not None:
+                return change
+            await self.read()
+        raise StopAsyncIteration
+
+    async def read(self) -> None:
+        """Ask once for more. There may be nothing new."""
+        operation = self._progress.next_request(self._timeout_s)
+        asked = self._asked = asyncio.ensure_future(self._ask(operation, self._timeout_s))
+        try:
+            answer = _answer_of(await asked)
+        except ChangesLost as error:
+            self._progress.lose(error)
+        except asyncio.CancelledError:
+            if not self._is_closed:
+                raise
+        else:
+            self._progress.receive(answer)
+        finally:
+            self._asked = None

@@ -1,0 +1,1 @@
+"""Small helpers that several folders use: clock, sizes, durations, users' text, program start."""

@@ -1,0 +1,152 @@
+"""Finds the cluster that a client or a command uses.
+
+The order is: the options, then the environment, then a running `raftudp up` of the same user.
+
+Each `raftudp up` writes a record with its addresses and the paths of its files, and locks it while
+it runs. The kernel releases the lock when the process ends, so the record of a killed run is never
+used. A record gets its name only when it is complete and locked.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import stat
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from raftudp.common.user_text import without_residue
+from raftudp.errors import ConfigurationError
+
+RECORD_BYTES_MAXIMUM: Final = 16_384
+_SUFFIX: Final = ".record"
+_SEPARATOR: Final = "\0"
+"""Stands between the fields of a record. No path contains it."""
+
+
+class Connection(NamedTuple):
+    """The servers of a cluster, and the paths of its files."""
+
+    servers: str
+    """`HOST:PORT,...` or `NAME=HOST:PORT,...`"""
+    key_file: str | None
+    marker: str | None
+
+
+def find_connection(
+    servers: str | None = None, key_file: str | Path | None = None, marker: str | None = None
+) -> Connection:
+    """Complete these options from the environment, and then from a running `raftudp up`.
+
+    The files of `raftudp up` are used only with its servers. Raises ConfigurationError if no
+    servers are named and not exactly one `raftudp up` runs.
+    """
+    servers = _given_or(servers, "RAFTUDP_SERVERS")
+    key_file = _given_or(key_file, "RAFTUDP_KEY_FILE")
+    marker = _given_or(marker, "RAFTUDP_MARKER")
+    if servers is not None:
+        return Connection(servers, key_file, marker)
+    running = _running_clusters()
+    if not running:
+        raise ConfigurationError(
+            "no servers given, and no `raftudp up` runs. Set RAFTUDP_SERVERS=HOST:PORT,... and"
+            " RAFTUDP_KEY_FILE=FILE, or start a cluster in another terminal:\nraftudp up"
+        )
+    if len(running) > 1:
+        choices = "\n".join(sorted(map(_export_command, running)))
+        raise ConfigurationError(
+            f"no servers given, and `raftudp up` runs {len(running)} times. Choose one:\n{choices}"
+        )
+    (up,) = running
+    return Connection(up.servers, key_file or up.key_file, marker or up.marker)
+
+
+def _given_or(given: str | Path | None, variable: str) -> str | None:
+    if given is not None:
+        return str(given)
+    return without_residue(os.environ.get(variable, "")) or None
+
+
+def _export_command(connection: Connection) -> str:
+    import shlex  # noqa: PLC0415  # every client loads this module, and few need this
+
+    servers, key_file = shlex.quote(connection.servers), shlex.quote(connection.key_file or "")
+    return f"export RAFTUDP_SERVERS={servers} RAFTUDP_KEY_FILE={key_file}"
+
+
+def state_directory() -> Path:
+    """`raftudp` in the user's state directory, by the XDG base directory specification.
+
+    Raises OSError if the user has no home directory.
+    """
+    state = Path(os.environ.get("XDG_STATE_HOME", ""))
+    try:
+        return (state if state.is_absolute() else Path.home() / ".local" / "state") / "raftudp"
+    except RuntimeError:
+        raise OSError("there is no home directory; set XDG_STATE_HOME") from None
+
+
+@contextmanager
+def recorded(servers: str, key_file: Path, marker: Path) -> Iterator[None]:
+    """Let this user's clients find a cluster while the block runs. Raises OSError."""
+    content = _SEPARATOR.join((servers, str(key_file.absolute()), str(marker.absolute())))
+    name = os.urandom(8).hex()
+    with _records_directory(create=True) as directory:
+        _running_clusters()  # deletes the records of killed runs
+        flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
+        with os.fdopen(os.open(name, flags, 0o600, dir_fd=directory), "wb") as record:
+            try:
+                fcntl.flock(record, fcntl.LOCK_EX)
+                record.write(os.fsencode(content))
+                record.flush()
+                os.rename(name, name + _SUFFIX, src_dir_fd=directory, dst_dir_fd=directory)
+                name += _SUFFIX
+                yield
+            finally:
+                with suppress(OSError):
+                    os.unlink(name, dir_fd=directory)
+
+
+@contextmanager
+def _records_directory(*, create: bool = False) -> Iterator[int]:
+    """Open the directory of the records. Raises OSError if another user could write to it."""
+    path = state_directory() / "up"
+    if create:
+        path.mkdir(mode=0o700, parents=True, exist_ok=True)
+    directory = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+    try:
+        found = os.fstat(directory)
+        if found.st_uid != os.geteuid() or found.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
+            raise PermissionError(f"other users can write to {path}; delete it")
+        yield directory
+    finally:
+        os.close(directory)
+
+
+def _running_clusters() -> list[Connection]:
+    running = []
+    with suppress(OSError), _records_directory() as directory:
+        for name in os.listdir(directory):  # noqa: PTH208  # it is a descriptor
+            with suppress(OSError, ValueError):
+                if name.endswith(_SUFFIX) and (connection := _read_record(directory, name)):
+                    running.append(connection)
+    return running
+
+
+def _read_record(directory: int, name: str) -> Connection | None:
+    """Read a record, or delete it if its run has ended. Raises OSError or ValueError."""
+    flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+    with os.fdopen(os.open(name, flags, dir_fd=directory), "rb") as record:
+        try:
+            fcntl.flock(record, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except BlockingIOError:
+            content = os.fsdecode(record.read(RECORD_BYTES_MAXIMUM))
+        else:
+            os.unlink(name, dir_fd=directory)
+            return None
+    servers, key_file, marker, *_ = content.split(_SEPARATOR)
+    # With a shared home directory, the record may be of another machine and its temporary files.
+    is_own = Path(key_file).stat().st_uid == os.geteuid()
+    return Connection(servers, key_file, marker) if is_own else None

@@ -1,0 +1,147 @@
+"""Common parts of all commands: options, standard streams and exit status."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import reduce
+from pathlib import Path
+from typing import Any, Final, NoReturn, TypeVar
+
+import click
+from click.decorators import FC
+
+from raftudp.common.connection import find_connection
+from raftudp.common.durations import parse_duration
+from raftudp.common.standard_streams import run_guarded
+from raftudp.common.user_files import why_not_new
+from raftudp.common.user_text import without_residue
+from raftudp.errors import ConfigurationError
+from raftudp.limits import TIMEOUT_OPTION_S_MAXIMUM
+
+FAILED = 1
+"""Exit status."""
+WRONG_SETTINGS = 2
+"""Exit status."""
+EXAMPLE_WIDTH = 74
+"""The width of an example in columns, without its indentation and backslash."""
+SETTINGS: Final = {"help_option_names": ["-h", "--help"]}
+"""The settings of click for all programs and subcommands."""
+PathT = TypeVar("PathT", bound=str | Path | None)
+
+
+def examples(*commands: str) -> str:
+    """Format example commands for the end of a help text. A long command continues after a
+    backslash. An option stays on one line with its value.
+    """
+    lines = ["\b", "Example:" if len(commands) == 1 else "Examples:"]
+    for command in commands:
+        first, *options = command.split(" -")
+        line = f"  {first}"
+        for option_and_value in options:
+            if len(line) + len(option_and_value) > EXAMPLE_WIDTH:
+                lines.append(f"{line} \\")
+                line = "     "
+            line += f" -{option_and_value}"
+        lines.append(line)
+    return "\n".join(lines)
+
+
+def variable(name: str) -> str:
+    """The environment variable of an option: `RAFTUDP_KEY_FILE` of `--key-file`."""
+    return f"RAFTUDP_{name.strip('-').replace('-', '_').upper()}"
+
+
+class Option(click.Option):
+    """An option whose environment variable may come from a file with Windows line ends."""
+
+    def resolve_envvar_value(self, ctx: click.Context) -> str | None:
+        """The value without a line end or byte-order mark."""
+        value = super().resolve_envvar_value(ctx)
+        return None if value is None else without_residue(value)
+
+
+def option(name: str, *names: str, **attributes: Any) -> Callable[[FC], FC]:
+    """An option with an environment variable. The command line has priority. Help shows the
+    default.
+    """
+    attributes = {"cls": Option, "show_default": "default" in attributes, **attributes}
+    return click.option(name, *names, envvar=variable(name), show_envvar=True, **attributes)
+
+
+def together(*options: Callable[[Any], Any]) -> Callable[[FC], FC]:
+    """Several options as one decorator, in the order of the help."""
+    return lambda command: reduce(lambda made, add: add(made), reversed(options), command)
+
+
+def possible_path(_context: click.Context, _option: click.Parameter, path: PathT) -> PathT:
+    """A callback for an option or argument: refuse a path that can't be meant as it is written."""
+    if path is not None and (why := why_not_new(str(path))):
+        raise click.BadParameter(why)
+    return path
+
+
+def duration(minimum_s: float, maximum_s: float) -> Callable[[str | float], float]:
+    """The type of an option that takes a length of time, such as `30`, `10m` or `1h30m`."""
+
+    def convert(value: str | float) -> float:
+        try:
+            seconds = parse_duration(value) if isinstance(value, str) else value
+        except ValueError as error:
+            raise click.BadParameter(str(error)) from None
+        if not minimum_s <= seconds <= maximum_s:  # also if it is not a number
+            raise click.BadParameter(
+                f"{value!r} is not in the range of {minimum_s:,.0f} to {maximum_s:,.0f} seconds"
+            )
+        return seconds
+
+    return convert
+
+
+def _find_servers(context: click.Context, _option: click.Parameter, servers: str | None) -> str:
+    """Without servers, use a running `raftudp up`. Its files become the defaults of the options."""
+    if servers is not None:
+        return servers
+    try:
+        servers, key_file, marker = find_connection()
+    except ConfigurationError as error:
+        text = str(error)
+        raise click.MissingParameter(f"{text[0].upper()}{text[1:]}") from None
+    context.default_map = {**(context.default_map or {}), "key_file": key_file, "marker": marker}
+    return servers
+
+
+def cluster_option(metavar: str, help_text: str) -> Callable[[FC], FC]:
+    """The option `--servers` of a command that uses a running cluster."""
+    help_text += " Default: the servers of your running `raftudp up`."
+    return option(
+        "--servers", is_eager=True, callback=_find_servers, metavar=metavar, help=help_text
+    )
+
+
+json_option = option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
+some_servers_option = cluster_option(
+    "HOST:PORT,...", "Some or all servers of the cluster; NAME=HOST:PORT,... works too."
+)
+key_file_option = option(
+    "--key-file",
+    type=click.Path(path_type=Path),
+    callback=possible_path,
+    help="The cluster's key file, made by `raftudp keygen`. Without a key, only replicas on this"
+    " machine answer.",
+)
+
+
+def timeout_option(default: float, help_text: str) -> Callable[[FC], FC]:
+    """How long to wait, in seconds."""
+    return option(
+        "--timeout",
+        default=default,
+        type=click.FloatRange(0.0, TIMEOUT_OPTION_S_MAXIMUM, min_open=True),
+        metavar="SECONDS",
+        help=help_text,
+    )
+
+
+def run(command: click.Command, name: str) -> NoReturn:
+    """Run this program, with the streams of `run_guarded`."""
+    run_guarded(lambda: command.main(prog_name=name), name)

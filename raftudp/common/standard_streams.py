@@ -1,0 +1,124 @@
+"""Runs a program whose standard streams may be closed, full or a broken pipe."""
+
+from __future__ import annotations
+
+import errno
+import io
+import os
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING, NoReturn, TextIO
+
+from raftudp.common.start import end_at_once_by_interrupts, raise_interrupts
+
+if TYPE_CHECKING:
+    from _typeshed import ReadableBuffer
+
+_INPUT, _OUTPUT, _ERRORS = range(3)
+
+
+def run_guarded(main: Callable[[], object], name: str) -> NoReturn:
+    """Run this program. If the output can't be written, it prints one line and ends with status 1.
+
+    If the output is a closed pipe, it prints nothing, because its reader wants no more text.
+    """
+    _guard_streams()
+    try:
+        try:
+            raise_interrupts()
+            main()
+        finally:
+            sys.stdout.flush()
+            end_at_once_by_interrupts()
+    except _OutputLost as lost:
+        if lost.number != errno.EPIPE:
+            why = os.strerror(lost.number)
+            sys.stderr.write(f"{name}: standard output can't be written ({why})\n")
+        os.dup2(os.open(os.devnull, os.O_WRONLY), _OUTPUT)  # the interpreter tries once more
+    sys.exit(1)
+
+
+class _OutputLost(BaseException):
+    """Standard output can't be written. It is no `Exception`: only `run_guarded` handles it."""
+
+    def __init__(self, number: int) -> None:
+        super().__init__(number)
+        self.number = number
+        """The value of `errno`."""
+
+
+class _Output(io.BufferedWriter):
+    """Standard output, whose errors can't be taken for those of another file.
+
+    The file below this and `_Errors` must not be a class in Python. Otherwise an interrupt just
+    after its `write` looks like a failed write, and the text is written again. `flush` uses no
+    global name unless it fails, because the interpreter calls it after it has cleared this module.
+    """
+
+    def write(self, data: ReadableBuffer, /) -> int:
+        """Write some bytes."""
+        try:
+            return super().write(data)
+        except OSError as error:
+            raise _OutputLost(error.errno or errno.EIO) from None
+
+    def flush(self) -> None:
+        """Pass everything to the system."""
+        try:
+            super().flush()
+        except OSError as error:
+            raise _OutputLost(error.errno or errno.EIO) from None
+
+
+class _Errors(io.BufferedWriter):
+    """Standard error. If it can't be written, that is ignored: there is no place to report it."""
+
+    def write(self, data: ReadableBuffer, /) -> int:
+        """Write some bytes, or none."""
+        with suppress(OSError):
+            return super().write(data)
+        return memoryview(data).nbytes
+
+    def flush(self) -> None:
+        """Pass everything to the system, if possible."""
+        try:
+            super().flush()
+        except OSError:
+            return
+
+
+def _guard_streams() -> None:
+    """Make sure that the standard streams exist and can write any character.
+
+    A closed descriptor is opened on /dev/null. Otherwise the next opened file would become the
+    standard output. The output is opened read-only, so that writing to it still fails.
+    """
+    for descriptor, mode in ((_INPUT, os.O_RDONLY), (_OUTPUT, os.O_RDONLY), (_ERRORS, os.O_WRONLY)):
+        if not _is_open(descriptor):
+            opened = os.open(os.devnull, mode)
+            assert opened == descriptor, "the lowest free descriptor is given out first"
+            os.set_inheritable(opened, True)
+    sys.stdin = sys.stdin or io.TextIOWrapper(
+        io.BufferedReader(io.FileIO(_INPUT, "r", closefd=False)), "utf-8", "surrogateescape"
+    )
+    sys.stdout = _text(_Output(io.FileIO(_OUTPUT, "w", closefd=False)), sys.stdout)
+    sys.stderr = _text(_Errors(io.FileIO(_ERRORS, "w", closefd=False)), sys.stderr)
+
+
+def _is_open(descriptor: int) -> bool:
+    try:
+        os.fstat(descriptor)
+    except OSError:
+        return False
+    return True
+
+
+def _text(binary: io.BufferedWriter, before: TextIO | None) -> TextIO:
+    """A text stream that escapes the characters that its encoding does not have."""
+    return io.TextIOWrapper(
+        binary,
+        encoding="utf-8" if before is None else before.encoding,
+        errors="backslashreplace",
+        line_buffering=binary.isatty() or binary.fileno() == _ERRORS,
+    )

@@ -1,0 +1,80 @@
+"""Files that a user names: whether a path can be meant as it is written, and reading up to a limit.
+
+A shell removes quotation marks and comments, and replaces `~` and `$NAME`. Files of settings for
+`docker run --env-file` and systemd keep some of them, and then the path leads to an odd place in
+the working directory.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+import stat
+from pathlib import Path
+from typing import Final
+
+from raftudp.common.sizes import size_text
+
+_ODD: Final = (
+    (re.compile(r"\s#"), "contains a comment, which is not removed here"),
+    (
+        re.compile("^\\s*[\"'`“”„‘’]|[\"'`“”„‘’]\\s*$"),
+        "has quotation marks, which stay part of it",
+    ),
+    (re.compile("^~"), "begins with ~, which is not replaced here"),
+    (re.compile(r"\$[A-Za-z_{(]"), "contains a variable, which is not replaced here"),
+    (re.compile(r"^\s|\s$"), "begins or ends with a space, which stays part of it"),
+)
+
+
+def why_odd(path: str) -> str:
+    """Why a path is probably not meant as it is written; '' if it is an ordinary one."""
+    return _why_odd(path, path)
+
+
+def why_not_new(path: str) -> str:
+    """Why nothing may be created at a path, as an error; '' if it may.
+
+    What exists was meant, or an earlier version created it, so it stays usable. The same applies to
+    new files in an absolute directory with such a name.
+    """
+    if os.path.exists(path):  # noqa: PTH110  # no exception
+        return ""
+    parts = Path(path).parts
+    missing = len(parts) if Path(path).is_absolute() else 0
+    while missing and not os.path.exists(Path(*parts[:missing])):  # noqa: PTH110  # no exception
+        missing -= 1
+    why = _why_odd(path, "/".join(parts[missing:]))
+    return f"{path!r} {why}; write only the path" if why else ""
+
+
+def _why_odd(path: str, part: str) -> str:
+    """The reason that holds for a path and also for this part of it. It continues a sentence about
+    the path.
+    """
+    found = (why for pattern, why in _ODD if pattern.search(path) and pattern.search(part))
+    return next(found, "")
+
+
+def read_limited(path: str | Path, bytes_maximum: int) -> bytes:
+    """All of a file. Raises OSError, also if it has more than `bytes_maximum` bytes."""
+    with Path(path).open("rb") as file:
+        data = file.read(bytes_maximum + 1)
+    if len(data) > bytes_maximum:
+        raise OSError(errno.EFBIG, f"it has more than {size_text(bytes_maximum)}", str(path))
+    return data
+
+
+def stamp_of(path: Path) -> tuple[int, int, int] | None:
+    """Identifies the content of a file by its time, inode and size.
+
+    None if the file does not exist or is not a regular file, because a pipe can be read only once.
+    """
+    try:
+        found = path.stat()
+    except OSError:
+        return None
+    if not stat.S_ISREG(found.st_mode):
+        return None
+    return found.st_mtime_ns, found.st_ino, found.st_size

@@ -1,0 +1,153 @@
+"""Adds, lists, rotates and removes tokens. The client needs the cluster key."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+
+from raftudp.client.udp_client import Client
+from raftudp.errors import ConfigurationError, NotDone
+from raftudp.gateway.access.rights import RESERVED_PREFIX, KeySet, Right, Rights
+from raftudp.gateway.access.tokens import (
+    ADMINISTRATOR,
+    NAME,
+    TokenHash,
+    TokenRecord,
+    decode_record,
+    encode_record,
+    hash_of,
+    new_token,
+    record_key,
+)
+from raftudp.limits import (
+    KEY_BYTES_MAXIMUM,
+    NAME_BYTES_MAXIMUM,
+    TOKEN_PREFIXES_MAXIMUM,
+    TOKEN_RECORD_PREFIX,
+)
+
+
+def rights_from(read: Sequence[str], write: Sequence[str], others: Iterable[Right]) -> Rights:
+    """The rights that a user asked for. Raises ConfigurationError."""
+    if len(read) + len(write) > TOKEN_PREFIXES_MAXIMUM:
+        raise ConfigurationError(
+            f"a token has at most {TOKEN_PREFIXES_MAXIMUM} prefixes: use fewer and shorter ones"
+        )
+    rights = Rights(
+        KeySet(tuple(map(_prefix, read))), KeySet(tuple(map(_prefix, write))), frozenset(others)
+    )
+    if not (read or write or rights.others):
+        raise ConfigurationError(
+            "the token would allow nothing: add --read PREFIX, --write PREFIX or --allow RIGHT"
+        )
+    return rights
+
+
+def _prefix(text: str) -> bytes:
+    try:
+        prefix = text.encode()
+    except UnicodeEncodeError:
+        raise ConfigurationError(f"the prefix {text!r} is not UTF-8") from None
+    if len(prefix) > KEY_BYTES_MAXIMUM:
+        raise ConfigurationError(f"a prefix has at most {KEY_BYTES_MAXIMUM:,} bytes")
+    if "*" in text:
+        raise ConfigurationError(
+            f"{text!r} looks like a pattern, but a prefix is plain text. Write only the beginning"
+            f" of the keys: {text.partition('*')[0]!r}"
+        )
+    if prefix.startswith(RESERVED_PREFIX):
+        raise ConfigurationError(
+            "tokens can't use keys that begin with raftudp/. To allow a lock, write --write NAME"
+        )
+    return prefix
+
+
+def add_token(client: Client, name: str, rights: Rights, expires_s: int | None = None) -> str:
+    """Create a name with its first token, and return the token."""
+    token = new_token(name)
+    record = TokenRecord(name, rights, (TokenHash(hash_of(token), expires_s),))
+    if not client.compare_and_set(_checked_key(name), None, encode_record(record)):
+        raise NotDone(
+            f"the token {name!r} exists already. For other rights, use another name or remove it"
+            f" first. For a new token with the same rights:\nraftudp access rotate {name}"
+        )
+    return token
+
+
+def rotate_token(client: Client, name: str, expires_s: int | None = None) -> str:
+    """Add a second token with the same rights, and return it. The first one stays valid."""
+    token = new_token(name)
+
+    def add(value: bytes | None) -> bytes:
+        record = _existing(name, value)
+        valid = [one for one in record.hashes if not one.has_expired(time.time())]
+        if len(valid) > 1:
+            raise NotDone(
+                f"{name!r} has two tokens already. When no program uses the older one, remove"
+                f" it:\nraftudp access remove {name} --old"
+            )
+        return encode_record(replace(record, hashes=(*valid, TokenHash(hash_of(token), expires_s))))
+
+    client.update(_checked_key(name), add)
+    return token
+
+
+def remove_one_token(client: Client, name: str, *, is_old: bool) -> None:
+    """Remove the older or the newer one of two tokens."""
+
+    def remove(value: bytes | None) -> bytes:
+        record = _existing(name, value)
+        if len(record.hashes) < 2:
+            raise NotDone(
+                f"nothing was removed: {name!r} has only one token. To remove that:\n"
+                f"raftudp access remove {name}"
+            )
+        return encode_record(replace(record, hashes=(record.hashes[-1 if is_old else 0],)))
+
+    client.update(_checked_key(name), remove)
+
+
+def remove_token(client: Client, name: str) -> None:
+    """Remove a name with all its tokens."""
+    if not client.delete(_checked_key(name)):
+        raise _absent(name)
+
+
+def list_tokens(client: Client) -> dict[str, TokenRecord | None]:
+    """All records by name. None stands for one that this version can't read."""
+    values = {
+        item.key.removeprefix(TOKEN_RECORD_PREFIX).decode(errors="replace"): item.value
+        for item in client.list(TOKEN_RECORD_PREFIX)
+    }
+    return {name: decode_record(name, value) for name, value in values.items()}
+
+
+def _checked_key(name: str) -> bytes:
+    if name == ADMINISTRATOR:
+        raise ConfigurationError(
+            f"{name!r} is the token in the gateway's --token-file: change that file, or use"
+            " another name"
+        )
+    if not NAME.fullmatch(name):
+        raise ConfigurationError(
+            f"{name!r} is not a valid name: use up to {NAME_BYTES_MAXIMUM} ASCII letters, digits,"
+            " '.', '-' and '_', and begin with a letter or digit"
+        )
+    return record_key(name)
+
+
+def _existing(name: str, value: bytes | None) -> TokenRecord:
+    if value is None:
+        raise _absent(name)
+    record = decode_record(name, value)
+    if record is None:
+        raise NotDone(
+            f"the record of {name!r} is damaged, or a later version wrote it. Use that version, or"
+            " remove the token and add it again"
+        )
+    return record
+
+
+def _absent(name: str) -> NotDone:
+    return NotDone(f"there is no token {name!r}. To see all names:\nraftudp access list")

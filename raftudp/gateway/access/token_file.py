@@ -1,0 +1,45 @@
+"""The file with the administrator's token."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+from typing import Final
+
+from raftudp.common.user_files import read_limited
+from raftudp.common.user_text import decode, without_residue
+from raftudp.errors import ConfigurationError, TextError
+from raftudp.gateway.access.tokens import ADMINISTRATOR, new_token
+from raftudp.limits import KEY_FILE_BYTES_MAXIMUM
+
+HOW_TO_CREATE: Final = "To create a token file:\n(umask 077; raftudp keygen | tail -n 1 > token)"
+_TOKEN: Final = re.compile(r"[!-~]{16,1024}")
+
+
+def read_token_file(path: Path) -> list[str]:
+    """The tokens in the file: one, or two during a change. Raises ConfigurationError."""
+    try:
+        text = decode(read_limited(path, KEY_FILE_BYTES_MAXIMUM))
+    except (OSError, TextError) as error:
+        why = error.strerror if isinstance(error, OSError) else "it is not text"
+        raise ConfigurationError(
+            f"the token file {path} can't be read ({why}). {HOW_TO_CREATE}"
+        ) from None
+    lines = (without_residue(line).strip() for line in text.splitlines())
+    tokens = [line for line in lines if line and not line.startswith("#")]
+    if len(tokens) not in (1, 2) or not all(map(_TOKEN.fullmatch, tokens)):
+        raise ConfigurationError(
+            f"the token file {path} must have one or two lines, each with 16 to 1,024 ASCII"
+            f" characters and no spaces. {HOW_TO_CREATE}"
+        )
+    return tokens
+
+
+def create_token_file(path: Path) -> None:
+    """Write a new token into a file that only its owner can read, unless the file has contents.
+    Raises OSError.
+    """
+    with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600), "a", encoding="ascii") as file:
+        if not file.tell():
+            file.write(f"{new_token(ADMINISTRATOR)}\n")

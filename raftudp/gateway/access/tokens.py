@@ -1,0 +1,108 @@
+"""The text of a token, and the record that the cluster stores for its name."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+import secrets
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Final, NamedTuple
+
+from raftudp.gateway.access.rights import GRANTABLE, KeySet, Rights
+from raftudp.limits import NAME_BYTES_MAXIMUM, TOKEN_RECORD_PREFIX
+
+ADMINISTRATOR: Final = "administrator"
+"""The name of the token in the gateway's token file. It has no record."""
+FORMAT: Final = 1
+NAME: Final = re.compile(rf"[A-Za-z0-9][A-Za-z0-9._-]{{0,{NAME_BYTES_MAXIMUM - 1}}}")
+_SECRET_BYTES: Final = 32
+_TOKEN: Final = re.compile(rf"raftudp_({NAME.pattern})_[0-9a-f]{{{2 * _SECRET_BYTES}}}")
+
+
+class TokenHash(NamedTuple):
+    """What is stored of one token."""
+
+    sha256: bytes
+    expires_s: int | None = None
+    """In seconds since 1970. None: never."""
+
+    def has_expired(self, now_s: float) -> bool:
+        """Whether the token has ended at this time of day."""
+        return self.expires_s is not None and now_s >= self.expires_s
+
+    @property
+    def expires(self) -> str | None:
+        """The end as text, in UTC."""
+        if self.expires_s is None:
+            return None
+        return f"{datetime.fromtimestamp(self.expires_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
+
+
+@dataclass(frozen=True, slots=True)
+class TokenRecord:
+    """A name with its rights and tokens."""
+
+    name: str
+    rights: Rights
+    hashes: tuple[TokenHash, ...]
+    """One, or two during a change. The newer one is last."""
+
+
+def new_token(name: str) -> str:
+    """A random token. It contains its name, so that a gateway needs only one record to check it."""
+    return f"raftudp_{name}_{secrets.token_hex(_SECRET_BYTES)}"
+
+
+def name_in(token: str) -> str | None:
+    """The name that a token claims to have; None if `new_token` can't have made it."""
+    match = _TOKEN.fullmatch(token)
+    return None if match is None else match[1]
+
+
+def hash_of(secret: str) -> bytes:
+    """The hash of a random secret. It can't be guessed, so it needs no salt and no slow hash."""
+    return hashlib.sha256(secret.encode(errors="surrogatepass")).digest()
+
+
+def record_key(name: str) -> bytes:
+    """The key of the record with this name."""
+    return TOKEN_RECORD_PREFIX + name.encode()
+
+
+def encode_record(record: TokenRecord) -> bytes:
+    """The value of the record's key."""
+    tokens = [{"sha256": one.sha256.hex(), "expires_s": one.expires_s} for one in record.hashes]
+    return json.dumps({"format": FORMAT, **record.rights.fields(), "tokens": tokens}).encode()
+
+
+def decode_record(name: str, value: bytes) -> TokenRecord | None:
+    """None if the value is damaged or has a later format. Such a record allows nothing."""
+    try:
+        match json.loads(value):
+            case {
+                "format": version,
+                "read": [*read],
+                "write": [*write],
+                "rights": [*others],
+                "tokens": [*tokens],
+            } if version == FORMAT:
+                rights = Rights(
+                    KeySet(tuple(map(str.encode, read))),
+                    KeySet(tuple(map(str.encode, write))),
+                    frozenset(right for right in GRANTABLE if right in others),
+                )
+                return TokenRecord(name, rights, tuple(map(_decode_hash, tokens)))
+            case _:
+                return None
+    except (ValueError, TypeError, RecursionError):
+        return None
+
+
+def _decode_hash(fields: object) -> TokenHash:
+    match fields:
+        case {"sha256": str(sha256), "expires_s": int() | None as expires_s}:
+            return TokenHash(bytes.fromhex(sha256), expires_s)
+        case _:
+            raise ValueError("not the hash of a token")

@@ -1,0 +1,143 @@
+"""What the buttons of the page do to the replicas of `raftudp up`."""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from raftudp.administration.administrative_command import say_nothing
+from raftudp.common.clock import monotonic_us
+from raftudp.diagnosis.commands import Prompt
+from raftudp.diagnosis.evidence import Evidence
+from raftudp.errors import ConfigurationError, RaftudpError
+from raftudp.local.local_cluster import LocalCluster
+from raftudp.local.process_evidence import process_evidence
+from raftudp.local.process_manager import ProcessManager
+
+
+class Faults(NamedTuple):
+    """The replicas that a button can bring back."""
+
+    stopped: Sequence[str]
+    paused: Sequence[str]
+    cut_off: Sequence[str]
+
+
+class Controls:
+    """Runs one action at a time. Any thread may call it."""
+
+    def __init__(self, cluster: LocalCluster) -> None:
+        self._cluster = cluster
+        self._processes = cluster.processes
+        self._lock = threading.Lock()
+        self._isolated: list[str] = []
+        self.done: deque[tuple[str, str, int]] = deque()
+        """Server, event and time of the actions that are not recorded yet."""
+        self._actions: dict[str, Callable[[Sequence[str]], None]] = {
+            "kill": self._kill,
+            "start": self._start,
+            "pause": self._pause,
+            "resume": self._resume,
+            "wipe": self._wipe,
+            "cut_off": self._cut_off,
+            "heal": self._heal,
+            "recover": self._recover,
+            "init": self._init,
+        }
+
+    def faults(self) -> Faults:
+        """The current faults, also those that the shell caused."""
+        names, running = self._cluster.names, self._processes.running()
+        stopped = [name for name in names if not self._processes.is_running(name)]
+        paused = [name for name in names if name not in (*stopped, *running)]
+        return Faults(stopped, paused, self._isolated)
+
+    def completed(self, evidence: Evidence) -> Evidence:
+        """Add what only the parent of the processes knows."""
+        names = {address: name for name, address in self._cluster.addresses.items()}
+        own = self._processes
+        return replace(
+            evidence,
+            reports=[r._replace(name=r.name or names.get(r.server)) for r in evidence.reports],
+            places=evidence.places._replace(prompt=Prompt.SHELL_OF_UP),
+            processes=process_evidence(
+                self.faults().stopped, own.failure, own.set_aside(), has_disks=own.has_disks
+            ),
+        )
+
+    def check(self, action: str, names: Sequence[str]) -> None:
+        """Raise ConfigurationError if the action or a name is wrong."""
+        if action not in self._actions:
+            actions = ", ".join(self._actions)
+            raise ConfigurationError(f"there is no action {action!r}; use one of {actions}")
+        for name in names:
+            self._processes.find(name)
+        if action == "recover" and len(names) != 1:
+            raise ConfigurationError("name the one server whose data is kept")
+        if action != "init" and not names:
+            raise ConfigurationError("name at least one server")
+
+    def run(self, action: str, names: Sequence[str]) -> None:
+        """Run an action that passed `check`. Raises RaftudpError or OSError."""
+        if not self._lock.acquire(blocking=False):
+            raise RaftudpError("another action is still running; try again when it has ended")
+        try:
+            self._actions[action](names)
+        finally:
+            self._lock.release()
+
+    def _note(self, event: str, names: Sequence[str]) -> None:
+        now_us = monotonic_us()
+        self.done.extend([(name, event, now_us) for name in names])
+
+    def _kill(self, names: Sequence[str]) -> None:
+        running = [name for name in names if self._processes.is_running(name)]
+        self._processes.kill(running)
+        self._note("killed", running)
+
+    def _start(self, names: Sequence[str]) -> None:
+        for name in names:
+            self._processes.start(name)
+        self._cluster.wait_until_answering(names)
+
+    def _pause(self, names: Sequence[str]) -> None:
+        for name in names:
+            self._cluster.pause(name)
+            self._note("paused", [name])
+
+    def _resume(self, names: Sequence[str]) -> None:
+        paused = [name for name in names if name in self.faults().paused]
+        self._note("resumed", paused)
+        for name in paused:
+            self._cluster.resume(name)
+
+    def _wipe(self, names: Sequence[str]) -> None:
+        self._processes.kill(names)
+        self._note("wiped", names)
+        self._cluster.wipe(*names)
+
+    def _cut_off(self, names: Sequence[str]) -> None:
+        self._isolate({*self._isolated, *names}, "cut_off")
+
+    def _heal(self, names: Sequence[str]) -> None:
+        self._isolate({*self._isolated} - {*names}, "healed")
+
+    def _isolate(self, names: set[str], event: str) -> None:
+        self._cluster.partition(*names)
+        self._note(event, sorted(names.symmetric_difference(self._isolated)))
+        self._isolated = sorted(names)
+
+    def _recover(self, names: Sequence[str]) -> None:
+        with self._cluster.client() as client:
+            ProcessManager(self._cluster, client).recover(names[0], _confirmed, say_nothing)
+
+    def _init(self, _names: Sequence[str]) -> None:
+        with self._cluster.client() as client:
+            ProcessManager(self._cluster, client).init(_confirmed, say_nothing)
+
+
+def _confirmed(_cluster_id: bytes, _plan: Sequence[str]) -> None:
+    """The page has asked already. The commands still refuse while newer data may exist."""

@@ -1,0 +1,23 @@
+"""Adds the live page to a gateway. This module works without the extra `http`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from starlette.routing import Route
+
+    from raftudp.gateway.http_server import MoreRoutes
+    from raftudp.gateway.shared_state import Gateway
+    from raftudp.local.local_cluster import LocalCluster
+
+
+def live_page(cluster: LocalCluster | None = None) -> MoreRoutes:
+    """The `more_routes` of a gateway. With a `cluster`, the page has buttons for its replicas."""
+
+    def load(gateway: Gateway) -> list[Route]:
+        from raftudp.gateway.dashboard.routes import page_routes  # noqa: PLC0415  # it needs the extra
+
+        return page_routes(gateway, cluster)
+
+    return load

@@ -1,0 +1,89 @@
+"""Asks the servers for their state, once for all browsers."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from raftudp.client.async_client import AsyncClient
+from raftudp.client.inspection.explanation import ELECTION_S, completed
+from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.common.clock import monotonic_us
+from raftudp.diagnosis.commands import Places
+from raftudp.diagnosis.evidence import Evidence
+from raftudp.errors import ClientError
+from raftudp.gateway.dashboard.controls import Controls
+from raftudp.gateway.dashboard.recorder import Recorder
+from raftudp.gateway.dashboard.view import cluster_view
+from raftudp.timeline.chart_data import chart_data
+
+VIEW_AGE_US: Final = 200_000
+"""Browsers that ask within this time get the same view."""
+IDLE_INTERVAL_S: Final = 2.0
+STATUS_TIMEOUT_S: Final = 0.6
+LOG_ENTRIES: Final = 24
+"""The page shows at most so many entries of each log."""
+
+
+class Monitor:
+    """The state of the cluster now, and its latest events."""
+
+    def __init__(self, client: AsyncClient, places: Places, controls: Controls | None) -> None:
+        self._client = client
+        self._places = places
+        self._controls = controls
+        self._recorder = Recorder()
+        self._lock = asyncio.Lock()
+        self._view: JsonObject | None = None
+        self._view_us = 0
+        self._election_us = monotonic_us()
+        """The latest time with a leader, or at which an election may have become possible."""
+        self._answering: set[str] = set()
+
+    async def run(self) -> None:
+        """Keep recording while no page is open: people open it after a failure has begun."""
+        while True:
+            async with self._lock:
+                if monotonic_us() - self._view_us > IDLE_INTERVAL_S * 1e6:
+                    with suppress(ClientError):  # the client continues with a new cluster
+                        await self._ask()
+            await asyncio.sleep(IDLE_INTERVAL_S)
+
+    async def view(self) -> JsonObject:
+        """All that the page shows about the servers. Raises ClientError."""
+        async with self._lock:
+            if self._view is None or monotonic_us() - self._view_us > VIEW_AGE_US:
+                self._view = await self._new_view()
+                self._view_us = monotonic_us()
+            return self._view
+
+    async def _new_view(self) -> JsonObject:
+        evidence = await self._ask()
+        faults = None if self._controls is None else self._controls.faults()
+        diagnoses = await self._client.ask_diagnosis([*evidence.histories])
+        evidence = await asyncio.to_thread(completed, replace(evidence, diagnoses=diagnoses))
+        now_us = monotonic_us()
+        chart = chart_data(self._recorder.events(), [*evidence.addresses], 0, now_us)
+        chart["start"] = round(time.time_ns() // 1_000 - monotonic_us(), -4)
+        return {**cluster_view(evidence, faults), "chart": chart}
+
+    async def _ask(self) -> Evidence:
+        """Ask for status and history, and record them."""
+        client, controls = self._client, self._controls
+        status_us = monotonic_us()
+        reports = await client.status(timeout=STATUS_TIMEOUT_S)
+        answering = {report.server for report in reports if report.answer is not None}
+        history_us = monotonic_us()
+        histories = await client.ask_history([*answering], entries_maximum=LOG_ENTRIES)
+        evidence = Evidence(reports, self._places, {}, histories, used_cluster=client.cluster_id)
+        if controls is not None:
+            evidence = controls.completed(evidence)
+            while controls.done:
+                self._recorder.note(*controls.done.popleft())
+        self._recorder.observe(evidence, status_us, history_us)
+        if evidence.leader is not None or answering != self._answering:
+            self._election_us, self._answering = status_us, answering
+        return replace(evidence, has_waited=status_us - self._election_us > ELECTION_S * 1e6)

@@ -1,0 +1,82 @@
+"""The routes of the live page. Keys, locks and signing in use the gateway's `/v1`."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import Final
+
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, Response
+from starlette.routing import Route
+
+from raftudp.diagnosis.environment import places_of
+from raftudp.errors import ConfigurationError, RaftudpError
+from raftudp.gateway.access.rights import Right
+from raftudp.gateway.caller import Caller
+from raftudp.gateway.dashboard.controls import Controls
+from raftudp.gateway.dashboard.monitor import Monitor
+from raftudp.gateway.request_input import json_body, require_known
+from raftudp.gateway.responses import DONE, UNKNOWN, HttpError, json_response
+from raftudp.gateway.routing import WithoutToken, route
+from raftudp.gateway.shared_state import Gateway
+from raftudp.limits import KIB
+from raftudp.local.local_cluster import LocalCluster
+from raftudp.timeline.bundle import Bundle, bundle
+
+FILES: Final = (
+    *("page.css", "requests.js", "dialogs.js", "controls.js", "summary.js", "lanes.js"),
+    *("lessons.js", "key_bytes.js", "key_editor.js", "keys.js", "locks.js", "page.js"),
+)
+POLICY: Final = (
+    "connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+)
+
+
+def page_routes(gateway: Gateway, cluster: LocalCluster | None) -> list[Route]:
+    """Start to record, and return the routes."""
+    controls = None if cluster is None else Controls(cluster)
+    places = places_of(gateway.settings.marker, gateway.settings.key_file)
+    monitor = Monitor(gateway.client, places, controls)
+    gateway.start_task(monitor.run())
+    routes = [
+        route("/", GET=WithoutToken(partial(_page, bundle(__package__, FILES)))),
+        route("/page/cluster", GET=partial(_cluster, monitor)),
+    ]
+    if controls is not None:
+        routes.append(route("/page/actions", POST=partial(_act, controls)))
+    return routes
+
+
+async def _page(page: Bundle, _request: Request) -> Response:
+    """The page has no data in it."""
+    return HTMLResponse(page.html, headers={"Content-Security-Policy": f"{page.policy}; {POLICY}"})
+
+
+async def _cluster(monitor: Monitor, _request: Request, caller: Caller) -> Response:
+    caller.require(Right.STATUS)
+    view = await monitor.view()
+    may_know_why = Right.WHY in caller.identity.rights.others
+    return json_response(view if may_know_why else {**view, "why": None})
+
+
+async def _act(controls: Controls, request: Request, caller: Caller) -> Response:
+    caller.require(Right.ADMINISTER)
+    body = await json_body(request, KIB)
+    require_known(body, ("action", "servers"), "field")
+    match body:
+        case {"action": str(action), "servers": list(given)}:
+            names = sorted({str(name) for name in given})
+        case _:
+            raise HttpError(400, 'write {"action": "kill", "servers": ["ss-0"]}, for example')
+    try:
+        controls.check(action, names)
+    except ConfigurationError as error:
+        raise HttpError(400, str(error)) from error
+    try:
+        await asyncio.to_thread(controls.run, action, names)
+    except (RaftudpError, OSError) as error:
+        caller.audit(action, UNKNOWN, servers=names)  # it may be done for some of the servers
+        raise HttpError(409, str(error), outcome=UNKNOWN) from error
+    caller.audit(action, servers=names)
+    return json_response({"outcome": DONE})

@@ -1,0 +1,104 @@
+"""The JSON for the page: who leads, what is wrong, what to do, and each server with its log."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.common.sentences import Names
+from raftudp.diagnosis.advice import WORKS
+from raftudp.diagnosis.commands import INIT
+from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.finding import Finding
+from raftudp.diagnosis.judgement import judge
+from raftudp.gateway.dashboard.controls import Faults
+
+_ROLES: Final = {"blank": "empty", "learner": "catching up"}
+_WITHOUT_MAJORITY: Final = {"members-down", "members-catching-up", "quorum-lost"}
+"""With these causes, a server that still says that it leads will step down."""
+_PASSING: Final = {"election", "catching-up", "members-catching-up"}
+
+
+def cluster_view(evidence: Evidence, faults: Faults | None) -> JsonObject:
+    """`faults` is None if the page has no buttons."""
+    finding = judge(evidence)
+    leader = None if finding.cause in _WITHOUT_MAJORITY else evidence.leader
+    cluster = evidence.newest[0].cluster if evidence.newest else None
+    if leader is None or not leader.is_open:
+        severity = "error"
+    else:
+        has_faults = faults is not None and any(faults)
+        severity = "warning" if has_faults or finding.cause != WORKS.cause else "good"
+    return {
+        "cluster": cluster and {"id": cluster.cluster_id.hex(), "epoch": cluster.epoch},
+        "leader": leader and {"name": leader.name, "term": leader.term},
+        "severity": severity,
+        "why": _why(finding) | ({} if faults is None else _button(finding, faults)),
+        "servers": [_server(evidence, name) for name in evidence.addresses],
+        "faults": faults and faults._asdict(),
+    }
+
+
+def _why(finding: Finding) -> JsonObject:
+    """The diagnosis of the shell's `why`."""
+    step, remedy = finding.step.strip(), finding.remedy
+    if remedy is not None:
+        step = f"{step} {remedy.text}:".strip()
+    elif finding.cause in _PASSING:
+        step = f"Wait. {step}".strip()
+    elif not step and finding.cause != WORKS.cause:
+        names = Names(finding.servers or ["each server"])
+        step = f"Check the process, the log and the network of {names}."
+    return {
+        "problem": finding.problem,
+        "step": step,
+        "command": finding.command,
+        "note": f"{'' if remedy is None else remedy.note}\n{finding.footnote}".strip(),
+        "button": None,
+    }
+
+
+def _button(finding: Finding, faults: Faults) -> JsonObject:
+    """Replaces the command by a button, if one helps. Faults that lose nothing are undone first."""
+    problem, step = finding.problem, ""
+    if faults.paused:
+        action, names = "resume", Names(faults.paused)
+        step = f"{names} {names:is|are} paused."
+    elif faults.cut_off:
+        action, names = "heal", Names(faults.cut_off)
+        step = f"{names} {names:is|are} cut off from the other servers."
+    elif finding.survivor is not None and finding.command == f"recover {finding.survivor}":
+        action, names, step = "recover", Names([finding.survivor]), finding.step
+    elif faults.stopped and finding.command is not None:
+        action, names, step = "start", Names(faults.stopped), finding.step
+    elif finding.command == INIT:
+        action, names, step = "init", Names(()), finding.step
+    else:
+        return {}
+    if action in {"resume", "heal"} and finding.cause in {WORKS.cause, "member-apart"}:
+        problem, step = f"The cluster works, but {step}", ""  # the diagnosis can only guess this
+    elif action == "resume" and finding.cause == "wrong-key":
+        problem = "No server answers."
+    button = {"action": action, "servers": names}
+    return {"problem": problem, "step": step.strip(), "command": None, "button": button}
+
+
+def _server(evidence: Evidence, name: str) -> JsonObject:
+    address, answer = evidence.addresses[name], evidence.answers.get(name)
+    if answer is None:
+        role = "not running" if evidence.runs(name) is False else "no answer"
+        if evidence.is_open and evidence.processes is None and name not in evidence.members:
+            role = "not a member"  # for example after the cluster was scaled down
+        return {"name": name, "address": address, "role": role, "term": None, "log": None}
+    history = evidence.histories.get(address)
+    return {
+        "name": name,
+        "address": address,
+        "role": "removed" if answer.is_dismissed else _ROLES.get(answer.role, answer.role),
+        "term": answer.term,
+        "log": {
+            "first": answer.last_log_index + 1 if history is None else history.first_index,
+            "entries": () if history is None else history.entries,
+            "commit": (history or answer).commit_index,
+        },
+    }

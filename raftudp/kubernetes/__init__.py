@@ -1,0 +1,1 @@
+"""Calls to the API server of Kubernetes: pods, Secrets, ConfigMaps and the disruption budget."""
