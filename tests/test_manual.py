@@ -15,8 +15,8 @@ from raftudp.runtime.telemetry import snake_case
 from raftudp_shell.command_table import command_tree
 
 ROOT = Path(__file__).resolve().parent.parent
-RUNTIME = (ROOT / "raftudp" / "runtime" / "README.md").read_text()
-SHELL = (ROOT / "shell" / "README.md").read_text()
+RUNTIME = (ROOT / "raftudp/docs/replicas.md").read_text()
+SHELL = (ROOT / "raftudp/docs/shell.md").read_text()
 FOR_DEBUGGING = {Action.UPDATE_TERM, Action.TRUNCATE}
 """Events that only developers of the core need."""
 
@@ -75,7 +75,7 @@ def test_each_command_of_the_shell_is_described() -> None:
 
 def test_each_subcommand_is_described() -> None:
     """At least one page has the whole command."""
-    manual = "\n".join(page.read_text() for page in ROOT.glob("raftudp/**/README.md"))
+    manual = "\n".join(page.read_text() for page in ROOT.glob("raftudp/docs/*.md"))
     manual += SHELL + "\n".join(page.read_text() for page in ROOT.glob("deploy/*.md"))
     missing = sorted(name for name in COMMANDS if f"raftudp {name}" not in manual)
     assert not missing

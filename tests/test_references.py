@@ -1,8 +1,8 @@
 """References to the manual must resolve: the file and the heading exist.
 
 Code, tests and scripts refer to a page by its path from the top of the repository, with the heading
-as GitHub links it: `shell/README.md#scripts`. Pages link to each other by relative paths. Files of
-the code that a page names must exist too.
+as GitHub links it: `raftudp/docs/shell.md#scripts`. Pages link to each other by relative paths.
+Files of the code that a page names must exist too.
 """
 
 from __future__ import annotations
@@ -115,7 +115,7 @@ def test_references_resolve() -> None:
 @pytest.mark.parametrize(
     "text",
     [
-        "see shell/README.md#no-such-heading",
+        "see raftudp/docs/shell.md#no-such-heading",
         "see shell/MISSING.md",
         "section 2 of the design",
         "(design, section 3)",
@@ -144,7 +144,7 @@ def test_a_link_that_leads_nowhere_is_found(text: str) -> None:
 
 def test_good_references_pass() -> None:
     """References to papers and to other sites are allowed too."""
-    code = "See shell/README.md#scripts. Paper, section 5.3."
+    code = "See raftudp/docs/shell.md#scripts. Paper, section 5.3."
     assert not broken(ROOT / "raftudp" / "code.py", code)
     page = "[a](../deploy/README.md#scale) [b](https://example.com/c.md#d) [c](#scripts) `tox.ini`"
     assert not broken(ROOT / "shell" / "README.md", page)

@@ -1,6 +1,6 @@
 """Creates a cluster out of empty servers, once.
 
-See raftudp/administration/DESIGN.md#creating-a-cluster.
+See raftudp/administration/README.md#creating-a-cluster.
 
 The order of the steps makes it safe. The marker file says *founding* before any replica is told,
 and *founded* only after the first membership is committed. Clients are let in after that. If a run

@@ -1,7 +1,7 @@
 """Recovers a cluster that has lost its quorum: it continues with the data of one surviving server,
 in a new recovery epoch.
 
-See raftudp/administration/DESIGN.md#recovery.
+See raftudp/administration/README.md#recovery.
 
 1. The marker file changes to *recovering* by compare-and-set, before the surviving server is told.
    So only one of two recoveries at the same time succeeds.

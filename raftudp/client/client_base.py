@@ -12,7 +12,7 @@ from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.not_copied import NotCopied
 from raftudp.consensus.vocabulary import Cluster
 
-if TYPE_CHECKING:  # loaded on first use: raftudp/client/DESIGN.md#start-up-time
+if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from pathlib import Path
 
     from raftudp.client.connection.link import Link

@@ -82,7 +82,7 @@ from raftudp.wire.client_messages import (
     Status,
 )
 
-if TYPE_CHECKING:  # loaded on first use: raftudp/client/DESIGN.md#start-up-time
+if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.connection.link import Link
     from raftudp.client.inspection.comparison import Comparison
     from raftudp.client.locks.held_lock import Held, Lock

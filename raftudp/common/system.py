@@ -1,4 +1,4 @@
-"""Which operating system this is. See raftudp/local/DESIGN.md for what differs without Linux."""
+"""Which operating system this is. See raftudp/local/README.md for what differs without Linux."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 Servers with such a machine don't apply an entry as soon as it is committed. The leader applies it
 first, and reports only applied entries as committed. So it can still append a SKIP entry if the
-command fails. See raftudp/machines/DESIGN.md.
+command fails. See raftudp/machines/README.md.
 """
 
 from __future__ import annotations

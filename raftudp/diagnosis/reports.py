@@ -53,7 +53,7 @@ class Explanation(NamedTuple):
     """Why a cluster does not work, or that it does."""
 
     cause: str
-    """The most likely cause. Its names are in raftudp/diagnosis/README.md#causes."""
+    """The most likely cause. Its names are in raftudp/docs/troubleshooting.md#causes."""
     text: str
     """The same as a sentence."""
     servers: tuple[ServerExplanation, ...]

@@ -1,1 +1,1 @@
-"""The HTTP gateway. See raftudp/gateway/README.md and raftudp/gateway/DESIGN.md."""
+"""The HTTP gateway. See raftudp/docs/http-gateway.md and raftudp/gateway/README.md."""

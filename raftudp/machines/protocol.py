@@ -1,4 +1,4 @@
-"""What a user's own state machine must have. See raftudp/machines/README.md."""
+"""What a user's own state machine must have. See raftudp/docs/state-machines.md."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """Decides when a replica with a user's state machine applies committed entries, and what it does
-while a command lacks memory. See raftudp/machines/DESIGN.md.
+while a command lacks memory. See raftudp/machines/README.md.
 """
 
 from __future__ import annotations

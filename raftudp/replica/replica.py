@@ -532,7 +532,7 @@ class Replica:
     def state(self, now_us: int) -> str:
         """unformed, returning, ready, no-quorum, quorum-lost or total-loss.
 
-        See shell/README.md#states-of-a-server.
+        See raftudp/docs/shell.md#states-of-a-server.
 
         Ready means: this instance is a voting member of a committed membership, knows a leader, and
         has applied everything that it had when it joined or started.

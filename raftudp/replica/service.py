@@ -252,7 +252,7 @@ class ClientService:
 
         A request that names another recovery epoch than this replica's may have been sent before a
         recovery, and the client was told since then that the outcome is unknown
-        (raftudp/client/DESIGN.md#recovery-epochs-and-lost-quorums).
+        (raftudp/client/README.md#recovery-epochs-and-lost-quorums).
         """
         if self._status.cluster not in (None, cluster):
             return RefusalReason.OTHER_EPOCH

@@ -1,5 +1,5 @@
 """Checks the log before an administrator may skip a command. The log may be long, so this is done
-in steps. See raftudp/machines/DESIGN.md#sessions.
+in steps. See raftudp/machines/README.md#sessions.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Finds out whether skipping a call can change the result of a later write of keys.
 
-See raftudp/machines/DESIGN.md#sessions.
+See raftudp/machines/README.md#sessions.
 """
 
 from __future__ import annotations

@@ -10,7 +10,7 @@ To add a command:
 2. Add a row to `_MORE`. Its commands change no abbreviation, and are not in the overview of `help`,
    which already fills a terminal. Set `changes_state` if the command changes something: then its
    outcome is unknown after Ctrl-C. The file is loaded when the command is used.
-3. Describe the command and its JSON fields in shell/README.md.
+3. Describe the command and its JSON fields in raftudp/docs/shell.md.
 """
 
 from __future__ import annotations

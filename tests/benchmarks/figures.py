@@ -115,7 +115,7 @@ HEAD = """\
 # Benchmark results
 
 `tox -e benchmarks` measures these figures and writes this page. [About the
-benchmarks](../../raftudp/benchmark/README.md).
+benchmarks](../../raftudp/docs/benchmark.md).
 
 - If nothing else is said: three servers and the load generator on one machine, keys of 16 bytes,
   values of 64 bytes, rates in operations per second.

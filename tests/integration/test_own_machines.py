@@ -17,7 +17,7 @@ from raftudp.client.session.request_transport import RequestTransport
 from raftudp.wire.client_messages import ChallengeRequest, Write
 from tests.integration.up_process import run_up
 
-MANUAL = Path(raftudp.__file__).parent / "machines" / "README.md"
+MANUAL = Path(raftudp.__file__).parents[1] / "raftudp/docs/state-machines.md"
 BANK, USAGE = re.findall(r"^```python\n(.*?)^```$", MANUAL.read_text(), re.MULTILINE | re.DOTALL)
 
 

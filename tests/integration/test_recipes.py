@@ -1,4 +1,4 @@
-"""The programs of raftudp/recipes/README.md run as they are printed, with the real libraries."""
+"""The programs of raftudp/docs/recipes.md run as they are printed, with the real libraries."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.integration.replicas import ROOT, TIMEOUT_S, until_timeout
 
 pytest_plugins = ["raftudp.testing"]
 
-PAGE = (ROOT / "raftudp" / "recipes" / "README.md").read_text()
+PAGE = (ROOT / "raftudp/docs/recipes.md").read_text()
 PROGRAMS = dict(re.findall(r"^```python\n# (\S+)\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL))
 COMMANDS = {line.split()[0]: line for line in re.findall(r"```sh\n(.*)\n", PAGE)}
 TTL_S = 5

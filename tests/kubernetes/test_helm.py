@@ -49,7 +49,7 @@ def orders(images: None, applications: Cluster) -> Iterator[Release]:
 def bank(orders: Release) -> Release:
     """A second one, with volumes and the state machine of the manual."""
     release = Release(orders.namespace, "bank")
-    source = example("raftudp/machines/README.md", "A bank", "python")
+    source = example("raftudp/docs/state-machines.md", "A bank", "python")
     release.kubectl("create", "configmap", "bank-1", f"--from-literal=bank.py={source}")
     release.install(*SMALL, *DURABLE, *MACHINE, *WAIT)
     return release

@@ -1,4 +1,4 @@
-"""The exact fields that programs rely on. See shell/README.md#json-output."""
+"""The exact fields that programs rely on. See raftudp/docs/shell.md#json-output."""
 
 from __future__ import annotations
 

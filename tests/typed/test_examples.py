@@ -15,9 +15,9 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = [
     ROOT / "README.md",
-    ROOT / "raftudp" / "client" / "README.md",
-    ROOT / "raftudp" / "local" / "README.md",
-    ROOT / "raftudp" / "machines" / "README.md",
+    ROOT / "raftudp/docs/python-client.md",
+    ROOT / "raftudp/docs/local-clusters.md",
+    ROOT / "raftudp/docs/state-machines.md",
 ]
 EXAMPLE = re.compile(r"^```python\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 

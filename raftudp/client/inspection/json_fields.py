@@ -1,4 +1,4 @@
-"""The client's results in JSON. The fields are released: see shell/README.md#json-output."""
+"""The client's results in JSON. The fields are released: see raftudp/docs/shell.md#json-output."""
 
 from __future__ import annotations
 

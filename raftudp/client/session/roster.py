@@ -102,7 +102,7 @@ class Roster:
         """Record that a server answered. Returns whether the session may use the answer.
 
         Answers from another cluster, or from an epoch older than one already seen, are rejected:
-        they are out of date (raftudp/client/DESIGN.md#recovery-epochs-and-lost-quorums).
+        they are out of date (raftudp/client/README.md#recovery-epochs-and-lost-quorums).
         """
         refusal = self._refusal_of(source.cluster)
         if server is not None:

@@ -1,1 +1,1 @@
-"""Tokens for the HTTP gateway, and their rights. See raftudp/gateway/access/README.md."""
+"""Tokens for the HTTP gateway, and their rights. See raftudp/docs/tokens.md."""

@@ -18,7 +18,7 @@ from raftudp.gateway.local_gateway import LocalGateway
 from tests.integration.gateway.callers import Http, until
 from tests.integration.replicas import ROOT, free_ports
 
-MANUAL = (ROOT / "raftudp" / "gateway" / "README.md").read_text()
+MANUAL = (ROOT / "raftudp/docs/http-gateway.md").read_text()
 CHECKS = (
     "not_a_server_error,status_code_conformance,content_type_conformance,"
     "response_headers_conformance,response_schema_conformance,unsupported_method"
