@@ -146,5 +146,5 @@ def test_good_references_pass() -> None:
     """References to papers and to other sites are allowed too."""
     code = "See raftudp/docs/shell.md#scripts. Paper, section 5.3."
     assert not broken(ROOT / "raftudp" / "code.py", code)
-    page = "[a](../deploy/README.md#scale) [b](https://example.com/c.md#d) [c](#scripts) `tox.ini`"
-    assert not broken(ROOT / "shell" / "README.md", page)
+    page = "[a](../../README.md#licence) [b](https://example.com/c.md#d) [c](#scripts) `tox.ini`"
+    assert not broken(ROOT / "raftudp/docs/shell.md", page)

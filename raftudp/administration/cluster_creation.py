@@ -22,7 +22,7 @@ from raftudp.administration.administrative_command import (
     Replicas,
 )
 from raftudp.common.sentences import Names, listed
-from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster, Membership, Slot
+from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster, Member, Membership
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.commands import Prompt, Site
 from raftudp.diagnosis.evidence import Evidence
@@ -103,7 +103,7 @@ class _MemberProgress(NamedTuple):
 
     joined: list[str]
     """They belong to the cluster."""
-    waiting: list[Slot]
+    waiting: list[Member]
     """Empty, and still the instance that the marker file names."""
     gone: list[str]
     """Empty, and another instance: they restarted since."""
@@ -115,7 +115,7 @@ class _MemberProgress(NamedTuple):
     def text(self) -> str:
         parts = [
             ("joined", self.joined),
-            ("joining", [slot.name for slot in self.waiting]),
+            ("joining", [member.name for member in self.waiting]),
             ("restarted empty", self.gone),
             ("no answer", self.silent),
         ]
@@ -190,26 +190,26 @@ class _Creation(AdministrativeCommand):
         best = self._evidence(answers, None).newest
         if not best or best[0].cluster is None:
             return None
-        cluster, slots = best[0].cluster, best[0].membership.slots
-        asked = {**answers, **self._ask([(slot.name, slot.address) for slot in slots])}
-        told = [asked[slot.name] for slot in slots if slot.name in asked]
-        instances = {answer.name: answer.incarnation for answer in told}
+        cluster, members = best[0].cluster, best[0].membership.members
+        asked = {**answers, **self._ask([(member.name, member.address) for member in members])}
+        told = [asked[member.name] for member in members if member.name in asked]
+        instances = {answer.name: answer.instance_id for answer in told}
         holding = [answer for answer in asked.values() if answer.cluster is not None]
-        agree = all(a.cluster == cluster and a.membership.slots == slots for a in holding)
+        agree = all(a.cluster == cluster and a.membership.members == members for a in holding)
         is_open = any(answer.is_open for answer in told)
-        if not agree or not is_open or instances != {s.name: s.incarnation for s in slots}:
+        if not agree or not is_open or instances != {s.name: s.instance_id for s in members}:
             return None
         state = MarkerState.CREATED if cluster.epoch == 1 else MarkerState.RECOVERED
-        members = tuple(slot._replace(vacated=None) for slot in slots)
-        return MarkerContent(state, cluster, Membership(members))
+        recorded = tuple(member._replace(vacated=None) for member in members)
+        return MarkerContent(state, cluster, Membership(recorded))
 
     def _new_content(self, answers: dict[str, StatusAnswer]) -> MarkerContent:
-        slots = tuple(
-            Slot(name, address, answers[name].incarnation) for name, address in self._expected
+        members = tuple(
+            Member(name, address, answers[name].instance_id) for name, address in self._expected
         )
         fresh = self._settings.random_bytes
         cluster = Cluster(fresh(IDENTIFIER_BYTES), FIRST_EPOCH, fresh(IDENTIFIER_BYTES))
-        return MarkerContent(MarkerState.CREATING, cluster, Membership(slots))
+        return MarkerContent(MarkerState.CREATING, cluster, Membership(members))
 
     def _earlier(self) -> MarkerContent:
         """What another run, which was faster, wrote into the marker file."""
@@ -293,7 +293,7 @@ class _Creation(AdministrativeCommand):
 
     def _join_members(self, content: MarkerContent) -> None:
         """Tell every member until the first membership is committed."""
-        members = [(slot.name, slot.address) for slot in content.membership.slots]
+        members = [(member.name, member.address) for member in content.membership.members]
         if set(members) != set(self._expected):
             raise self._refusal(advice.INIT_OTHER_SERVERS, site=Site(members, self._places))
         while True:
@@ -302,41 +302,41 @@ class _Creation(AdministrativeCommand):
                 return
             self._check(view.evidence, Init(self._site))
             if view.joined or not (view.gone or view.silent):
-                for slot in view.waiting:
-                    self._tell(content, slot)
+                for member in view.waiting:
+                    self._tell(content, member)
             self._say(view.text)
             if not self._pause():
                 cluster_id = content.cluster.cluster_id
                 raise self._refusal(advice.INIT_TIMEOUT, cluster_id=cluster_id, progress=view.text)
 
     def _progress_of_members(self, content: MarkerContent) -> _MemberProgress:
-        members = content.membership.slots
-        answers = self._ask([(slot.name, slot.address) for slot in members])
+        members = content.membership.members
+        answers = self._ask([(member.name, member.address) for member in members])
         view = _MemberProgress([], [], [], [], self._evidence(answers, content), is_committed=False)
         is_committed = False
-        for slot in members:
-            answer = answers.get(slot.name)
+        for member in members:
+            answer = answers.get(member.name)
             if answer is None:
-                view.silent.append(slot.name)
+                view.silent.append(member.name)
             elif answer.cluster == content.cluster:
-                view.joined.append(slot.name)
+                view.joined.append(member.name)
                 is_committed |= answer.commit_index >= FIRST_MEMBERSHIP_COMMITTED_INDEX
             elif answer.cluster is not None:
                 theirs = answer.cluster.cluster_id.hex()
-                raise self._refusal(advice.INIT_OTHER_CLUSTER, slot=slot, theirs=theirs)
-            elif answer.incarnation == slot.incarnation:
-                view.waiting.append(slot)
+                raise self._refusal(advice.INIT_OTHER_CLUSTER, member=member, theirs=theirs)
+            elif answer.instance_id == member.instance_id:
+                view.waiting.append(member)
             else:
-                view.gone.append(slot.name)
+                view.gone.append(member.name)
         return view._replace(is_committed=is_committed)
 
-    def _tell(self, content: MarkerContent, slot: Slot) -> None:
+    def _tell(self, content: MarkerContent, member: Member) -> None:
         try:
             self._replicas.create_cluster(
-                slot.address, content.cluster, content.membership, timeout=ASK_TIMEOUT_S
+                member.address, content.cluster, content.membership, timeout=ASK_TIMEOUT_S
             )
         except ClientError as error:
-            self._say(f"{slot.name} has not joined yet: {error}")
+            self._say(f"{member.name} has not joined yet: {error}")
 
     # -- the end ----------------------------------------------------------------------------------
 

@@ -26,7 +26,7 @@ from raftudp.administration.administrative_command import (
     Confirm,
     Replicas,
 )
-from raftudp.consensus.vocabulary import Cluster, Membership, Slot
+from raftudp.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.commands import Prompt
 from raftudp.diagnosis.evidence import Evidence, log_end
@@ -103,9 +103,9 @@ class _Recovery(AdministrativeCommand):
         if seen.state is MarkerState.RECOVERED and self._is_finished(seen, evidence):
             return self._open_recovered(seen, evidence)
         self._check_survivor()
-        slot = self._surviving_slot(evidence)
+        member = self._surviving_member(evidence)
         confirm(seen.cluster.cluster_id, self._confirmation_lines(seen, evidence))
-        return self._finish(self._mark_recovering(seen, slot))
+        return self._finish(self._mark_recovering(seen, member))
 
     def _is_resumed(self, seen: MarkerContent) -> bool:
         """Whether the marker file has a recovery from the same server. Since it started the epoch,
@@ -131,8 +131,8 @@ class _Recovery(AdministrativeCommand):
         if self._is_resumed(seen):
             known.setdefault(self._survivor, seen.survivor.address)
         for answer in answers.values():
-            for slot in answer.membership.slots:
-                known.setdefault(slot.name, slot.address)
+            for member in answer.membership.members:
+                known.setdefault(member.name, member.address)
         further = list(known.items())[len(self._expected) :]
         if further:
             answers |= self._ask(further, SURVEY_TIMEOUT_S)
@@ -164,19 +164,19 @@ class _Recovery(AdministrativeCommand):
         If no server has started its epoch, the old cluster may have accepted more writes: servers
         that were declared gone can come back. Then everything is checked as for a new recovery.
         """
-        slot = seen.survivor
-        answer = evidence.answers.get(slot.name)
-        lives = answer is not None and answer.incarnation == slot.incarnation
+        member = seen.survivor
+        answer = evidence.answers.get(member.name)
+        lives = answer is not None and answer.instance_id == member.instance_id
         is_adopted = any(one.cluster == seen.cluster for one in evidence.answers.values())
         if not (lives or is_adopted):
             what = "does not answer" if answer is None else "has lost its data"
             self._say(
-                f"an earlier recovery from {slot.name} was interrupted, and {slot.name} {what}"
+                f"an earlier recovery from {member.name} was interrupted, and {member.name} {what}"
             )
             return False
         best = evidence.newest
         if not is_adopted and (answer not in best or not Voters(evidence).is_quorum_lost()):
-            self._say(f"an earlier recovery from {slot.name} was interrupted before it began")
+            self._say(f"an earlier recovery from {member.name} was interrupted before it began")
             return False
         self._check(evidence, FinishRecovery(self._survivor))
         return True
@@ -196,21 +196,21 @@ class _Recovery(AdministrativeCommand):
             raise RecoveryError(str(judge(evidence, Recover(self._survivor))))
         return Recovered(seen.cluster, self._survivor, is_new=False, notices=())
 
-    def _surviving_slot(self, evidence: Evidence) -> Slot:
+    def _surviving_member(self, evidence: Evidence) -> Member:
         """Check that the recovery is allowed; raises RecoveryError with what to do instead."""
         name = self._survivor
         self._check(evidence, Recover(name))
-        return Slot(name, dict(self._expected)[name], evidence.answers[name].incarnation)
+        return Member(name, dict(self._expected)[name], evidence.answers[name].instance_id)
 
     # -- texts ------------------------------------------------------------------------------------
 
     def _resume_lines(self, seen: MarkerContent, evidence: Evidence) -> list[str]:
-        slot = seen.survivor
+        member = seen.survivor
         cluster_id, epoch, _ = seen.cluster
         return [
-            f"The recovery of the cluster {cluster_id.hex()} from {slot.name} was interrupted.",
+            f"The recovery of the cluster {cluster_id.hex()} from {member.name} was interrupted.",
             f"It will be finished. The cluster continues in recovery epoch {epoch}.",
-            *_changes_of_others(evidence, slot.name, seen.cluster),
+            *_changes_of_others(evidence, member.name, seen.cluster),
         ]
 
     def _confirmation_lines(self, seen: MarkerContent, evidence: Evidence) -> list[str]:
@@ -240,13 +240,13 @@ class _Recovery(AdministrativeCommand):
 
     # -- the steps --------------------------------------------------------------------------------
 
-    def _mark_recovering(self, seen: MarkerContent, slot: Slot) -> MarkerContent:
+    def _mark_recovering(self, seen: MarkerContent, member: Member) -> MarkerContent:
         """Check again, because the confirmation may have taken long, and claim the epoch."""
-        if self._surviving_slot(self._survey(seen)) != slot:
-            raise self._refusal(advice.SURVIVOR_RESTARTED, survivor=slot.name)
+        if self._surviving_member(self._survey(seen)) != member:
+            raise self._refusal(advice.SURVIVOR_RESTARTED, survivor=member.name)
         cluster_id, epoch, _ = seen.cluster
         cluster = Cluster(cluster_id, epoch + 1, self._settings.random_bytes(IDENTIFIER_BYTES))
-        survivors = Membership((slot,))
+        survivors = Membership((member,))
         content = MarkerContent(MarkerState.RECOVERING, cluster, survivors, tuple(seen.servers))
         if not self._marker.replace(seen, content):
             raise RecoveryError(f"Nothing was changed by this command. {self._marker_changed()}")
@@ -255,19 +255,21 @@ class _Recovery(AdministrativeCommand):
 
     def _finish(self, content: MarkerContent) -> Recovered:
         """Complete the recovery that the marker file names."""
-        slot = content.survivor
-        while not self._has_adopted(content, slot):
+        member = content.survivor
+        while not self._has_adopted(content, member):
             if self._marker.read() != content:
                 raise self._marker_changed()
-            self._tell(content, slot)
-            if not self._has_adopted(content, slot) and not self._pause():
+            self._tell(content, member)
+            if not self._has_adopted(content, member) and not self._pause():
                 epoch = content.cluster.epoch
-                raise self._refusal(advice.RECOVERY_TIMEOUT, survivor=slot.name, epoch=epoch)
+                raise self._refusal(advice.RECOVERY_TIMEOUT, survivor=member.name, epoch=epoch)
         if not self._write_state(content, MarkerState.RECOVERED):
             raise self._marker_changed()
         self._say("the cluster is recovered; opening it to clients")
         self._open(content.cluster, "recovered")
-        return Recovered(content.cluster, slot.name, is_new=True, notices=self._notices(slot.name))
+        return Recovered(
+            content.cluster, member.name, is_new=True, notices=self._notices(member.name)
+        )
 
     def _notices(self, survivor: str) -> tuple[str, ...]:
         """What to do next, if the surviving server is alone. The shell of `raftudp up` says it with
@@ -281,24 +283,24 @@ class _Recovery(AdministrativeCommand):
             return ()
         return (str(advice.RECOVERED_ALONE.found(servers=dict(others), leader=survivor)),)
 
-    def _has_adopted(self, content: MarkerContent, slot: Slot) -> bool:
+    def _has_adopted(self, content: MarkerContent, member: Member) -> bool:
         """Whether any server is in the new epoch: all of them get it from the surviving server."""
-        answer = self._ask([(slot.name, slot.address)]).get(slot.name)
+        answer = self._ask([(member.name, member.address)]).get(member.name)
         if answer is not None and answer.cluster == content.cluster:
             return True
-        others = self._ask([one for one in self._expected if one[0] != slot.name])
+        others = self._ask([one for one in self._expected if one[0] != member.name])
         if any(other.cluster == content.cluster for other in others.values()):
             return True
-        if answer is not None and answer.incarnation != slot.incarnation:
+        if answer is not None and answer.instance_id != member.instance_id:
             epoch = content.cluster.epoch
-            raise self._refusal(advice.SURVIVOR_LOST, survivor=slot.name, epoch=epoch)
+            raise self._refusal(advice.SURVIVOR_LOST, survivor=member.name, epoch=epoch)
         return False
 
-    def _tell(self, content: MarkerContent, slot: Slot) -> None:
+    def _tell(self, content: MarkerContent, member: Member) -> None:
         try:
-            self._replicas.recover_epoch(slot.address, content.cluster, timeout=ASK_TIMEOUT_S)
+            self._replicas.recover_epoch(member.address, content.cluster, timeout=ASK_TIMEOUT_S)
         except ClientError as error:
-            self._say(f"{slot.name} has not started the new epoch yet: {error}")
+            self._say(f"{member.name} has not started the new epoch yet: {error}")
 
     def _marker_changed(self) -> ClientError:
         """The error if another command changed the marker file."""

@@ -152,7 +152,7 @@ def _objects(found: Inspection) -> list[dict[str, Any]]:
     directory = {
         "kind": "directory",
         "server": found.server,
-        "incarnation": None if found.identity is None else found.identity.incarnation.hex(),
+        "incarnation": None if found.identity is None else found.identity.instance_id.hex(),
         "cluster_id": None if cluster is None else cluster.cluster_id.hex(),
         "epoch": None if cluster is None else cluster.epoch,
         "term": None if hard_state is None else hard_state.current_term,

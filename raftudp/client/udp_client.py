@@ -69,10 +69,10 @@ from raftudp.store.commands import (
 )
 from raftudp.wire.client_messages import (
     Backup,
+    CreateCluster,
     DiagnosisAnswer,
     DiagnosisRequest,
     ForceSkip,
-    FoundCluster,
     HistoryAnswer,
     HistoryRequest,
     LifetimeAnswer,
@@ -578,7 +578,7 @@ class Client(ClientBase):
         """Tell an empty server, by `HOST:PORT`, to join a new cluster. Use
         `administration.cluster_creation` instead, which does all steps in the safe order.
         """
-        operation = Administer(server, FoundCluster(cluster, membership))
+        operation = Administer(server, CreateCluster(cluster, membership))
         return self._call(operation, Administered, timeout)
 
     found_cluster = create_cluster

@@ -15,13 +15,13 @@ from raftudp.consensus.quorum import quorum_size
 from raftudp.consensus.state import NEVER, State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import (
-    ANY_INCARNATION,
+    ANY_INSTANCE,
     Cluster,
     MembershipPosition,
     Role,
     ServerId,
 )
-from raftudp.limits import SLOTS_MAXIMUM
+from raftudp.limits import MEMBERS_MAXIMUM
 
 FRESH_INTERVALS = 12
 """Information is valid for this many intervals between discovery messages."""
@@ -45,14 +45,14 @@ def messages(state: State, now_us: int) -> list[tuple[ServerId, DiscoveryMessage
     list of servers was written, or while it was stopped.
     """
     state.discovery_deadline_us = now_us + state.configuration.discovery_interval_us
-    greeting = message_of(state)
+    discovery_message = message_of(state)
     names = dict.fromkeys(name for name, _address in state.configuration.peers)
-    names.update(dict.fromkeys(slot.name for slot in state.membership.slots))
+    names.update(dict.fromkeys(member.name for member in state.membership.members))
     if state.leader_seen is not None:
         names[state.leader_seen[0]] = None
     names.update(dict.fromkeys(state.members_heard_us))
     names.pop(state.identity.name, None)
-    return [(ServerId(name, ANY_INCARNATION), greeting) for name in names]
+    return [(ServerId(name, ANY_INSTANCE), discovery_message) for name in names]
 
 
 def messages_of_leader(state: State, now_us: int) -> list[tuple[ServerId, DiscoveryMessage]]:
@@ -70,11 +70,11 @@ def messages_of_leader(state: State, now_us: int) -> list[tuple[ServerId, Discov
         if progress.last_heard_us is not None and progress.last_heard_us >= horizon_us
     }
     names = dict.fromkeys(name for name, _address in state.configuration.peers)
-    names.update(dict.fromkeys(slot.name for slot in state.membership.slots))
+    names.update(dict.fromkeys(member.name for member in state.membership.members))
     names.pop(state.identity.name, None)
-    greeting = message_of(state)
+    discovery_message = message_of(state)
     return [
-        (ServerId(name, ANY_INCARNATION), greeting)
+        (ServerId(name, ANY_INSTANCE), discovery_message)
         for name in names
         if name not in heard and name not in state.newcomers
     ]
@@ -86,25 +86,29 @@ def message_of(state: State) -> DiscoveryMessage:
     return DiscoveryMessage(state.address, state.membership_position, nonce)
 
 
-def handle_greeting(
-    state: State, sender: ServerId, cluster: Cluster | None, greeting: DiscoveryMessage, now_us: int
+def handle_discovery_message(
+    state: State,
+    sender: ServerId,
+    cluster: Cluster | None,
+    discovery_message: DiscoveryMessage,
+    now_us: int,
 ) -> Removed | DiscoveryResponse | None:
     """Process a discovery message. Members answer it."""
     _record_sender_state(state, sender.name, cluster, now_us)
-    if state.role is Role.BLANK:
+    if state.role is Role.EMPTY:
         return None
     if cluster is not None:
-        removed = removal_of(state, sender, greeting.membership_position)
+        removed = removal_of(state, sender, discovery_message.membership_position)
         if removed is not None:
             return removed
     # With a nonce, the sender may be an old copy of a data directory that runs at another address.
-    if not greeting.nonce:
-        _record_address(state, sender, greeting.address)
-    if greeting.membership_position.has_filled_slot:
+    if not discovery_message.nonce:
+        _record_address(state, sender, discovery_message.address)
+    if discovery_message.membership_position.was_member:
         state.replaced_members.pop(sender.name, None)
     elif (
         state.leader is None
-        and state.membership.slot(sender.name) is not None
+        and state.membership.member(sender.name) is not None
         and not state.membership.is_filled_by(sender)
     ):
         state.replaced_members[sender.name] = (sender, now_us)
@@ -114,7 +118,7 @@ def handle_greeting(
         "" if leader is None else state.address_of(leader),
         sender.name in state.membership.dismissed,
         is_quorum_lost(state, now_us),
-        greeting.nonce,
+        discovery_message.nonce,
         rollback_detection.observed_state(state, sender),
     )
 
@@ -124,37 +128,37 @@ def _record_sender_state(state: State, name: str, cluster: Cluster | None, now_u
     if cluster is None:
         state.members_heard_us.pop(name, None)
         if any(name == expected for expected, _address in state.configuration.peers):
-            state.blank_heard_us[name] = now_us
+            state.empty_heard_us[name] = now_us
         return
-    state.blank_heard_us.pop(name, None)
+    state.empty_heard_us.pop(name, None)
     is_known = name in state.members_heard_us
-    if state.leader is None and (is_known or len(state.members_heard_us) < SLOTS_MAXIMUM):
+    if state.leader is None and (is_known or len(state.members_heard_us) < MEMBERS_MAXIMUM):
         state.members_heard_us[name] = now_us
 
 
 def _record_address(state: State, sender: ServerId, address: str) -> None:
     """Record the new address of a member that was restored from disk at another address."""
-    slot = state.membership.slot(sender.name)
+    member = state.membership.member(sender.name)
     if (
-        slot is not None
-        and slot.incarnation == sender.incarnation
+        member is not None
+        and member.instance_id == sender.instance_id
         and address not in ("", state.address_of(sender))
     ):
         filled = state.membership.is_filled_by
         state.reported_addresses = {
-            member: told for member, told in state.reported_addresses.items() if filled(member)
+            server: told for server, told in state.reported_addresses.items() if filled(server)
         }
-        state.reported_addresses[sender] = (slot.address, address)
+        state.reported_addresses[sender] = (member.address, address)
         state.note(Action.MOVED, sender, address)
 
 
 def removal_of(
     state: State, sender: ServerId, membership_position: MembershipPosition
 ) -> Removed | None:
-    """Return the message for a server that has lost its slot, or None.
+    """Return the message for a server that is no longer a member, or None.
 
-    It also goes to a server that may have lost a slot without ever knowing that it had one. This is
-    safe, because the committed log here reaches at least as far as the server's own latest
+    It also goes to a server that may have been removed without ever knowing that it was a member.
+    This is safe, because the committed log here reaches at least as far as the server's own latest
     membership. So that membership was replaced by a committed one, or can never be committed.
     """
     log = state.log
@@ -166,9 +170,9 @@ def removal_of(
         or place < (membership_position.membership_term, membership_position.membership_index)
     ):
         return None
-    slot = committed.slot(sender.name)
-    was_vacated = slot is not None and slot.vacated == sender.incarnation
-    if membership_position.has_filled_slot or was_vacated or log.names(sender):
+    member = committed.member(sender.name)
+    was_vacated = member is not None and member.vacated == sender.instance_id
+    if membership_position.was_member or was_vacated or log.names(sender):
         return place
     base = log.base
     if 0 < membership_position.membership_index < base.membership_index:
@@ -199,43 +203,43 @@ def handle_response(
         state.leader_seen = (message.leader.name, message.leader_address)
     if message.is_quorum_lost:
         state.reported_lost_us = now_us
-    if state.role is Role.BLANK and state.cluster_seen != cluster:
+    if state.role is Role.EMPTY and state.cluster_seen != cluster:
         state.cluster_seen = cluster
-        state.note(Action.GREETING_ANSWERED, member)
+        state.note(Action.DISCOVERY_ANSWERED, member)
 
 
-def is_everyone_blank(state: State, now_us: int) -> bool:
+def is_everyone_empty(state: State, now_us: int) -> bool:
     """Whether all servers expected by this empty server have recently reported that they are empty.
 
     Also, no server may have reported that it belongs to a cluster.
     """
-    if state.role is not Role.BLANK:
+    if state.role is not Role.EMPTY:
         return False
     horizon_us = now_us - FRESH_INTERVALS * state.configuration.discovery_interval_us
     if any(heard_us >= horizon_us for heard_us in state.members_heard_us.values()):
         return False
     others = [name for name, _ in state.configuration.peers if name != state.identity.name]
-    return all(state.blank_heard_us.get(name, -NEVER) >= horizon_us for name in others)
+    return all(state.empty_heard_us.get(name, -NEVER) >= horizon_us for name in others)
 
 
 def is_quorum_lost(state: State, now_us: int) -> bool:
-    """Whether no quorum is left without vacant slots and members that lost their data.
+    """Whether no quorum is left without vacant members and members that lost their data.
 
     A member has lost its data if an empty server recently sent a discovery message under its name.
-    A member that is only unreachable has not. A server without a slot also accepts the judgement of
-    others. A member does not, because it may have the last copy of the data.
+    A member that is only unreachable has not. A server that is not a member also accepts the
+    judgement of others. A member does not, because it may have the last copy of the data.
     """
     if state.leader is not None:
         return False
     horizon_us = now_us - FRESH_INTERVALS * state.configuration.discovery_interval_us
     membership = state.membership
-    if not state.fills_slot and (state.reported_lost_us >= horizon_us or not membership.slots):
+    if not state.is_member and (state.reported_lost_us >= horizon_us or not membership.members):
         return state.reported_lost_us >= horizon_us
     left = 0
-    for slot in membership.slots:
-        replacement = state.replaced_members.get(slot.name)
+    for member in membership.members:
+        replacement = state.replaced_members.get(member.name)
         is_gone = replacement is not None and replacement[1] >= horizon_us
-        left += slot.incarnation is not None and not is_gone
+        left += member.instance_id is not None and not is_gone
     return left < quorum_size(membership)
 
 

@@ -38,7 +38,7 @@ def join_refusal(state: State, cluster: Cluster, membership: Membership) -> Refu
     entry = Entry(FIRST_TERM, EntryKind.MEMBERSHIP, membership)
     if entry_bytes(entry) + APPEND_ENTRIES_OVERHEAD_BYTES > state.configuration.body_bytes:
         return Refusal.TOO_LARGE
-    if len({slot.name for slot in membership.slots}) < len(membership.slots):
+    if len({member.name for member in membership.members}) < len(membership.members):
         return Refusal.ALREADY_BOUND
     return None if membership.is_filled_by(state.identity) else Refusal.ALREADY_BOUND
 

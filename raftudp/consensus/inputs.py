@@ -122,7 +122,7 @@ class EntriesApplied(NamedTuple):
 
 
 class LeaveRequested(NamedTuple):
-    """This server is removed by scaling down: ask the leader to remove its slot, until it
+    """This server is removed by scaling down: ask the leader to remove it, until it
     is done.
     """
 

@@ -45,7 +45,7 @@ def before_step(state: State) -> BeforeStep:
 def check_state(state: State) -> None:
     """Check the invariants that hold between steps."""
     log, role = state.log, state.role
-    assert (role is Role.BLANK) == (state.cluster is None), (
+    assert (role is Role.EMPTY) == (state.cluster is None), (
         "only an empty server belongs to no cluster"
     )
     assert log.base.index <= state.delivered_index <= state.commit_index <= log.last_index
@@ -58,7 +58,7 @@ def check_state(state: State) -> None:
     assert not state.newcomers and not state.removals
     assert not state.membership_tokens and not state.unconfirmed_answers
     assert state.heartbeat_deadline_us == NEVER
-    if role is Role.BLANK:
+    if role is Role.EMPTY:
         assert state.current_term == 0 and state.voted_for is None and log.last_index == 0
     elif role is not Role.LEARNER:
         assert log.membership.is_filled_by(state.identity), "only a member may campaign"

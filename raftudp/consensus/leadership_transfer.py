@@ -20,7 +20,7 @@ def begin(state: State, target: str | None, now_us: int) -> Refusal | None:
     it does not extend the time in which the leader accepts no commands.
     """
     if state.role is not Role.LEADER:
-        return Refusal.BLANK if state.role is Role.BLANK else Refusal.NOT_LEADER
+        return Refusal.EMPTY if state.role is Role.EMPTY else Refusal.NOT_LEADER
     if state.transfer is not None:
         same = target in (None, state.transfer.target.name)
         return None if same else Refusal.TRANSFERRING

@@ -28,17 +28,17 @@ def obstacle(state: State, level: int, now_us: int) -> tuple[Refusal, str] | Non
         return Refusal.NOT_SUPPORTED, state.identity.name
     since_us = now_us - state.configuration.election_timeout_us_maximum
     unknown = ""
-    for slot in state.membership.slots:
-        if slot.name == state.identity.name:
+    for member in state.membership.members:
+        if member.name == state.identity.name:
             continue
-        identity = ServerId(slot.name, slot.incarnation or b"")
+        identity = ServerId(member.name, member.instance_id or b"")
         progress = state.progress.get(identity)
         if progress is None or progress.level is None:
-            unknown = unknown or slot.name
+            unknown = unknown or member.name
         elif progress.level < level:
-            return Refusal.NOT_SUPPORTED, slot.name
+            return Refusal.NOT_SUPPORTED, member.name
         elif not state.is_healthy(identity, since_us):
-            unknown = unknown or slot.name
+            unknown = unknown or member.name
     return (Refusal.VERSION_UNKNOWN, unknown) if unknown else None
 
 

@@ -30,10 +30,10 @@ def entry_bytes(entry: Entry) -> int:
     if isinstance(data, bytes):
         return len(data) + ENTRY_OVERHEAD_BYTES
     if isinstance(data, Membership):
-        slots = sum(
-            len(slot.name.encode()) + len(slot.address.encode()) + 42 for slot in data.slots
+        members = sum(
+            len(member.name.encode()) + len(member.address.encode()) + 42 for member in data.members
         )
-        return ENTRY_OVERHEAD_BYTES + slots + sum(len(name) + 2 for name in data.dismissed)
+        return ENTRY_OVERHEAD_BYTES + members + sum(len(name) + 2 for name in data.dismissed)
     return ENTRY_OVERHEAD_BYTES + 48
 
 
@@ -298,7 +298,7 @@ class Log:
         return self._membership_at(commit_index)
 
     def names(self, identity: ServerId) -> bool:
-        """Whether any membership in the log has this instance in a slot."""
+        """Whether any membership in the log has this instance."""
         return self.base.membership.is_filled_by(identity) or any(
             membership.is_filled_by(identity) for _, _, membership in self._memberships
         )

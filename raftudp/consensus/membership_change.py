@@ -4,17 +4,17 @@ See raftudp/consensus/README.md#how-a-server-returns.
 
 A replica that lost its data comes back as a new instance under the same name:
 1. The leader challenges it, so that it proves that it is running.
-2. The slot of the old instance is vacated.
+2. The old instance is removed: the member is vacant.
 3. The new instance catches up as a learner, and is challenged once more.
-4. It fills the slot.
+4. It becomes the instance of the member.
 
 A new name catches up, is challenged, and is added together with its instance. The leader checks all
 of this at each heartbeat and makes one change at a time. `newcomers` records the servers that want
 to join.
 
-Changes are safe for two reasons: each one changes a single slot, and a leader makes one only after
-it has committed an entry of its own term. The other conditions, on which members are running and
-caught up, keep the cluster available.
+Changes are safe for two reasons: each one changes a single member, and a leader makes one only
+after it has committed an entry of its own term. The other conditions, on which members are running
+and caught up, keep the cluster available.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.quorum import quorum_size
 from raftudp.consensus.state import Newcomer, Removal, State, UnconfirmedAnswer
 from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Entry, EntryKind, Membership, Role, ServerId, Slot
+from raftudp.consensus.vocabulary import Entry, EntryKind, Member, Membership, Role, ServerId
 from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES, VOTERS_MAXIMUM
 
 REQUEST_ELECTION_TIMEOUTS = 16
@@ -56,12 +56,12 @@ class ChangeDecision(NamedTuple):
 
 
 def handle_leave(state: State, sender: ServerId, now_us: int) -> bool:
-    """Process the request of a server to remove its slot. Returns whether this leader handles it.
+    """Process the request of a server to remove it. Returns whether this leader handles it.
 
-    A server without a slot can ask for the vacant slot of its name. It repeats the request until it
-    learns that the slot was removed.
+    A learner can ask for the vacant member of its name. It repeats the request until it
+    learns that the member was removed.
     """
-    if state.role is not Role.LEADER or not _may_give_up_slot(state, sender):
+    if state.role is not Role.LEADER or not _may_give_up_membership(state, sender):
         return False
     deadline_us = now_us + LEAVE_ELECTION_TIMEOUTS * state.configuration.election_timeout_us_maximum
     known = state.removals.get(sender.name)
@@ -72,15 +72,15 @@ def handle_leave(state: State, sender: ServerId, now_us: int) -> bool:
     return True
 
 
-def _may_give_up_slot(state: State, sender: ServerId) -> bool:
-    """Whether the sender may give up this slot.
+def _may_give_up_membership(state: State, sender: ServerId) -> bool:
+    """Whether the sender may have this member removed.
 
-    It must fill the slot, or the slot must be vacant and not be meant for another server.
+    It must be its instance, or the member must be vacant and not be meant for another server.
     """
-    slot, newcomer = state.membership.slot(sender.name), state.newcomers.get(sender.name)
-    return slot is not None and (
-        slot.incarnation == sender.incarnation
-        or (slot.incarnation is None and newcomer is not None and newcomer.identity == sender)
+    member, newcomer = state.membership.member(sender.name), state.newcomers.get(sender.name)
+    return member is not None and (
+        member.instance_id == sender.instance_id
+        or (member.instance_id is None and newcomer is not None and newcomer.identity == sender)
     )
 
 
@@ -90,12 +90,12 @@ def request_removal(state: State, token: Hashable, name: str, now_us: int) -> Ch
     """
     if state.role is not Role.LEADER:
         return ChangeDecision(
-            token, Refusal.BLANK if state.role is Role.BLANK else Refusal.NOT_LEADER
+            token, Refusal.EMPTY if state.role is Role.EMPTY else Refusal.NOT_LEADER
         )
-    if state.membership.slot(name) is None:
+    if state.membership.member(name) is None:
         done = name in state.membership.dismissed
         return _answer_by_membership(state, token, None if done else Refusal.UNKNOWN_MEMBER)
-    if len(state.membership.slots) == 1:
+    if len(state.membership.members) == 1:
         return _answer_by_membership(state, token, Refusal.LAST_MEMBER)
     timeout_us = REQUEST_ELECTION_TIMEOUTS * state.configuration.election_timeout_us_maximum
     known = state.removals.setdefault(name, Removal(now_us, now_us + timeout_us, is_dismissed=True))
@@ -114,9 +114,9 @@ def request_addition(
     """
     if state.role is not Role.LEADER:
         return ChangeDecision(
-            token, Refusal.BLANK if state.role is Role.BLANK else Refusal.NOT_LEADER
+            token, Refusal.EMPTY if state.role is Role.EMPTY else Refusal.NOT_LEADER
         )
-    if state.membership.slot(name) is not None:
+    if state.membership.member(name) is not None:
         return _answer_by_membership(state, token, Refusal.ALREADY_MEMBER)
     if name not in state.membership.dismissed:
         is_coming = name in state.newcomers
@@ -159,7 +159,7 @@ def answers_due(state: State, now_us: int) -> list[ChangeDecision]:
     """Return the answers to requests that timed out, or whose member was removed in another way."""
     answers = []
     for name, removal in list(state.removals.items()):
-        if state.membership.slot(name) is None:
+        if state.membership.member(name) is None:
             state.membership_tokens.extend(removal.tokens)
         elif now_us >= removal.deadline_us:
             answers += [ChangeDecision(token, Refusal.UNSAFE) for token in removal.tokens]
@@ -196,19 +196,19 @@ def next_change(state: State, now_us: int) -> NextMembership | None:
         if change is not None:
             return change
     for name, removal in state.removals.items():
-        slot = state.membership.slot(name)
+        member = state.membership.member(name)
         # A round sent in the same microsecond may have begun before the request, so require a later
         # one.
         if (
             name != state.identity.name
-            and slot is not None
+            and member is not None
             and _is_everyone_healthy(state, removal.requested_us + 1, now_us, besides=name)
         ):
             resulting = membership.removed(
                 state.membership, name, is_dismissed=removal.is_dismissed
             )
             if _keeps_quorum(state, resulting, now_us):
-                about = ServerId(name, slot.incarnation) if slot.incarnation else None
+                about = ServerId(name, member.instance_id) if member.instance_id else None
                 return NextMembership(Action.REMOVE, resulting, about)
     return None
 
@@ -228,12 +228,12 @@ def _readdress(state: State) -> NextMembership | None:
     All quorums stay the same, so no other member must be reachable or caught up.
     """
     present = state.membership
-    for slot in present.slots:
-        if slot.incarnation is None:
+    for member in present.members:
+        if member.instance_id is None:
             continue
-        identity = ServerId(slot.name, slot.incarnation)
+        identity = ServerId(member.name, member.instance_id)
         address = state.address_of(identity)
-        if address != slot.address:
+        if address != member.address:
             resulting = membership.readdressed(present, identity, address)
             if _fits(state, resulting):
                 return NextMembership(Action.READDRESS, resulting, identity)
@@ -246,9 +246,9 @@ def _change_for(state: State, newcomer: Newcomer, now_us: int) -> NextMembership
     horizon_us = now_us - state.configuration.election_timeout_us_maximum
     if newcomer.proved_us < horizon_us and identity not in state.progress:
         return None
-    slot = present.slot(identity.name)
-    if slot is not None and slot.incarnation is not None:
-        return _vacate(state, newcomer, ServerId(slot.name, slot.incarnation), now_us)
+    member = present.member(identity.name)
+    if member is not None and member.instance_id is not None:
+        return _vacate(state, newcomer, ServerId(member.name, member.instance_id), now_us)
     progress = state.progress.get(identity)
     healthy_since_us = now_us - state.configuration.election_timeout_us_minimum
     if (
@@ -259,14 +259,14 @@ def _change_for(state: State, newcomer: Newcomer, now_us: int) -> NextMembership
         or not progress.can_read(state.log.level)
     ):
         return None
-    if slot is not None:
-        if slot.vacated == identity.incarnation:
+    if member is not None:
+        if member.vacated == identity.instance_id:
             return None
         resulting = membership.filled(present, identity, newcomer.address)
         action = Action.FILL
     else:
         if (
-            len(present.slots) >= VOTERS_MAXIMUM
+            len(present.members) >= VOTERS_MAXIMUM
             or identity.name in present.dismissed
             or not _is_everyone_healthy(state, newcomer.proved_us, now_us)
         ):
@@ -316,11 +316,11 @@ def _is_committed(state: State) -> bool:
     return state.log.membership_index <= state.commit_index
 
 
-def _is_healthy(state: State, slot: Slot, since_us: int) -> bool:
-    """Whether the slot is filled by a server that this leader can count on (`State.is_healthy`)."""
-    if slot.incarnation is None:
+def _is_healthy(state: State, member: Member, since_us: int) -> bool:
+    """Whether the member has an instance that this leader can count on (`State.is_healthy`)."""
+    if member.instance_id is None:
         return False
-    return state.is_healthy(ServerId(slot.name, slot.incarnation), since_us)
+    return state.is_healthy(ServerId(member.name, member.instance_id), since_us)
 
 
 def _keeps_quorum(state: State, resulting: Membership, now_us: int) -> bool:
@@ -328,7 +328,7 @@ def _keeps_quorum(state: State, resulting: Membership, now_us: int) -> bool:
     election timeout.
     """
     since_us = now_us - state.configuration.election_timeout_us_minimum
-    healthy = sum(_is_healthy(state, slot, since_us) for slot in resulting.slots)
+    healthy = sum(_is_healthy(state, member, since_us) for member in resulting.members)
     return healthy >= quorum_size(resulting)
 
 
@@ -340,9 +340,9 @@ def _is_everyone_healthy(state: State, asked_us: int, now_us: int, besides: str 
     """
     since_us = max(asked_us, now_us - state.configuration.election_timeout_us_minimum)
     return all(
-        _is_healthy(state, slot, since_us)
-        for slot in state.membership.slots
-        if slot.name != besides
+        _is_healthy(state, member, since_us)
+        for member in state.membership.members
+        if member.name != besides
     )
 
 

@@ -159,12 +159,12 @@ class ChallengeResponse(NamedTuple):
     address: str
     """The sender's `host:port`."""
     membership_position: MembershipPosition
-    wants_slot: bool
+    wants_to_join: bool
     """False if the sender is about to stop."""
 
 
 class Leave(NamedTuple):
-    """The sender is being removed by scaling down: remove its slot from the membership."""
+    """The sender is being removed by scaling down: remove it from the membership."""
 
     membership_term: Term
     """The term of the sender's latest membership. The same applies to the index."""
@@ -272,7 +272,7 @@ class AddressedMessage(NamedTuple):
 
     sender: ServerId
     receiver: ServerId
-    """Has `ANY_INCARNATION` only in a DiscoveryMessage, whose sender can't know the instance."""
+    """Has `ANY_INSTANCE` only in a DiscoveryMessage, whose sender can't know the instance."""
     cluster: Cluster | None
     """None if the sender belongs to no cluster. Only possible in a DiscoveryMessage."""
     message: Message

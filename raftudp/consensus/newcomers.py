@@ -17,24 +17,24 @@ SILENCE_ELECTION_TIMEOUTS = 10
 """A newcomer that was silent for this long is dropped."""
 
 
-def handle_greeting(
-    state: State, sender: ServerId, greeting: DiscoveryMessage, now_us: int
+def handle_discovery_message(
+    state: State, sender: ServerId, discovery_message: DiscoveryMessage, now_us: int
 ) -> None:
     """Process a discovery message, if this server leads. The sender may want to join."""
     if state.role is not Role.LEADER or state.membership.is_filled_by(sender):
         return
     name = sender.name
-    if not _may_join(state, sender, greeting.membership_position):
+    if not _may_join(state, sender, discovery_message.membership_position):
         return
     known = state.newcomers.get(name)
     if known is not None and known.identity == sender:
-        known.address, known.discovered_us = greeting.address, now_us
+        known.address, known.discovered_us = discovery_message.address, now_us
     elif known is not None and _has_answered_recently(state, known, now_us):
         _report_duplicate(state, known)
     elif known is not None or len(state.newcomers) < LEARNERS_MAXIMUM:
         if known is not None:
             drop(state, known)
-        state.newcomers[name] = Newcomer(sender, greeting.address, now_us)
+        state.newcomers[name] = Newcomer(sender, discovery_message.address, now_us)
         if name == state.identity.name:
             _report_duplicate(state, state.newcomers[name])
 
@@ -45,7 +45,7 @@ def handle_challenge_response(state: State, sender: ServerId, message: Challenge
     if known is None or known.identity != sender or not known.nonce or message.nonce != known.nonce:
         return
     known.nonce = 0
-    if not message.wants_slot or not _may_join(state, sender, message.membership_position):
+    if not message.wants_to_join or not _may_join(state, sender, message.membership_position):
         drop(state, known)
         return
     known.address = message.address
@@ -59,12 +59,12 @@ def _may_join(state: State, sender: ServerId, membership_position: MembershipPos
     It must not have been one before, as far as its own log or this one shows. If neither log
     reaches back far enough to show that, it may not.
     """
-    slot = state.membership.slot(sender.name)
+    member = state.membership.member(sender.name)
     return not (
-        membership_position.has_filled_slot
+        membership_position.was_member
         or state.log.names(sender)
-        or (slot is not None and slot.vacated == sender.incarnation)
-        or (slot is None and sender.name in state.membership.dismissed)
+        or (member is not None and member.vacated == sender.instance_id)
+        or (member is None and sender.name in state.membership.dismissed)
         or 0 < membership_position.membership_index < state.log.base.membership_index
     )
 
@@ -107,12 +107,12 @@ def drop_leaving(state: State, sender: ServerId) -> None:
 
 def _admit(state: State, newcomer: Newcomer, now_us: int) -> None:
     """Start to send the log to a newcomer that is running and whose name has no running member."""
-    slot = state.membership.slot(newcomer.identity.name)
+    member = state.membership.member(newcomer.identity.name)
     horizon_us = now_us - state.configuration.election_timeout_us_maximum
     if (
         newcomer.identity not in state.progress
         and newcomer.proved_us >= horizon_us
-        and (slot is None or slot.incarnation is None)
+        and (member is None or member.instance_id is None)
     ):
         state.progress[newcomer.identity] = Progress(state.log.last_index + 1, state.round + 1)
         state.note(Action.NEWCOMER, newcomer.identity)

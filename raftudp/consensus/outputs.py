@@ -39,7 +39,7 @@ class Refusal(IntEnum):
     """A leadership transfer is in progress."""
     NO_TARGET = 4
     """No follower was heard from recently, or none with the given name."""
-    BLANK = 5
+    EMPTY = 5
     """This replica belongs to no cluster."""
     ALREADY_BOUND = 6
     """This replica can't join the new cluster.
@@ -193,8 +193,8 @@ class ServerStatus(NamedTuple):
     is_open: bool
     is_transferring: bool
     is_quorum_lost: bool
-    """No quorum is left without the vacant slots and the members that lost their data."""
-    is_everyone_blank: bool
+    """No quorum is left without the vacant members and the members that lost their data."""
+    is_everyone_empty: bool
     """For an empty server: all expected replicas answer, and are empty too."""
     may_stop: bool
     """The leader gave this server permission to stop."""

@@ -1,6 +1,6 @@
 """Calculation of quorums.
 
-A quorum is a majority of *all* slots of a membership. Only filled slots count towards it.
+A quorum is a majority of *all* members. Only members that have an instance count towards it.
 """
 
 from __future__ import annotations
@@ -11,12 +11,12 @@ from raftudp.consensus.vocabulary import Membership, ServerId
 
 
 def quorum_size(membership: Membership) -> int:
-    """The number of servers in a quorum. Vacant slots count like filled ones."""
-    return len(membership.slots) // 2 + 1
+    """The number of servers in a quorum. Vacant members count like the others."""
+    return len(membership.members) // 2 + 1
 
 
 def is_quorum(membership: Membership, identities: Collection[ServerId]) -> bool:
-    """Whether these servers include a quorum of the membership. Servers without a slot
+    """Whether these servers include a quorum of the membership. Other servers
     don't count.
     """
     return sum(i in identities for i in membership.identities()) >= quorum_size(membership)
@@ -25,11 +25,11 @@ def is_quorum(membership: Membership, identities: Collection[ServerId]) -> bool:
 def quorum_value(membership: Membership, values: Mapping[ServerId, int], absent: int) -> int:
     """The highest value that a quorum has reached.
 
-    Vacant slots and members that are not in `values` have the value `absent`. With match indexes,
+    Vacant members and members that are not in `values` have the value `absent`. With match indexes,
     the result is the highest index that may be committed (paper, section 5.3). With rounds, it is
     the latest one that a quorum has answered. With times, it is when a quorum was last heard from.
     """
     reached = [values.get(identity, absent) for identity in membership.identities()]
-    reached.extend([absent] * (len(membership.slots) - len(reached)))
+    reached.extend([absent] * (len(membership.members) - len(reached)))
     reached.sort(reverse=True)
     return reached[quorum_size(membership) - 1]

@@ -18,7 +18,7 @@ class RecoveredState(NamedTuple):
     hard_state: HardState
     base: SnapshotHead
     entries: Sequence[Entry]
-    has_filled_slot: bool
+    was_member: bool
     """Whether any membership that was ever in the log, committed or not, contained this
     instance.
     """

@@ -17,7 +17,7 @@ from raftudp.consensus.messages import RequestPreVoteResponse, RequestVote, Requ
 from raftudp.consensus.quorum import quorum_size
 from raftudp.consensus.state import State
 from raftudp.consensus.vocabulary import NOTHING_SEEN, ObservedState, ServerId
-from raftudp.limits import SLOTS_MAXIMUM
+from raftudp.limits import MEMBERS_MAXIMUM
 
 WITHHOLD_ELECTION_TIMEOUTS = 10
 """How long a requested vote is withheld if too few members answer."""
@@ -53,7 +53,7 @@ def record(state: State, member: ServerId, news: ObservedState) -> None:
             news.term, known.voted_for or news.voted_for, max(known.match_index, news.match_index)
         )
     state.observed_states[member] = news
-    if len(state.observed_states) > 2 * SLOTS_MAXIMUM:
+    if len(state.observed_states) > 2 * MEMBERS_MAXIMUM:
         filled = state.membership.is_filled_by
         state.observed_states = {i: seen for i, seen in state.observed_states.items() if filled(i)}
 
@@ -120,7 +120,9 @@ def may_take_part(state: State, now_us: int) -> bool:
     membership = state.membership
     others = {other.name for other in state.others()}
     timeout_us = state.configuration.election_timeout_us_maximum
-    answered = len({slot.name for slot in membership.slots} & check.answered) + state.fills_slot
+    answered = (
+        len({member.name for member in membership.members} & check.answered) + state.is_member
+    )
     if (
         others <= check.answered
         or (now_us >= check.began_us + timeout_us and answered >= quorum_size(membership))

@@ -97,19 +97,19 @@ from raftudp.consensus.recovered import RecoveredState
 from raftudp.consensus.state import NEVER, ServerConfiguration, State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import (
-    ANY_INCARNATION,
+    ANY_INSTANCE,
     FIRST_EPOCH,
     Cluster,
     Entry,
     EntryKind,
     HardState,
     Index,
+    Member,
     Membership,
     MembershipPosition,
     Role,
     ServerId,
     Skip,
-    Slot,
     SnapshotHead,
     Term,
 )
@@ -250,8 +250,8 @@ class Server:
             is_open=state.is_open,
             is_transferring=state.transfer is not None,
             is_quorum_lost=discovery.is_quorum_lost(state, now_us),
-            is_everyone_blank=discovery.is_everyone_blank(state, now_us),
-            is_dismissed=state.is_dismissed and not state.fills_slot,
+            is_everyone_empty=discovery.is_everyone_empty(state, now_us),
+            is_dismissed=state.is_dismissed and not state.is_member,
             may_stop=state.may_stop,
             followers=followers,
             cluster_seen=state.cluster_seen,
@@ -348,7 +348,7 @@ class Server:
         state = self._state
         message = addressed.message
         if isinstance(message, DiscoveryMessage):
-            is_addressed = addressed.receiver == ServerId(state.identity.name, ANY_INCARNATION)
+            is_addressed = addressed.receiver == ServerId(state.identity.name, ANY_INSTANCE)
             return is_addressed and (
                 addressed.cluster is None or self._check_epoch(addressed, addressed.cluster)
             )
@@ -422,15 +422,16 @@ class Server:
         state, sender = self._state, addressed.sender
         match message:
             case DiscoveryMessage():
-                self._on_greeting(addressed, message, now_us)
+                self._on_discovery_message(addressed, message, now_us)
             case DiscoveryResponse():
-                self._on_greeting_response(addressed, message, now_us)
+                self._on_discovery_response(addressed, message, now_us)
             case Challenge(nonce):
                 assert addressed.cluster is not None
-                # A server that is leaving also needs a leader, which removes the slot of its name.
-                wants_slot = not (state.is_stopping or state.fills_slot)
+                # A server that is leaving also needs a leader, which removes the member of its
+                # name.
+                wants_to_join = not (state.is_stopping or state.is_member)
                 answer = ChallengeResponse(
-                    nonce, state.address, state.membership_position, wants_slot
+                    nonce, state.address, state.membership_position, wants_to_join
                 )
                 self._outputs.messages.append(
                     AddressedMessage(state.identity, sender, addressed.cluster, answer)
@@ -545,7 +546,7 @@ class Server:
         if rollback_detection.may_take_part(state, now_us):
             return False
         rollback_detection.record_vote_request(state, now_us)
-        any_instance = ServerId(candidate.name, ANY_INCARNATION)
+        any_instance = ServerId(candidate.name, ANY_INSTANCE)
         self._send(any_instance, discovery.message_of(state))
         return True
 
@@ -569,7 +570,7 @@ class Server:
             if removed is not None:
                 self._send(sender, removed)
 
-    def _on_greeting(
+    def _on_discovery_message(
         self, addressed: AddressedMessage, message: DiscoveryMessage, now_us: int
     ) -> None:
         state, sender = self._state, addressed.sender
@@ -580,12 +581,14 @@ class Server:
             return
         if message.nonce:
             stop_permission.handle_restart(state, sender)
-        answer = discovery.handle_greeting(state, sender, addressed.cluster, message, now_us)
+        answer = discovery.handle_discovery_message(
+            state, sender, addressed.cluster, message, now_us
+        )
         if answer is not None:
             self._send(sender, answer)
-        newcomers.handle_greeting(state, sender, message, now_us)
+        newcomers.handle_discovery_message(state, sender, message, now_us)
 
-    def _on_greeting_response(
+    def _on_discovery_response(
         self, addressed: AddressedMessage, message: DiscoveryResponse, now_us: int
     ) -> None:
         state = self._state
@@ -715,8 +718,8 @@ class Server:
 
     def _not_leader_refusal(self) -> Refusal:
         state = self._state
-        if state.role is Role.BLANK:
-            return Refusal.BLANK
+        if state.role is Role.EMPTY:
+            return Refusal.EMPTY
         return Refusal.QUORUM_LOST if state.is_quorum_lost else Refusal.NOT_LEADER
 
     def _read(self, token: Hashable) -> None:
@@ -733,7 +736,7 @@ class Server:
     def _open(self, token: Hashable, now_us: int) -> None:
         state = self._state
         if state.role is not Role.LEADER:
-            self._answer(token, Refusal.BLANK if state.role is Role.BLANK else Refusal.NOT_LEADER)
+            self._answer(token, Refusal.EMPTY if state.role is Role.EMPTY else Refusal.NOT_LEADER)
             return
         if state.commit_index < state.first_index_of_term:
             self._answer(token, Refusal.NOT_READY)
@@ -827,14 +830,14 @@ class Server:
         state = self._state
         mine = state.cluster
         if mine is None:
-            return Refusal.BLANK
+            return Refusal.EMPTY
         if cluster == mine:
             return None
         if cluster.cluster_id != mine.cluster_id or cluster.epoch <= mine.epoch:
             return Refusal.OTHER_EPOCH
         self._refuse_pending_requests()
-        slot = Slot(state.identity.name, state.address, state.identity.incarnation)
-        transitions.adopt_epoch(state, cluster, slot, now_us)
+        member = Member(state.identity.name, state.address, state.identity.instance_id)
+        transitions.adopt_epoch(state, cluster, member, now_us)
         return None
 
     def _install(self, arrived: SnapshotArrived, now_us: int) -> None:
@@ -862,7 +865,7 @@ class Server:
             question = stop_permission.ask(state, now_us)
             if question is not None:
                 self._send(*question)
-        if state.role is Role.BLANK:
+        if state.role is Role.EMPTY:
             return
         if state.role is Role.LEADER:
             if state.transfer is not None:
@@ -894,10 +897,10 @@ class Server:
         discovery.update_quorum_lost(state, now_us)
 
     def _request_own_removal(self, now_us: int) -> None:
-        """Ask the leader to remove this server's slot, until that is done.
+        """Ask the leader to remove this server, until that is done.
 
-        A leader transfers leadership instead, at the request of its runtime. A learner has no slot,
-        but there may be a vacant one with its name.
+        A leader transfers leadership instead, at the request of its runtime. A learner is no
+        member, but there may be a vacant one with its name.
         """
         state = self._state
         state.leave_deadline_us = now_us + state.configuration.heartbeat_us
@@ -933,8 +936,8 @@ class Server:
         if heartbeat:
             self._forward_first_membership()
             self._send_timeout_now()
-            for receiver, greeting in discovery.messages_of_leader(state, now_us):
-                self._send(receiver, greeting)
+            for receiver, discovery_message in discovery.messages_of_leader(state, now_us):
+                self._send(receiver, discovery_message)
         outputs = self._outputs
         outputs.serves_snapshot = snapshotting.is_served(state)
         if outputs.serves_snapshot:
@@ -1028,9 +1031,9 @@ class Server:
     def _change_membership(self, change: NextMembership) -> None:
         """Append a membership. It is in force immediately."""
         state = self._state
-        for slot in state.membership.slots:
-            if change.membership.slot(slot.name) is None:
-                state.newcomers.pop(slot.name, None)  # otherwise it would be added as a new name
+        for member in state.membership.members:
+            if change.membership.member(member.name) is None:
+                state.newcomers.pop(member.name, None)  # otherwise it would be added as a new name
         entry = Entry(state.current_term, EntryKind.MEMBERSHIP, change.membership)
         index = replication.append(state, [entry])
         transitions.refresh_role(state)
@@ -1048,8 +1051,8 @@ class Server:
     def _end_if_replaced(self, committed: Membership) -> None:
         """End this instance if a committed membership no longer has it."""
         state = self._state
-        slot = committed.slot(state.identity.name)
-        if slot is not None and slot.vacated == state.identity.incarnation:
+        member = committed.member(state.identity.name)
+        if member is not None and member.vacated == state.identity.instance_id:
             transitions.end(state, "it was replaced as a member")
 
     def _refuse_pending_requests(self) -> None:
@@ -1064,7 +1067,7 @@ class Server:
         for answer in state.unconfirmed_answers:
             self._answer(answer.token, Refusal.NOT_LEADER)
         for name, removal in state.removals.items():
-            is_appended = state.membership.slot(name) is None
+            is_appended = state.membership.member(name) is None
             refusal = Refusal.PENDING_LOST if is_appended else Refusal.NOT_LEADER
             for token in removal.tokens:
                 self._answer(token, refusal)

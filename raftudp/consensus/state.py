@@ -173,18 +173,18 @@ class State:
 
     # Persistent, together with the log, as long as the instance exists
     cluster: Cluster | None = None
-    """None if and only if the role is BLANK."""
+    """None if and only if the role is EMPTY."""
     instance_ended: bool = False
     """This instance has ended. No more steps are allowed."""
     current_term: Term = 0
     voted_for: ServerId | None = None
     """Set at most once in a term."""
     log: Log = field(default_factory=Log)
-    has_filled_slot: bool = False
+    was_member: bool = False
     """Whether any membership in the log, committed or not, contained this instance."""
 
     # Volatile, on all servers
-    role: Role = Role.BLANK
+    role: Role = Role.EMPTY
     leader: ServerId | None = None
     """The leader of `current_term`, if known."""
     commit_index: Index = 0
@@ -274,7 +274,7 @@ class State:
     # Volatile, for discovery, leaving and stopping
     discovery_deadline_us: int = NEVER
     is_leaving: bool = False
-    """This server is removed by scaling down, and asks the leader to remove its slot."""
+    """This server is removed by scaling down, and asks the leader to remove it."""
     leave_deadline_us: int = NEVER
     """When it asks the leader again."""
     is_stopping: bool = False
@@ -288,17 +288,17 @@ class State:
     """Name and `host:port` of the leader, as reported by a member."""
     is_dismissed: bool = False
     """A member reported that an administrator removed this name."""
-    blank_heard_us: dict[str, int] = field(default_factory=dict)
+    empty_heard_us: dict[str, int] = field(default_factory=dict)
     """When an empty server last sent a discovery message, by expected name."""
     members_heard_us: dict[str, int] = field(default_factory=dict)
     """When a server of a cluster last sent a discovery message to this server while it had no
     leader, by name.
     """
     replaced_members: dict[str, tuple[ServerId, int]] = field(default_factory=dict)
-    """Servers that use a member's name but don't fill its slot, by name, and when they were last
+    """Servers that use a member's name but are not its instance, by name, and when they were last
     heard.
 
-    The instance that filled the slot has lost its data.
+    The instance of that member has lost its data.
     """
     reported_lost_us: int = -NEVER
     """When a member last reported that the quorum is lost."""
@@ -311,11 +311,11 @@ class State:
     observed_states: dict[ServerId, ObservedState] = field(default_factory=dict)
     """What this server observed of other members."""
     reported_addresses: dict[ServerId, tuple[str, str]] = field(default_factory=dict)
-    """Members that reported a new address: the address in their slot at that time, and
+    """Members that reported a new address: their address in the membership at that time, and
     the new one.
     """
     has_wrong_address: bool = False
-    """This server's slot has a wrong address. It sends discovery messages until that is
+    """The membership has a wrong address for this server. It sends discovery messages until that is
     corrected.
     """
     joined_members: set[ServerId] = field(default_factory=set)
@@ -339,21 +339,21 @@ class State:
         """The address of this server: `host:port`."""
         name = self.identity.name
         expected = next((address for peer, address in self.configuration.peers if peer == name), "")
-        slot = self.membership.slot(name)
-        return expected or (slot.address if slot is not None else "")
+        member = self.membership.member(name)
+        return expected or (member.address if member is not None else "")
 
-    def address_of(self, member: ServerId) -> str:
+    def address_of(self, server: ServerId) -> str:
         """The address of a member: `host:port`, or empty if unknown.
 
-        An address that the member reported itself has priority, until its slot changes.
+        An address that the member reported itself has priority, until the log changes its address.
         """
-        if member == self.identity:
+        if server == self.identity:
             return self.address
-        slot = self.membership.slot(member.name)
-        if slot is None:
+        member = self.membership.member(server.name)
+        if member is None:
             return ""
-        before, told = self.reported_addresses.get(member, ("", ""))
-        return told if before == slot.address else slot.address
+        before, told = self.reported_addresses.get(server, ("", ""))
+        return told if before == member.address else member.address
 
     @property
     def is_caught_up(self) -> bool:
@@ -364,11 +364,11 @@ class State:
     def membership_position(self) -> MembershipPosition:
         """What this server's log says about its own membership."""
         return MembershipPosition(
-            self.has_filled_slot, self.log.membership_term, self.log.membership_index
+            self.was_member, self.log.membership_term, self.log.membership_index
         )
 
     @property
-    def fills_slot(self) -> bool:
+    def is_member(self) -> bool:
         """Whether this server is in the latest membership of its own log."""
         return self.membership.is_filled_by(self.configuration.identity)
 
@@ -402,7 +402,7 @@ class State:
         return heard_us is None or heard_us <= released_us + timeout_us
 
     def others(self) -> tuple[ServerId, ...]:
-        """The instances that fill the other slots of the latest membership, in order."""
+        """The instances that are the other members of the latest membership, in order."""
         return self.log.membership.others(self.identity)
 
     def draw_election_timeout(self) -> None:

@@ -2,10 +2,10 @@
 
 See raftudp/consensus/README.md#stopping-and-coming-back.
 
-Its slot stays filled, because a vacant slot and a stopped server count alike. The leader starts a
-new round of heartbeats after the request. It gives permission if a quorum of all slots is filled
-and caught up without this server, and without those that got permission before. So if two servers
-are told to stop at once, the second one stops when the first is back.
+Its instance stays a member, because a vacant member and a stopped server count alike. The leader
+starts a new round of heartbeats after the request. It gives permission if a quorum of all members
+is formed and caught up without this server, and without those that got permission before. So if two
+servers are told to stop at once, the second one stops when the first is back.
 """
 
 from __future__ import annotations

@@ -5,14 +5,14 @@ The roles are those of figure 4 of the paper, with pre-vote (dissertation, secti
 without data (raftudp/consensus/README.md#how-a-server-returns)::
 
           bind               timeout            a quorum would          a quorum votes
-    BLANK -----> FOLLOWER ------------> PRE_CANDIDATE --------> CANDIDATE -----------> LEADER
+    EMPTY -----> FOLLOWER ------------> PRE_CANDIDATE --------> CANDIDATE -----------> LEADER
       |           ^    ^                      |                     |                     |
       |           |    +----------------------+---------------------+---------------------+
       | follow    v          a higher term, a leader of this term, no quorum heard from
-      +------> LEARNER  (in a cluster, without a slot)
+      +------> LEARNER  (in a cluster, but not a member)
 
-`resume` changes BLANK to FOLLOWER or LEARNER, from the state on disk. TimeoutNow changes FOLLOWER
-directly to CANDIDATE. A recovery changes every role except BLANK to FOLLOWER. Terms never decrease,
+`resume` changes EMPTY to FOLLOWER or LEARNER, from the state on disk. TimeoutNow changes FOLLOWER
+directly to CANDIDATE. A recovery changes every role except EMPTY to FOLLOWER. Terms never decrease,
 and only a higher term resets the vote.
 """
 
@@ -29,11 +29,11 @@ from raftudp.consensus.vocabulary import (
     Cluster,
     Entry,
     EntryKind,
+    Member,
     Membership,
     ObservedState,
     Role,
     ServerId,
-    Slot,
     Term,
 )
 
@@ -42,7 +42,7 @@ def join_cluster(state: State, cluster: Cluster, membership: Membership, now_us:
     """An empty server joins a new cluster. The first membership becomes entry 1 of its log, in term
     1.
     """
-    assert state.role is Role.BLANK and state.cluster is None, "an instance joins only one cluster"
+    assert state.role is Role.EMPTY and state.cluster is None, "an instance joins only one cluster"
     assert membership.is_filled_by(state.identity)
     state.cluster = cluster
     state.current_term, state.voted_for = FIRST_TERM, None
@@ -55,7 +55,7 @@ def join_cluster(state: State, cluster: Cluster, membership: Membership, now_us:
 
 def join_as_learner(state: State, cluster: Cluster, now_us: int) -> None:
     """An empty server starts to follow a leader that addressed this instance."""
-    assert state.role is Role.BLANK and state.cluster is None, "an instance joins only one cluster"
+    assert state.role is Role.EMPTY and state.cluster is None, "an instance joins only one cluster"
     state.cluster = cluster
     state.role = Role.LEARNER
     _reset_election_timer(state, now_us)
@@ -68,13 +68,13 @@ def resume(state: State, recovered: RecoveredState, now_us: int) -> None:
     The commit index is not stored. Entries after the snapshot are committed only when a leader
     reports it.
     """
-    assert state.role is Role.BLANK and state.cluster is None
+    assert state.role is Role.EMPTY and state.cluster is None
     state.cluster = recovered.cluster
     state.current_term, state.voted_for = recovered.hard_state
     state.log.restore(recovered.base, recovered.entries)
     state.commit_index = state.delivered_index = recovered.base.index
     state.is_open = recovered.base.opened == recovered.cluster
-    state.has_filled_slot = recovered.has_filled_slot
+    state.was_member = recovered.was_member
     state.role = Role.FOLLOWER
     refresh_role(state)
     _reset_election_timer(state, now_us)
@@ -84,7 +84,7 @@ def resume(state: State, recovered: RecoveredState, now_us: int) -> None:
     state.note(Action.RESUME)
 
 
-def adopt_epoch(state: State, cluster: Cluster, slot: Slot, now_us: int) -> None:
+def adopt_epoch(state: State, cluster: Cluster, member: Member, now_us: int) -> None:
     """Continue in a higher recovery epoch, with the whole log and this server as the only member.
 
     Names removed by an administrator stay removed, because a recovery does not undo that. The term
@@ -93,7 +93,7 @@ def adopt_epoch(state: State, cluster: Cluster, slot: Slot, now_us: int) -> None
     before = state.cluster
     assert before is not None and before.cluster_id == cluster.cluster_id
     assert before.epoch < cluster.epoch, "epochs only rise"
-    assert (slot.name, slot.incarnation) == state.identity
+    assert (member.name, member.instance_id) == state.identity
     become_follower(state, now_us)
     state.cluster = cluster
     state.current_term, state.voted_for = state.current_term + 1, None
@@ -105,7 +105,7 @@ def adopt_epoch(state: State, cluster: Cluster, slot: Slot, now_us: int) -> None
     state.joined_members.clear()
     state.reported_commit_index = state.commit_index
     _clear_lost_members(state)
-    alone = Membership((slot,), allowed(state.membership, slot.name).dismissed)
+    alone = Membership((member,), allowed(state.membership, member.name).dismissed)
     state.log.append([Entry(state.current_term, EntryKind.MEMBERSHIP, alone)])
     state.role = Role.FOLLOWER
     refresh_role(state)
@@ -122,21 +122,21 @@ def end(state: State, why: str) -> None:
 def refresh_role(state: State) -> None:
     """Update the role after the latest membership changed.
 
-    A follower without a slot becomes a learner and can't start elections. A server whose slot has a
+    A follower that is not a member becomes a learner and can't start elections. A member that has a
     wrong address reports its address.
     """
-    slot = state.membership.slot(state.identity.name)
+    member = state.membership.member(state.identity.name)
     state.has_wrong_address = (
-        state.fills_slot and slot is not None and slot.address != state.address
+        state.is_member and member is not None and member.address != state.address
     )
-    state.has_filled_slot = state.has_filled_slot or state.log.names(state.identity)
+    state.was_member = state.was_member or state.log.names(state.identity)
     if state.role in (Role.FOLLOWER, Role.LEARNER):
-        state.role = Role.FOLLOWER if state.fills_slot else Role.LEARNER
+        state.role = Role.FOLLOWER if state.is_member else Role.LEARNER
 
 
 def update_term(state: State, term: Term, now_us: int) -> None:
     """Adopt a higher term and follow ("Rules for Servers", all servers)."""
-    assert state.role is not Role.BLANK and term > state.current_term
+    assert state.role is not Role.EMPTY and term > state.current_term
     become_follower(state, now_us)
     state.current_term, state.voted_for = term, None
     state.leader = None
@@ -146,12 +146,12 @@ def update_term(state: State, term: Term, now_us: int) -> None:
 
 def become_follower(state: State, now_us: int) -> None:
     """Follow in the current term, and drop the state of a candidate or leader."""
-    assert state.role is not Role.BLANK
+    assert state.role is not Role.EMPTY
     if state.role is Role.LEADER:
         rollback_detection.record_followers(state)
         state.note(Action.STEP_DOWN)
         state.leader = None
-    state.role = Role.FOLLOWER if state.fills_slot else Role.LEARNER
+    state.role = Role.FOLLOWER if state.is_member else Role.LEARNER
     state.votes_granted.clear()
     state.votes_answered.clear()
     state.resend_deadline_us = NEVER
@@ -171,7 +171,7 @@ def become_follower(state: State, now_us: int) -> None:
 
 def recognise_leader(state: State, leader: ServerId, now_us: int) -> None:
     """Follow the leader of the current term, and postpone the next election."""
-    assert state.role not in (Role.BLANK, Role.LEADER), "a term has one leader"
+    assert state.role not in (Role.EMPTY, Role.LEADER), "a term has one leader"
     if state.role in (Role.CANDIDATE, Role.PRE_CANDIDATE):
         become_follower(state, now_us)
     if state.leader != leader:

@@ -1,8 +1,8 @@
 """Basic types of the protocol: servers, memberships, log entries and persistent state.
 
 Names are those of the Raft paper (Ongaro and Ousterhout, "In Search of an Understandable Consensus
-Algorithm", 2014, figure 2). A server in the sense of the paper is one *instance* of a replica,
-called `incarnation` in the code. A replica that lost its data is a new instance
+Algorithm", 2014, figure 2). A server in the sense of the paper is one *instance* of a replica. A
+replica that lost its data is a new instance
 (raftudp/consensus/README.md#an-instance-is-the-raft-server).
 """
 
@@ -13,13 +13,13 @@ from raftudp.limits import IDENTIFIER_BYTES
 
 Term: TypeAlias = int
 Index: TypeAlias = int
-Incarnation: TypeAlias = bytes
+InstanceId: TypeAlias = bytes
 
 FIRST_TERM: Final[Term] = 1
 """The term of the first membership, which is entry 1 of every log."""
 FIRST_EPOCH: Final = 1
 """The recovery epoch of a new cluster. Each recovery starts a higher one."""
-ANY_INCARNATION: Final[Incarnation] = bytes(IDENTIFIER_BYTES)
+ANY_INSTANCE: Final[InstanceId] = bytes(IDENTIFIER_BYTES)
 """Means "any instance": the message is for the server that has this name now."""
 
 
@@ -27,10 +27,15 @@ class ServerId(NamedTuple):
     """A server: the name of a replica, and its current instance."""
 
     name: str
-    incarnation: Incarnation
+    instance_id: InstanceId
 
     def __str__(self) -> str:
-        return f"{self.name} ({self.incarnation.hex()[:8]})"
+        return f"{self.name} ({self.instance_id.hex()[:8]})"
+
+    @property
+    def incarnation(self) -> InstanceId:
+        """The released name of `instance_id`."""
+        return self.instance_id
 
 
 class Cluster(NamedTuple):
@@ -45,7 +50,7 @@ class Cluster(NamedTuple):
 class Role(IntEnum):
     """The role of a server. Only `transitions` changes it."""
 
-    BLANK = 0
+    EMPTY = 0
     """Empty: belongs to no cluster, has no data, and never starts an election."""
     LEARNER = 1
     """Belongs to a cluster but is not a member. It receives the log and never starts an
@@ -90,42 +95,47 @@ class Skip(NamedTuple):
     """The index of an earlier command for a user's state machine."""
 
 
-class Slot(NamedTuple):
+class Member(NamedTuple):
     """A member of the cluster: a name, an address, and the instance that runs under this name."""
 
     name: str
     address: str
     """`host:port`. The name is stored, not the resolved IP address."""
-    incarnation: Incarnation | None
+    instance_id: InstanceId | None
     """None if vacant: no running instance is a member under this name."""
-    vacated: Incarnation | None = None
-    """The instance that was removed last by a VACATE. It can never fill the slot again."""
+    vacated: InstanceId | None = None
+    """The instance that was removed last by a VACATE. It can never be this member again."""
+
+    @property
+    def incarnation(self) -> InstanceId | None:
+        """The released name of `instance_id`."""
+        return self.instance_id
 
 
 class Membership:
     """The members of the cluster, in order.
 
-    A quorum is a majority of *all* slots, including vacant ones, but only filled slots count
-    towards it.
+    A quorum is a majority of *all* members, including vacant ones. A vacant member has no
+    instance, so it never counts towards a quorum: with 1 of 3 vacant, both others are needed.
 
     It never changes. It is not a dataclass, because every client would load that module.
     """
 
-    __slots__ = ("_identities", "_others", "dismissed", "slots")
-    __match_args__ = ("slots", "dismissed")
+    __slots__ = ("_identities", "_others", "dismissed", "members")
+    __match_args__ = ("members", "dismissed")
 
-    slots: tuple[Slot, ...]
+    members: tuple[Member, ...]
     dismissed: tuple[str, ...]
     """Names that an administrator removed. They can't join again until an administrator
     allows it.
     """
 
-    def __init__(self, slots: tuple[Slot, ...], dismissed: tuple[str, ...] = ()) -> None:
-        self.slots, self.dismissed = slots, dismissed
-        filled = (s for s in slots if s.incarnation is not None)
-        self._identities = tuple(ServerId(s.name, s.incarnation or b"") for s in filled)
+    def __init__(self, members: tuple[Member, ...], dismissed: tuple[str, ...] = ()) -> None:
+        self.members, self.dismissed = members, dismissed
+        filled = (s for s in members if s.instance_id is not None)
+        self._identities = tuple(ServerId(s.name, s.instance_id or b"") for s in filled)
         self._others: dict[ServerId, tuple[ServerId, ...]] = {}
-        """Derived from the slots and cached, because every step needs it."""
+        """Derived from the members and cached, because every step needs it."""
 
     def __setattr__(self, name: str, value: object) -> None:
         assert not hasattr(self, name), "a membership never changes"
@@ -134,16 +144,21 @@ class Membership:
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Membership):
             return NotImplemented
-        return (self.slots, self.dismissed) == (other.slots, other.dismissed)
+        return (self.members, self.dismissed) == (other.members, other.dismissed)
 
     def __hash__(self) -> int:
-        return len(self.slots)  # the same under every hash seed; few memberships exist at a time
+        return len(self.members)  # the same under every hash seed; few memberships exist at a time
 
     def __repr__(self) -> str:
-        return f"Membership(slots={self.slots!r}, dismissed={self.dismissed!r})"
+        return f"Membership(members={self.members!r}, dismissed={self.dismissed!r})"
+
+    @property
+    def slots(self) -> tuple[Member, ...]:
+        """The released name of `members`."""
+        return self.members
 
     def identities(self) -> tuple[ServerId, ...]:
-        """The instances that fill slots, in order."""
+        """The instances that are members, in order."""
         return self._identities
 
     def others(self, identity: ServerId) -> tuple[ServerId, ...]:
@@ -154,19 +169,19 @@ class Membership:
         return known
 
     def is_filled_by(self, identity: ServerId) -> bool:
-        """Whether this instance fills a slot. The name alone is not enough."""
+        """Whether this instance is a member. The name alone is not enough."""
         return identity in self._identities
 
-    def slot(self, name: str) -> Slot | None:
-        """The slot with this name, or None."""
-        return next((slot for slot in self.slots if slot.name == name), None)
+    def member(self, name: str) -> Member | None:
+        """The member with this name, or None."""
+        return next((member for member in self.members if member.name == name), None)
 
 
 class MembershipPosition(NamedTuple):
     """What a server's own log says about its membership."""
 
-    has_filled_slot: bool
-    """Whether any membership in its log contained this instance. If it fills no slot now, it lost
+    was_member: bool
+    """Whether any membership in its log contained this instance. If it is not a member now, it lost
     it.
     """
     membership_term: Term

@@ -10,6 +10,7 @@ from raftudp.diagnosis import commands
 from raftudp.diagnosis.commands import CommandLine, Places, Prompt, Subject
 from raftudp.diagnosis.failed_request import Condition
 from raftudp.diagnosis.finding import Case
+from raftudp.wire import replica_states
 
 RUN_AGAIN = "Run the same command again."
 """Ends an error's text if the command continues where it stopped."""
@@ -340,9 +341,9 @@ INIT_TIMEOUT = Case(
 )
 INIT_OTHER_CLUSTER = Case(
     "",
-    "{slot.name} belongs to another cluster, {theirs}.",
-    "Check the address {slot.address}. If the data of {slot.name} is not needed, start it empty. "
-    + RUN_AGAIN,
+    "{member.name} belongs to another cluster, {theirs}.",
+    "Check the address {member.address}. If the data of {member.name} is not needed, start it "
+    "empty. " + RUN_AGAIN,
 )
 OPEN_TIMEOUT = Case(
     "", "The cluster {ours} is {reached}, but {state} open to clients yet ({why}).", RUN_AGAIN
@@ -541,8 +542,8 @@ WOULD_BE_FEW = Case(
 # -- what `status` says about one server, after its name -------------------------------------------
 
 HINTS = {
-    "unformed": "is empty and belongs to no cluster yet",
-    "returning": "is catching up, and can't vote yet",
+    replica_states.NOT_INITIALISED: "is empty and belongs to no cluster yet",
+    replica_states.CATCHING_UP: "is catching up, and can't vote yet",
     "no-quorum": "knows no leader. An election takes about a second",
     "quorum-lost": "has data",
     "total-loss": "is empty",
@@ -629,7 +630,7 @@ ERRORS = {
         "{servers} answered with data from before a recovery of the cluster {ours}. Wait until"
         " they have joined it again",
     ),
-    Condition.BLANK: Case(
+    Condition.EMPTY: Case(
         "members-down",
         "only empty servers answered ({servers}){used}.",
         "What to do: start the other servers, if they may have data.",

@@ -131,18 +131,18 @@ class Evidence:
         """
         found: dict[str, str] = {}
         for server, _, answer, _ in self.reports:
-            slot = self.leader.membership.slot(answer.name) if self.leader and answer else None
-            if answer is None or slot is None or slot.incarnation in (None, answer.incarnation):
+            member = self.leader.membership.member(answer.name) if self.leader and answer else None
+            if answer is None or member is None or member.instance_id in (None, answer.instance_id):
                 continue
-            last_us = self.heard_us.get(slot.name)
-            if slot.address != server and last_us is not None and last_us < answer.uptime_s * 1e6:
-                found[slot.name] = slot.address
+            last_us = self.heard_us.get(member.name)
+            if member.address != server and last_us is not None and last_us < answer.uptime_s * 1e6:
+                found[member.name] = member.address
         return found
 
     @cached_property
     def members(self) -> dict[str, str]:
         """The addresses of the members by the most recent log."""
-        return {s.name: s.address for best in self.newest[:1] for s in best.membership.slots}
+        return {s.name: s.address for best in self.newest[:1] for s in best.membership.members}
 
     @cached_property
     def names(self) -> dict[str, str]:
@@ -210,7 +210,7 @@ class Evidence:
 
 def has_log(answer: StatusAnswer) -> bool:
     """Whether a server has data from which a cluster can continue."""
-    return answer.cluster is not None and bool(answer.membership.slots)
+    return answer.cluster is not None and bool(answer.membership.members)
 
 
 def log_position(answer: StatusAnswer) -> tuple[int, int, int]:

@@ -17,7 +17,7 @@ class Condition(Enum):
     SILENT = 0
     OTHER_CLUSTER = 1
     OLD_EPOCH = 2
-    BLANK = 3
+    EMPTY = 3
     TOTAL_LOSS = 4
     QUORUM_LOST = 5
     NOT_OPEN = 6
@@ -29,7 +29,7 @@ _REASONS: Final = {
     Condition.SILENT: "silent",
     Condition.OTHER_CLUSTER: "other-cluster",
     Condition.OLD_EPOCH: "other-cluster",
-    Condition.BLANK: "blank",
+    Condition.EMPTY: "blank",
     Condition.TOTAL_LOSS: "total-loss",
     Condition.QUORUM_LOST: "quorum-lost",
     Condition.NOT_OPEN: "not-open",
@@ -86,7 +86,7 @@ class FailedRequest(NamedTuple):
         """The condition of the cluster, by the best answer."""
         condition = Condition.SILENT if self.best is None else self.best.condition
         if condition is Condition.NO_LEADER and not self.holding:
-            return Condition.BLANK  # they lost their data after they had reported no leader
+            return Condition.EMPTY  # they lost their data after they had reported no leader
         return condition
 
     @property

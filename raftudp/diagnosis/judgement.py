@@ -21,6 +21,7 @@ from raftudp.diagnosis.failed_request import NO_KEY, Condition, Contact, FailedR
 from raftudp.diagnosis.finding import Case, Finding
 from raftudp.diagnosis.stopped_machine import stopped_machine
 from raftudp.marker.content import MarkerContent, MarkerState
+from raftudp.wire import replica_states
 from raftudp.wire.client_messages import StatusAnswer
 
 SAFE_MEMBERS: Final = 3
@@ -89,12 +90,14 @@ class Voters:
     """
 
     def __init__(self, evidence: Evidence) -> None:
-        slots = evidence.newest[0].membership.slots if evidence.newest else ()
-        instances = {slot.name: slot.incarnation for slot in slots if slot.incarnation is not None}
+        members = evidence.newest[0].membership.members if evidence.newest else ()
+        instances = {
+            member.name: member.instance_id for member in members if member.instance_id is not None
+        }
         answers = evidence.answers
-        self.needed = _majority_of(len(slots))
+        self.needed = _majority_of(len(members))
         self.answering = [
-            n for n, answer in answers.items() if answer.incarnation == instances.get(n)
+            n for n, answer in answers.items() if answer.instance_id == instances.get(n)
         ]
         self.silent = [name for name in evidence.may_have_data if name in instances]
 
@@ -158,7 +161,7 @@ def _interrupted_recovery(evidence: Evidence) -> Finding | None:
     if marker is None or marker.state is not MarkerState.RECOVERING or evidence.is_open:
         return None
     for name, answer in evidence.answers.items():
-        is_survivor = marker.membership.is_filled_by(ServerId(name, answer.incarnation))
+        is_survivor = marker.membership.is_filled_by(ServerId(name, answer.instance_id))
         if is_survivor or answer.cluster == marker.cluster:
             survivor, epoch = marker.survivor.name, marker.cluster.epoch
             found = advice.RECOVERY_INTERRUPTED.found(evidence.site, survivor=survivor, epoch=epoch)
@@ -235,7 +238,7 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
     newer, _ = parse_reported_version(leader.version)
     for name, answer in answers.items():
         version, _ = parse_reported_version(answer.version)
-        if answer.state == "returning" and _numbers(version) < _numbers(newer):
+        if answer.state == replica_states.CATCHING_UP and _numbers(version) < _numbers(newer):
             yield advice.TOO_OLD.found(servers=[name], version=version, newer=newer)
     if missing := [name for name in evidence.silent if name in members]:
         has_spare = len(Voters(evidence).answering) > _majority_of(len(members))
@@ -248,7 +251,7 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
     for name, answer in answers.items():
         if answer.is_dismissed:
             yield advice.REMOVED.found(evidence.site, [name])
-        if answer.state == "returning" or answer.cluster is None:
+        if answer.state == replica_states.CATCHING_UP or answer.cluster is None:
             yield advice.CATCHING_UP.found(servers=[name])
     yield _delay(evidence)
     for name, _index, lag, rtt_us, _heard_us in leader.followers:
@@ -316,13 +319,13 @@ def _all_empty(evidence: Evidence) -> Finding:
     states, site = evidence.states, evidence.site
     if _is_new(evidence):
         return advice.NOT_CREATED.found(site)
-    if states == {"unformed"} and evidence.earlier_cluster is None:
+    if states == {replica_states.NOT_INITIALISED} and evidence.earlier_cluster is None:
         return advice.MARKER_UNREADABLE.found(why=evidence.marker_problem)
     elsewhere = _data_elsewhere(evidence)
     # `raftudp up` knows all servers, so its replicas will soon find out that all data is lost.
     if elsewhere and evidence.processes is None:
         return elsewhere
-    if not elsewhere and ("total-loss" in states or states == {"unformed"}):
+    if not elsewhere and ("total-loss" in states or states == {replica_states.NOT_INITIALISED}):
         found = _total_loss(site, evidence.marker, evidence.used_cluster)
         is_recorded = evidence.marker or "total-loss" in states
         return found if is_recorded else found.then(advice.USED_BEFORE.found())
@@ -331,7 +334,7 @@ def _all_empty(evidence: Evidence) -> Finding:
 
 def _is_new(evidence: Evidence) -> bool:
     """Whether nothing suggests that a cluster was created."""
-    return evidence.states == {"unformed"} and not (
+    return evidence.states == {replica_states.NOT_INITIALISED} and not (
         evidence.earlier_cluster or evidence.marker_problem
     )
 
@@ -440,7 +443,11 @@ def _stuck_pods(evidence: Evidence) -> Finding:
 def _init(evidence: Evidence, site: Site) -> Finding | None:
     marker, answers = evidence.marker, evidence.answers
     if marker is None:  # another member may have the data of a cluster
-        knowing = [name for name, answer in answers.items() if answer.state != "unformed"]
+        knowing = [
+            name
+            for name, answer in answers.items()
+            if answer.state != replica_states.NOT_INITIALISED
+        ]
         return advice.INIT_SECOND.found(site, knowing, file=site.places.marker) if knowing else None
     if marker.state is MarkerState.CREATING:
         return _failed_creation(evidence, site, marker)
@@ -454,12 +461,14 @@ def _init(evidence: Evidence, site: Site) -> Finding | None:
 
 def _failed_creation(evidence: Evidence, site: Site, marker: MarkerContent) -> Finding | None:
     """All answer, and so many have restarted empty that this creation can't finish any more."""
-    slots, answers, joined = marker.membership.slots, evidence.answers, evidence.joined
-    if any(slot.name not in answers for slot in slots):
+    members, answers, joined = marker.membership.members, evidence.answers, evidence.joined
+    if any(member.name not in answers for member in members):
         return None
-    empty = [slot for slot in slots if slot.name not in joined]
-    restarted = [slot.name for slot in empty if answers[slot.name].incarnation != slot.incarnation]
-    if not restarted or (joined and len(restarted) <= tolerated_failures(len(slots))):
+    empty = [member for member in members if member.name not in joined]
+    restarted = [
+        member.name for member in empty if answers[member.name].instance_id != member.instance_id
+    ]
+    if not restarted or (joined and len(restarted) <= tolerated_failures(len(members))):
         return None
     found = advice.INIT_FAILED.found(
         site, cluster_id=marker.cluster.cluster_id, restarted=Names(restarted)
@@ -604,7 +613,7 @@ def _wipe(evidence: Evidence, names: Collection[str]) -> Finding | None:
 
 def _replica(own: OwnState) -> Finding:
     """The texts are empty if nothing is wrong."""
-    if own.state == "unformed" and own.marker_problem:
+    if own.state == replica_states.NOT_INITIALISED and own.marker_problem:
         return advice.MARKER_UNREADABLE.found(why=own.marker_problem)
     if own.status.is_dismissed:
         found = advice.OWN_REMOVAL.found(servers=[own.status.identity.name])
@@ -622,7 +631,7 @@ def _replica(own: OwnState) -> Finding:
 def _own_copy(own: OwnState) -> Finding:
     """If another replica has more data than this one, `recover` refuses and names it."""
     status, check = own.status, advice.other_directory_note(own.site.places)
-    site = own.site._replace(servers=[(s.name, s.address) for s in status.membership.slots])
+    site = own.site._replace(servers=[(s.name, s.address) for s in status.membership.members])
     if not site.servers:
         return advice.OWN_COPY_LOST.found(own.site, check=check)
     found = advice.OWN_COPY.found(site, survivor=status.identity.name, log=status, check=check)
@@ -631,7 +640,7 @@ def _own_copy(own: OwnState) -> Finding:
 
 def _not_ready(own: OwnState) -> Finding:
     status = own.status
-    members, heard = [s.name for s in status.membership.slots], {status.identity.name, *own.heard}
+    members, heard = [s.name for s in status.membership.members], {status.identity.name, *own.heard}
     silent = [name for name in members or dict(own.site.servers) if name not in heard]
     if own.state == "no-quorum" and not own.has_waited:
         return advice.OWN_ELECTION.found()
@@ -641,8 +650,8 @@ def _not_ready(own: OwnState) -> Finding:
             return advice.OWN_NO_LEADER.found(servers=members)
         which = {1: "one of them", len(silent): "them"}.get(missing, f"{missing} of them")
         return advice.OWN_MINORITY.found(servers=silent, which=which if silent[1:] else silent[0])
-    if own.state == "unformed":
-        if status.is_everyone_blank and own.is_marker_known:
+    if own.state == replica_states.NOT_INITIALISED:
+        if status.is_everyone_empty and own.is_marker_known:
             return advice.NOT_CREATED.found(own.site)
         case = advice.OWN_WAIT
     elif status.membership.is_filled_by(status.identity):

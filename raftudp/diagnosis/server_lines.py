@@ -8,6 +8,7 @@ from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import UNHEARD_US, Evidence, log_position
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.reports import Explanation, ServerExplanation, ServerReport
+from raftudp.wire import replica_states
 from raftudp.wire.client_messages import Follower, StatusAnswer
 
 _SILENCES = {
@@ -29,15 +30,15 @@ def explanation_of(evidence: Evidence, found: Finding) -> Explanation:
 
 def hint_of(answer: StatusAnswer, found: Finding, *, has_leader: bool = True) -> str | None:
     """For `status`: the meaning of a server's state, unless an urgent finding explains it."""
-    is_member = answer.membership.is_filled_by(ServerId(answer.name, answer.incarnation))
+    is_member = answer.membership.is_filled_by(ServerId(answer.name, answer.instance_id))
     if answer.is_dismissed:
         return advice.HINT_REMOVED.format(name=answer.name)
     match answer.state:
         case "no-quorum" if found.is_urgent:
             return None
-        case "returning" if is_member:
+        case replica_states.CATCHING_UP if is_member:
             return None if found.is_urgent else advice.HINT_APPLYING
-        case "returning" if not has_leader:
+        case replica_states.CATCHING_UP if not has_leader:
             return advice.HINT_NO_LEADER
         case "quorum-lost" if answer.role == "blank":
             return advice.HINT_NO_RECOVERY
@@ -75,7 +76,7 @@ def _role(evidence: Evidence, answer: StatusAnswer) -> str:
         alone = "hears no other server" if answer.followers else "it is alone"
         return f"leads term {answer.term}; " + ("; ".join(heard) or alone)
     log = f"its log ends at index {answer.last_log_index} of term {answer.last_log_term}"
-    if answer.state == "returning":
+    if answer.state == replica_states.CATCHING_UP:
         return f"is catching up, and can't vote yet; {log}"
     if answer.leader.name:
         return f"follows {answer.leader.name} in term {answer.term}; {log}"

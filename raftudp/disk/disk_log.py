@@ -32,7 +32,7 @@ class LogState(NamedTuple):
     cluster: Cluster | None = None
     hard_state: HardState = _NO_HARD_STATE
     last_index: Index = 0
-    has_filled_slot: bool = False
+    was_member: bool = False
     place: Place = _FIRST
 
 
@@ -171,7 +171,7 @@ class DiskLog:
             before.cluster if writing.cluster is None else writing.cluster,
             before.hard_state if writing.hard_state is None else writing.hard_state,
             before.last_index if writing.last_index is None else writing.last_index,
-            before.has_filled_slot or writing.names,
+            before.was_member or writing.names,
             self._segment.place,
         )
 
@@ -192,7 +192,7 @@ class DiskLog:
             log_state.cluster,
             log_state.hard_state,
             covered,
-            log_state.has_filled_slot,
+            log_state.was_member,
             has_first_batch,
             log_state.place,
         )

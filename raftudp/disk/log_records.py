@@ -28,7 +28,7 @@ from typing import Final, NamedTuple
 from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.vocabulary import Cluster, Entry, HardState, Index, Membership, ServerId
 from raftudp.encoding import cbor
-from raftudp.encoding.fields import array, boolean, identifier, incarnation, integer, name
+from raftudp.encoding.fields import array, boolean, identifier, instance_id, integer, name
 from raftudp.encoding.records import cluster_from, entries_from, server_id_from
 from raftudp.errors import DecodeError
 from raftudp.limits import (
@@ -83,7 +83,7 @@ class Header(NamedTuple):
     """All entries before this segment have at most this index. A reader with a snapshot up to this
     index can start here.
     """
-    has_filled_slot: bool
+    was_member: bool
     has_first_batch: bool
     """Whether the file got its name only when its first batch was complete. This is the case for
     the log that a start writes again, for an installed snapshot with the entries after it, and for
@@ -280,4 +280,4 @@ def _hard_state_from(value: object) -> HardState:
 
 def _identity_from(value: object) -> ServerId:
     server_name, life = array(value, 2)
-    return ServerId(name(server_name), incarnation(identifier(life)))
+    return ServerId(name(server_name), instance_id(identifier(life)))

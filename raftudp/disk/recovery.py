@@ -199,13 +199,13 @@ def _read_state(
         _start_empty(files, found, content)
         return
     log_state = log_state._replace(
-        has_filled_slot=log_state.has_filled_slot or head.membership.is_filled_by(identity)
+        was_member=log_state.was_member or head.membership.is_filled_by(identity)
     )
     tail = [cut_record(index), *entry_records(index + 1, content.entries)]
     recovery.log.resume(identity, log_state, covered.items(), snapshots, tail, level=found.level)
     assert log_state.cluster is not None
     state = RecoveredState(
-        log_state.cluster, log_state.hard_state, head, content.entries, log_state.has_filled_slot
+        log_state.cluster, log_state.hard_state, head, content.entries, log_state.was_member
     )
     recovery.instance = StoredInstance(identity, state, state_machine)
 
@@ -305,7 +305,7 @@ class _Replay:
         self._identity = header.identity
         self._cluster: Cluster | None = header.cluster
         self._hard_state: HardState = header.hard_state
-        self._has_filled_slot = header.has_filled_slot
+        self._was_member = header.was_member
         self._last_index = header.covered
         self._snapshot = snapshot
         self._entries: list[Entry] = []
@@ -338,7 +338,7 @@ class _Replay:
         if first != self._last_index + 1:
             raise DamageError(f"the entries after {self._last_index} start at {first}")
         self._last_index += len(entries)
-        self._has_filled_slot = self._has_filled_slot or any_names(entries, self._identity)
+        self._was_member = self._was_member or any_names(entries, self._identity)
         if first <= self._snapshot <= self._last_index:
             self._term_at_snapshot = entries[self._snapshot - first].term
         if self._last_index > self._snapshot:
@@ -365,9 +365,7 @@ class _Replay:
         """The state of the log after the last record."""
         return LogContent(
             self._identity,
-            LogState(
-                self._cluster, self._hard_state, self._last_index, self._has_filled_slot, place
-            ),
+            LogState(self._cluster, self._hard_state, self._last_index, self._was_member, place),
             self._entries,
             self._term_at_snapshot,
             is_torn,

@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from raftudp.consensus.vocabulary import ANY_INCARNATION
+from raftudp.consensus.vocabulary import ANY_INSTANCE
 from raftudp.errors import DecodeError
 from raftudp.limits import (
     ADDRESS_BYTES_MAXIMUM,
@@ -81,9 +81,9 @@ def identifier(value: object) -> bytes:
     return value
 
 
-def incarnation(value: object) -> bytes:
-    """The ID of one specific instance, so not `ANY_INCARNATION`."""
-    if value == ANY_INCARNATION:
+def instance_id(value: object) -> bytes:
+    """The ID of one specific instance, so not `ANY_INSTANCE`."""
+    if value == ANY_INSTANCE:
         raise DecodeError("the instance ID is missing")
     return identifier(value)
 

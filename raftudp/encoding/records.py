@@ -33,7 +33,15 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from raftudp.common.quick import new_tuple
-from raftudp.consensus.vocabulary import Cluster, Entry, EntryKind, Membership, ServerId, Skip, Slot
+from raftudp.consensus.vocabulary import (
+    Cluster,
+    Entry,
+    EntryKind,
+    Member,
+    Membership,
+    ServerId,
+    Skip,
+)
 from raftudp.encoding import cbor
 from raftudp.encoding.fields import (
     address,
@@ -41,7 +49,7 @@ from raftudp.encoding.fields import (
     array_up_to,
     each,
     identifier,
-    incarnation,
+    instance_id,
     integer,
     name,
     octets,
@@ -63,7 +71,7 @@ from raftudp.limits import (
     LEASE_MS_MINIMUM,
     MACHINE_NAME_BYTES_MAXIMUM,
     MACHINE_VERSION_MAXIMUM,
-    SLOTS_MAXIMUM,
+    MEMBERS_MAXIMUM,
     TOKEN_BYTES_MAXIMUM,
     TOKEN_MINIMUM_MAXIMUM,
     TRANSACTION_KEYS_MAXIMUM,
@@ -384,44 +392,44 @@ def entry_from(value: object) -> Entry:
 def membership_from(value: object) -> Membership:
     """Check a decoded membership, or raise `DecodeError`.
 
-    It must have at least one slot, and its names must be unique.
+    It must have at least one member, and its names must be unique.
     """
     membership = membership_or_empty_from(value)
-    if not membership.slots:
-        raise DecodeError("a membership without slots")
+    if not membership.members:
+        raise DecodeError("a membership without members")
     return membership
 
 
 def membership_or_empty_from(value: object) -> Membership:
     """Check a decoded membership. It may be empty, if the sender doesn't know one yet."""
-    slots, dismissed = array(value, 2)
+    members, dismissed = array(value, 2)
     membership = Membership(
-        each(_slot_from, slots, SLOTS_MAXIMUM), each(name, dismissed, DISMISSED_MAXIMUM)
+        each(_member_from, members, MEMBERS_MAXIMUM), each(name, dismissed, DISMISSED_MAXIMUM)
     )
-    if len({slot.name for slot in membership.slots}) != len(membership.slots):
-        raise DecodeError("two slots have the same name")
+    if len({member.name for member in membership.members}) != len(membership.members):
+        raise DecodeError("two members have the same name")
     if len(set(membership.dismissed)) != len(membership.dismissed):
         raise DecodeError("a removed name is listed twice")
     return membership
 
 
-def _slot_from(value: object) -> Slot:
-    slot_name, slot_address, filled_by, vacated = array(value, 4)
-    return Slot(
-        name(slot_name),
-        address(slot_address),
-        None if filled_by is None else incarnation(filled_by),
-        None if vacated is None else incarnation(vacated),
+def _member_from(value: object) -> Member:
+    member_name, member_address, filled_by, vacated = array(value, 4)
+    return Member(
+        name(member_name),
+        address(member_address),
+        None if filled_by is None else instance_id(filled_by),
+        None if vacated is None else instance_id(vacated),
     )
 
 
 def cluster_from(value: object) -> Cluster:
     """Check a decoded cluster, or raise `DecodeError`."""
     cluster_id, epoch, epoch_id = array(value, 3)
-    return Cluster(incarnation(cluster_id), integer(epoch), identifier(epoch_id))
+    return Cluster(instance_id(cluster_id), integer(epoch), identifier(epoch_id))
 
 
 def server_id_from(value: object) -> ServerId:
     """Check a decoded server identity, or raise `DecodeError`."""
-    server_name, server_incarnation = array(value, 2)
-    return ServerId(name(server_name), incarnation(server_incarnation))
+    server_name, server_instance_id = array(value, 2)
+    return ServerId(name(server_name), instance_id(server_instance_id))

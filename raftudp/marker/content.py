@@ -14,7 +14,7 @@ from enum import Enum
 from typing import NamedTuple, Protocol
 
 from raftudp.common.user_text import decode, without_mark
-from raftudp.consensus.vocabulary import Cluster, Membership, Slot
+from raftudp.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.errors import FoundingError
 from raftudp.limits import IDENTIFIER_BYTES
 
@@ -46,13 +46,13 @@ class MarkerContent(NamedTuple):
     @property
     def servers(self) -> list[tuple[str, str]]:
         """The name and `host:port` of each latest known member."""
-        first = [(slot.name, slot.address) for slot in self.membership.slots]
+        first = [(member.name, member.address) for member in self.membership.members]
         return [*self.current_members] or first
 
     @property
-    def survivor(self) -> Slot:
+    def survivor(self) -> Member:
         """During and after a recovery: the server from which the cluster continues."""
-        return self.membership.slots[0]
+        return self.membership.members[0]
 
 
 class Marker(Protocol):
@@ -73,11 +73,11 @@ def content_to_json(content: MarkerContent) -> str:
     cluster = content.cluster
     members = [
         {
-            "name": slot.name,
-            "address": slot.address,
-            "incarnation": None if slot.incarnation is None else slot.incarnation.hex(),
+            "name": member.name,
+            "address": member.address,
+            "incarnation": None if member.instance_id is None else member.instance_id.hex(),
         }
-        for slot in content.membership.slots
+        for member in content.membership.members
     ]
     fields: dict[str, object] = {
         "state": content.state.value,
@@ -120,15 +120,15 @@ def _content_from_json(text: str) -> MarkerContent:
     if type(epoch) is not int:
         raise ValueError("the epoch is not a number")
     cluster = Cluster(_identifier(fields["cluster_id"]), epoch, _identifier(fields["epoch_id"]))
-    slots = tuple(
-        Slot(str(member["name"]), str(member["address"]), _identifier(member["incarnation"]))
+    members = tuple(
+        Member(str(member["name"]), str(member["address"]), _identifier(member["incarnation"]))
         for member in fields["members"]
     )
     current = tuple(
         (str(member["name"]), str(member["address"]))
         for member in fields.get("current_members", ())
     )
-    return MarkerContent(MarkerState(fields["state"]), cluster, Membership(slots), current)
+    return MarkerContent(MarkerState(fields["state"]), cluster, Membership(members), current)
 
 
 def _identifier(text: str) -> bytes:

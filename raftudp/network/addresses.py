@@ -12,9 +12,9 @@ from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.common.user_text import split_list, unusual_characters
-from raftudp.consensus.vocabulary import ANY_INCARNATION, ServerId
+from raftudp.consensus.vocabulary import ANY_INSTANCE, ServerId
 from raftudp.errors import ConfigurationError
-from raftudp.limits import ADDRESS_BYTES_MAXIMUM, NAME_BYTES_MAXIMUM, SLOTS_MAXIMUM
+from raftudp.limits import ADDRESS_BYTES_MAXIMUM, MEMBERS_MAXIMUM, NAME_BYTES_MAXIMUM
 from raftudp.network.udp import SocketAddress
 
 SILENCE_US: Final = 2_000_000
@@ -23,9 +23,9 @@ time.
 """
 REFRESH_US: Final = 1_000_000
 """How often to check for silent peers."""
-NAMES_MET_MAXIMUM: Final = 2 * SLOTS_MAXIMUM
+NAMES_MET_MAXIMUM: Final = 2 * MEMBERS_MAXIMUM
 """The limit for known names. Unknown servers beyond it are ignored."""
-IDENTITIES_REMEMBERED_MAXIMUM: Final = 4 * SLOTS_MAXIMUM
+IDENTITIES_REMEMBERED_MAXIMUM: Final = 4 * MEMBERS_MAXIMUM
 
 _NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?")
 _HOST = re.compile(r"[A-Za-z0-9_]([A-Za-z0-9._-]*[A-Za-z0-9_.])?")
@@ -111,8 +111,8 @@ def parse_named_servers(text: str) -> tuple[tuple[str, str], ...]:
                 f"the address {host_port} occurs twice; give each server an address of its own"
             )
         servers[name] = host_port
-    if not 1 <= len(servers) <= SLOTS_MAXIMUM:
-        raise ConfigurationError(f"give 1 to {SLOTS_MAXIMUM} servers, as NAME=HOST:PORT,...")
+    if not 1 <= len(servers) <= MEMBERS_MAXIMUM:
+        raise ConfigurationError(f"give 1 to {MEMBERS_MAXIMUM} servers, as NAME=HOST:PORT,...")
     return tuple(servers.items())
 
 
@@ -275,7 +275,7 @@ class AddressBook:
         place = self._places.get(receiver.name)
         if place is None:
             return None
-        if receiver.incarnation == ANY_INCARNATION and place.heard_from is not None:
+        if receiver.instance_id == ANY_INSTANCE and place.heard_from is not None:
             return place.heard_from
         return place.resolved
 

@@ -42,8 +42,8 @@ from raftudp.wire.client_messages import (
     AdminAnswer,
     ChallengeAnswer,
     ChallengeRequest,
+    CreateCluster,
     ForceSkip,
-    FoundCluster,
     LeaderHint,
     OpenCluster,
     RaiseLevel,
@@ -148,12 +148,12 @@ class Administration:
                 return []
             case Transfer(target):
                 return [TransferRequested(token, target or None)]
-            case FoundCluster(cluster, membership):
+            case CreateCluster(cluster, membership):
                 is_told_last = membership.identities()[-1:] == (status.identity,)
                 return [CreateRequested(token, cluster, membership, campaigns=is_told_last)]
             case OpenCluster(cluster):
                 if status.cluster is None:
-                    self._end(known, RefusalReason.BLANK)
+                    self._end(known, RefusalReason.EMPTY)
                 elif status.cluster != cluster:
                     self._end(known, RefusalReason.ALREADY_BOUND)
                 elif status.is_open:

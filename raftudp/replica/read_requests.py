@@ -85,15 +85,15 @@ class Reads:
         return self._pending
 
     def receive(
-        self, origin: Origin, request: Read | List | Ask, is_blank: bool, now_us: int
+        self, origin: Origin, request: Read | List | Ask, is_empty: bool, now_us: int
     ) -> None:
         """Handle reads. Stale ones are answered now, except by an empty replica, which has no
         data.
         """
         wanted = request.gets if isinstance(request, Read) else (request,)
         for one in wanted:
-            if request.stale and is_blank:
-                self._responses.add_refused(origin, RefusalReason.BLANK, one.request)
+            if request.stale and is_empty:
+                self._responses.add_refused(origin, RefusalReason.EMPTY, one.request)
             elif request.stale:
                 self._answer(origin, one, now_us)
             else:
@@ -233,7 +233,7 @@ class Reads:
     ) -> None:
         self._responses.add_refused(origin, reason, one.request)
         if reason is not RefusalReason.NOT_LEADER:
-            self._report(origin, one, reason.name.lower(), duration_us)
+            self._report(origin, one, reason.label, duration_us)
 
     def _report(self, origin: Origin, one: ReadItem, outcome: str, duration_us: int) -> None:
         kind = "read" if isinstance(one, GetRequest) else type(one).__name__.lower()

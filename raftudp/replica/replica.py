@@ -36,6 +36,7 @@ from raftudp.replica.snapshot_work import SnapshotWork
 from raftudp.replica.storage import Storage
 from raftudp.store.commands import CommandKey
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.wire import replica_states
 from raftudp.wire.client_messages import (
     Follower,
     HistoryAnswer,
@@ -45,7 +46,7 @@ from raftudp.wire.client_messages import (
 )
 
 ROLE_NAMES: Final = {
-    Role.BLANK: "blank",
+    Role.EMPTY: "blank",
     Role.LEARNER: "learner",
     Role.FOLLOWER: "follower",
     Role.PRE_CANDIDATE: "candidate",
@@ -279,7 +280,7 @@ class Replica:
         ):
             while self._process_outputs(self._server.step(inputs, self._now_us)):
                 inputs, self._inputs = self._inputs, []
-            if self.latest_status.role is Role.BLANK:
+            if self.latest_status.role is Role.EMPTY:
                 self.service.is_total_loss = self.state(self._now_us) == "total-loss"
             elif self.service.is_total_loss:
                 self.service.is_total_loss = False  # another cluster was created
@@ -339,7 +340,7 @@ class Replica:
         if persisted is None or self.latest_status.role is not Role.LEADER:
             return is_urgent
         self._inputs.append(persisted)
-        is_alone = len(self.latest_status.membership.slots) == 1
+        is_alone = len(self.latest_status.membership.members) == 1
         sends = any(isinstance(addressed.message, AppendEntries) for addressed in outputs.messages)
         return is_urgent or is_alone or not sends
 
@@ -465,8 +466,8 @@ class Replica:
         changed.
         """
         status = self.latest_status = self._server.status(self._now_us)
-        fills_slot = status.membership.is_filled_by(status.identity)
-        if not fills_slot:
+        is_member = status.membership.is_filled_by(status.identity)
+        if not is_member:
             self._joined_at = None
         elif status.membership_committed or self._joined_at is not None:
             self._joined_at = min(self._joined_at or status.last_log_index, status.last_log_index)
@@ -543,15 +544,15 @@ class Replica:
         if status.is_quorum_lost:
             return "quorum-lost"
         if status.cluster is None:
-            if status.is_everyone_blank and self.expects_cluster:
+            if status.is_everyone_empty and self.expects_cluster:
                 return "total-loss"
             knows_of_one = self.expects_cluster or status.cluster_seen is not None
-            return "returning" if knows_of_one else "unformed"
+            return replica_states.CATCHING_UP if knows_of_one else replica_states.NOT_INITIALISED
         if status.leader is None:
             return "no-quorum"
         if self._joined_at is None or self._state_machine.last_applied < self._joined_at:
-            return "returning"
-        return "returning" if self.machine_stopped_at else "ready"
+            return replica_states.CATCHING_UP
+        return replica_states.CATCHING_UP if self.machine_stopped_at else "ready"
 
     def _tell_history(self, request: HistoryRequest) -> HistoryAnswer:
         """The answer to HistoryRequest."""
@@ -570,7 +571,7 @@ class Replica:
         return StatusAnswer(
             request=request,
             name=status.identity.name,
-            incarnation=status.identity.incarnation,
+            instance_id=status.identity.instance_id,
             role=ROLE_NAMES[status.role],
             state=self._state_of(status),
             durability=self._storage.durability,

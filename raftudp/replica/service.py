@@ -182,7 +182,7 @@ class ClientService:
             case Write():
                 self.writes.receive(origin, request, now_us)
             case Read() | List() | Ask():
-                self.reads.receive(origin, request, self._status.role is Role.BLANK, now_us)
+                self.reads.receive(origin, request, self._status.role is Role.EMPTY, now_us)
             case LifetimeRequest():
                 self.reads.receive_lifetime(origin, request, now_us)
             case Backup():
@@ -259,7 +259,7 @@ class ClientService:
         if self._loss is RefusalReason.TOTAL_LOSS:
             return RefusalReason.TOTAL_LOSS
         if isinstance(request, WatchRequest):
-            return RefusalReason.BLANK if self._status.cluster is None else self._loss
+            return RefusalReason.EMPTY if self._status.cluster is None else self._loss
         return None
 
     def _refuse(
@@ -293,9 +293,9 @@ class ClientService:
             if proposal.token == PROPOSAL:
                 self.writes.handle_core_answer(proposal.refusal)
             elif isinstance(proposal.token, bytes):
-                slot = self._status.membership.slot(proposal.member)
-                member = None if slot is None else LeaderHint(slot.name, slot.address)
-                self.administration.handle_core_answer(proposal, member)
+                member = self._status.membership.member(proposal.member)
+                hint = None if member is None else LeaderHint(member.name, member.address)
+                self.administration.handle_core_answer(proposal, hint)
         for grant in grants:
             self.reads.handle_grant(grant, now_us)
         self.reads.answer_applied(now_us)

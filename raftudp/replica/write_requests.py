@@ -297,7 +297,7 @@ class WriteRequests:
         client_id, _, sequence = key
         self._responses.add_write_refused(origin, client_id, attempt, reason, sequence)
         if reason not in _NOT_REPORTED:
-            self._report(origin, key, reason.name, duration_us)
+            self._report(origin, key, reason.label, duration_us)
 
     def _report(self, origin: Origin, key: CommandKey, outcome: str, duration_us: int) -> None:
         client_id, _, sequence = key

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from raftudp.common.quick import new_tuple
 from raftudp.consensus.messages import AddressedMessage, AppendEntries, DiscoveryMessage
 from raftudp.consensus.splitting import split
-from raftudp.consensus.vocabulary import ANY_INCARNATION, Cluster, ServerId
+from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.errors import DecodeError
 from raftudp.limits import ENVELOPE_BYTES_MAXIMUM, HEARD_MAXIMUM
 from raftudp.network.addresses import AddressBook
@@ -75,7 +75,7 @@ class DatagramTransport:
         """`paths`: None if every path carries datagrams of any size, as on loopback."""
         self._process = process
         self._paths = paths
-        self._identity = ServerId("", ANY_INCARNATION)
+        self._identity = ServerId("", ANY_INSTANCE)
         """The identity of this replica. It is set when its instance starts."""
         self._encryptor = DatagramEncryptor(keys, process)
         self._decryptor = DatagramDecryptor(keys)
@@ -155,7 +155,7 @@ class DatagramTransport:
     def _open(
         self, opened: DecryptedDatagram, address: SocketAddress, arrivals: Arrivals, now_us: int
     ) -> None:
-        if opened.kind is Kind.ANSWER and opened.receiver.incarnation == self._process:
+        if opened.kind is Kind.ANSWER and opened.receiver.instance_id == self._process:
             self._take_acknowledgement(opened, now_us)
             return
         if not self._is_for_me(opened):
@@ -207,10 +207,10 @@ class DatagramTransport:
         Requests of clients may name any server, but not another cluster. For a request with another
         recovery epoch, the service sends a refusal.
         """
-        name, incarnation = opened.receiver
-        if opened.kind is Kind.ANSWER or incarnation not in (
-            self._identity.incarnation,
-            ANY_INCARNATION,
+        name, instance_id = opened.receiver
+        if opened.kind is Kind.ANSWER or instance_id not in (
+            self._identity.instance_id,
+            ANY_INSTANCE,
         ):
             return False
         if opened.kind is Kind.SERVER:
@@ -272,7 +272,7 @@ class DatagramTransport:
         if self._paths is None:
             return []
         for probe in self._paths.probes(self._addresses.heard_us(), now_us):
-            receiver = ServerId(probe.peer, ANY_INCARNATION)
+            receiver = ServerId(probe.peer, ANY_INSTANCE)
             address = self._addresses.address_of(receiver)
             if address is not None and not self._socket.send_whole(
                 self._seal_probe(receiver, probe.datagram_bytes), address

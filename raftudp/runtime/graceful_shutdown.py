@@ -98,8 +98,8 @@ class GracefulShutdown:
         if status.cluster is None:
             return status.cluster_seen is not None
         membership = status.membership
-        is_known = membership.slots and status.is_caught_up
-        return not is_known or membership.slot(status.identity.name) is not None
+        is_known = membership.members and status.is_caught_up
+        return not is_known or membership.member(status.identity.name) is not None
 
     def should_transfer_leadership(self, status: ServerStatus, now_us: int) -> bool:
         """Whether to ask now for a leadership transfer. It is repeated if no other server took

@@ -76,6 +76,7 @@ served.
 
 
 _RELEASED_LABELS: Final = {
+    "CreateCluster": "FoundCluster",
     "DiscoveryMessage": "Greeting",
     "DiscoveryResponse": "GreetingResponse",
     "FirstMembership": "Found",

@@ -6,11 +6,14 @@ from collections.abc import Mapping
 from typing import Final
 
 from raftudp.consensus.trace import Action, TraceEvent
+from raftudp.wire import replica_states
 
 EVENTS: Final[Mapping[Action, str]] = {
     Action.BIND: "This replica belongs to a cluster now.",
     Action.RESUME: "This replica continues with the data on its disk.",
-    Action.GREETING_ANSWERED: "{other} answered: there is a cluster, which this replica will join.",
+    Action.DISCOVERY_ANSWERED: (
+        "{other} answered: there is a cluster, which this replica will join."
+    ),
     Action.DUPLICATE_IDENTITY: "Two replicas run under the name {other}. Stop one of them.",
     Action.NEWCOMER: "{other} is running and has no data. This leader sends it the data.",
     Action.CAUGHT_UP: "{other} has all the data.",
@@ -56,8 +59,8 @@ FINAL_EVENTS: Final = frozenset({"wrong_setting", "machine_refused", "storage_fa
 """The events that end a process. The field `why` has the error."""
 STATES: Final[Mapping[str, str]] = {
     "ready": "This replica is ready.",
-    "unformed": "This replica is empty, and belongs to no cluster.",
-    "returning": "This replica is catching up.",
+    replica_states.NOT_INITIALISED: "This replica is empty, and belongs to no cluster.",
+    replica_states.CATCHING_UP: "This replica is catching up.",
     "no-quorum": "This replica knows no leader, so it cannot serve reads and writes.",
     "quorum-lost": "Quorum lost: a majority of the members lost their data."
     " Reads and writes are refused.",

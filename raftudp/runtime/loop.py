@@ -83,8 +83,8 @@ class Loop:
         # take the first answers for those of an empty server.
         transport.cluster = replica.latest_status.cluster
         self._membership = replica.latest_status.membership
-        for slot in self._membership.slots:  # read from disk; the settings have priority
-            addresses.add_if_unknown(slot.name, slot.address, clock())
+        for member in self._membership.members:  # read from disk; the settings have priority
+            addresses.add_if_unknown(member.name, member.address, clock())
         self._published_us = self._periodic_tasks_us = clock() - PERIODIC_TASKS_INTERVAL_US
         self._gso_retried_us = clock()
         self._take_durable = take_durable
@@ -190,9 +190,9 @@ class Loop:
         if latest_status.leader_seen is not None:
             self._addresses.learn([latest_status.leader_seen], now_us)
         if latest_status.membership is not self._membership:
-            known = {slot.name: slot.address for slot in self._membership.slots}
+            known = {member.name: member.address for member in self._membership.members}
             self._membership = latest_status.membership
-            places = [(slot.name, slot.address) for slot in latest_status.membership.slots]
+            places = [(member.name, member.address) for member in latest_status.membership.members]
             news = [(name, place) for name, place in places if known.get(name) != place]
             self._addresses.learn(news, now_us)
         self._telemetry.handle_membership(latest_status, now_us)

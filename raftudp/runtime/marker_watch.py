@@ -94,7 +94,7 @@ class MarkerWatch:
         if not isinstance(marker, FileMarker) or content is None or not is_settled:
             return
         is_done = content.state in {MarkerState.CREATED, MarkerState.RECOVERED}
-        members = tuple((slot.name, slot.address) for slot in status.membership.slots)
+        members = tuple((member.name, member.address) for member in status.membership.members)
         is_new = sorted(members) != sorted(content.servers) and members != self._not_written
         if is_done and is_new and content.cluster == status.cluster:
             changed = content._replace(current_members=members)

@@ -375,7 +375,7 @@ def _log_recovered(telemetry: Telemetry, recovery: Recovery, duration_us: int) -
             logging.INFO,
             "recovered",
             message="This replica has read its data from disk.",
-            incarnation_whole=instance.identity.incarnation.hex(),
+            incarnation_whole=instance.identity.instance_id.hex(),
             term=instance.state.hard_state.current_term,
             snapshot_index=instance.state.base.index,
             last_log_index=instance.state.base.index + len(instance.state.entries),

@@ -17,6 +17,7 @@ from raftudp.runtime.health import HealthState, StatusSnapshot, message_label
 from raftudp.runtime.longest_iteration import LongestIteration
 from raftudp.runtime.pod_events import MAY_HOLD_ONLY_COPY, REASONS_OF_STATES, WAITS_FOR_OTHERS
 from raftudp.runtime.telemetry import Telemetry
+from raftudp.wire import replica_states
 
 QUIET_WAIT_US: Final = 5_000_000
 """Most replicas end within this time after a stop request. A replica that takes longer reports what
@@ -72,7 +73,7 @@ class StatusPublisher:
         state = replica.state(now_us)
         found = self._advise(state, status)
         stopped = self._stopped_machine()
-        if stopped is not None and state == "returning":
+        if stopped is not None and state == replica_states.CATCHING_UP:
             found = stopped.finding(["this replica"])
         self._telemetry.handle_membership(status, now_us)
         self._telemetry.handle_commit_index(status, now_us)
@@ -162,8 +163,8 @@ class StatusPublisher:
             "data_memory_bytes": replica.data_memory_bytes,
             "data_bytes_maximum": service.writes.data_limit.bytes_maximum,
             "epoch": status.cluster.epoch if status.cluster else 0,
-            "members": len(status.membership.slots),
-            "members_vacant": len(status.membership.slots) - len(status.membership.identities()),
+            "members": len(status.membership.members),
+            "members_vacant": len(status.membership.members) - len(status.membership.identities()),
             "lives": replica.instances_started,
         }
 

@@ -19,7 +19,7 @@ from urllib.parse import quote
 from raftudp.errors import KubernetesError
 from raftudp.kubernetes.api import DELETED, KubernetesApi, Object, object_path
 from raftudp.kubernetes.replica_pods import set_and_ordinal
-from raftudp.limits import SLOTS_MAXIMUM
+from raftudp.limits import MEMBERS_MAXIMUM
 from raftudp.network.addresses import Starter, start_thread
 
 TIMEOUT_S: Final = 3.0
@@ -69,7 +69,7 @@ def intent_by(name: str, ordinal: int, replicas: object, start: object = 0) -> I
     if replicas == 0:
         return Intent(leaves=False, why="the StatefulSet is scaled to 0 replicas", waits=False)
     ordinals = range(start, start + replicas)
-    others = ordinals[:SLOTS_MAXIMUM]  # further ones are learners
+    others = ordinals[:MEMBERS_MAXIMUM]  # further ones are learners
     peers = tuple(f"{name}-{other}" for other in others if other != ordinal)
     if ordinal not in ordinals:
         why = f"the StatefulSet is scaled to {replicas}, without {name}-{ordinal}"

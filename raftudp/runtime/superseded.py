@@ -28,7 +28,7 @@ def is_superseded(content: MarkerContent | None, identity: ServerId, cluster: Cl
             " cluster; to join the marker file's cluster with an empty replica, move the directory"
             " away"
         )
-    survivors = [(slot.name, slot.incarnation) for slot in content.membership.slots]
+    survivors = [(member.name, member.instance_id) for member in content.membership.members]
     return (
         content.state is MarkerState.RECOVERED
         and marked.epoch > cluster.epoch

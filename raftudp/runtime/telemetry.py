@@ -35,7 +35,7 @@ LAST_COPY_INTERVAL_US: Final = 60_000_000
 LEVELS: Final[Mapping[Action, int]] = {
     Action.BIND: logging.INFO,
     Action.RESUME: logging.INFO,
-    Action.GREETING_ANSWERED: logging.INFO,
+    Action.DISCOVERY_ANSWERED: logging.INFO,
     Action.DUPLICATE_IDENTITY: logging.ERROR,
     Action.NEWCOMER: logging.INFO,
     Action.CAUGHT_UP: logging.INFO,
@@ -233,7 +233,7 @@ class Telemetry:
 
     def handle_instance(self, identity: ServerId, now_us: int) -> None:  # noqa: ARG002  # the protocol's argument
         """The replica starts an instance."""
-        whole = identity.incarnation.hex()
+        whole = identity.instance_id.hex()
         self._log = self._log.bind(incarnation=whole[:8])
         message = f"This replica runs as instance {whole[:8]}."
         self.log_event(logging.INFO, "incarnation", message=message, incarnation_whole=whole)
@@ -249,7 +249,7 @@ class Telemetry:
         }
         if event.other is not None:
             facts["other"] = event.other.name
-            facts["other_incarnation"] = event.other.incarnation.hex()[:8]
+            facts["other_incarnation"] = event.other.instance_id.hex()[:8]
         if event.detail:
             facts["detail"] = event.detail
         self._log_limited(self._level_of(event), snake_case(event.action), facts, now_us)
@@ -298,15 +298,15 @@ class Telemetry:
             self._log_membership(logging.DEBUG, membership, now_us)
 
     def _log_membership(self, level: int, membership: Membership, now_us: int) -> None:
-        slots = {
-            slot.name: slot.incarnation.hex()[:8] if slot.incarnation else None
-            for slot in membership.slots
+        members = {
+            member.name: member.instance_id.hex()[:8] if member.instance_id else None
+            for member in membership.members
         }
-        empty = [name for name, incarnation in slots.items() if incarnation is None]
-        message = f"Members: {', '.join(slots) or 'not known yet'}."
+        empty = [name for name, instance_id in members.items() if instance_id is None]
+        message = f"Members: {', '.join(members) or 'not known yet'}."
         if empty:
             message += f" Cannot vote, because they are down or catching up: {', '.join(empty)}."
-        facts = {"message": message, "slots": slots}
+        facts = {"message": message, "slots": members}
         self._log_limited(level, "membership_in_force", facts, now_us)
 
     def handle_commit_index(self, status: ServerStatus, now_us: int) -> None:
@@ -387,7 +387,7 @@ class Telemetry:
             "two_processes_under_one_identity",
             message=f"Two processes run as the same instance of {identity.name}.",
             other=identity.name,
-            other_incarnation=identity.incarnation.hex()[:8],
+            other_incarnation=identity.instance_id.hex()[:8],
             what_to_do="two replicas use copies of one data directory: stop one of them now and"
             " delete its copy; until then, acknowledged writes can be lost",
         )

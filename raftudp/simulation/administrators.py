@@ -156,7 +156,7 @@ class Administrators:
         if content.state is MarkerState.CREATING:
             return self._finish_creation(content)
         bound = self._bound(cluster_id)
-        if not any(process.state.membership.slots for process in bound):
+        if not any(process.state.membership.members for process in bound):
             for process in bound:  # Learners that have received nothing yet.
                 process.wipe()
             return init_after_total_loss(tuple(self._pods.wanted), cluster_id)
@@ -168,7 +168,7 @@ class Administrators:
             return None
         if content.state is MarkerState.CREATED:
             return creation(tuple(self._pods.wanted))
-        return recovery(self._names(), content.membership.slots[0].name, ())
+        return recovery(self._names(), content.membership.members[0].name, ())
 
     def _finish_creation(self, content: MarkerContent) -> Work:
         """Continue an interrupted creation of the cluster.
@@ -184,7 +184,7 @@ class Administrators:
         count = sum(identity in running for identity in identities)
         bound = self._bound(content.cluster.cluster_id)
         if count * 2 > len(identities) if bound else count == len(identities):
-            return creation(tuple(slot.name for slot in content.membership.slots))
+            return creation(tuple(member.name for member in content.membership.members))
         for process in bound:
             process.wipe()
         return init_after_total_loss(tuple(self._pods.wanted), content.cluster.cluster_id)
@@ -204,11 +204,11 @@ class Administrators:
         holding = [
             process
             for process in self._bound(content.cluster.cluster_id)
-            if process.state.membership.slots
+            if process.state.membership.members
         ]
-        begun = content.membership.slots[0]
+        begun = content.membership.members[0]
         if content.state is MarkerState.RECOVERING:
-            identity = ServerId(begun.name, begun.incarnation or b"")
+            identity = ServerId(begun.name, begun.instance_id or b"")
             if any(p.identity == identity or p.state.cluster == content.cluster for p in holding):
                 return recovery(self._names(), begun.name, self._gone())
         best = max(holding, key=_log_of, default=None)
@@ -222,10 +222,10 @@ class Administrators:
         """All running replicas and all known members."""
         known = dict.fromkeys(self._pods.wanted)
         if self.marker.content is not None:
-            known.update((slot.name, None) for slot in self.marker.content.membership.slots)
+            known.update((member.name, None) for member in self.marker.content.membership.members)
         for process in self._pods.running():
             known[process.name] = None
-            known.update((slot.name, None) for slot in process.state.membership.slots)
+            known.update((member.name, None) for member in process.state.membership.members)
         return tuple(known)
 
     def _gone(self) -> tuple[str, ...]:
@@ -278,8 +278,8 @@ class Administrators:
             if name in wanted:
                 self.change_member(name, removes=False)
                 return
-        slots = newest.membership.slots
-        left = [slot.name for slot in slots if slot.name not in {*wanted, *running}]
+        members = newest.membership.members
+        left = [member.name for member in members if member.name not in {*wanted, *running}]
         for name in left[1:]:  # Members are removed one at a time, while all others run.
             self._pods.add(name)
         if left:
@@ -291,11 +291,11 @@ class Administrators:
         Such a replica knows no current member, neither from its settings nor from the old epoch in
         its data.
         """
-        members = {slot.name for slot in newest.membership.slots}
+        members = {member.name for member in newest.membership.members}
         for process in self._pods.running():
             state = process.state
             known = {name for name, _ in state.configuration.peers}
-            known |= {slot.name for slot in state.membership.slots}
+            known |= {member.name for member in state.membership.members}
             if (
                 state.cluster != newest.cluster
                 and members

@@ -26,7 +26,7 @@ from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.request_transport import Outgoing
 from raftudp.client.session.roster import Source
-from raftudp.consensus.vocabulary import ANY_INCARNATION, Cluster, ServerId
+from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.errors import ClientError, EnvelopeError, NotDone, OutcomeUnknown, StoreFull
 from raftudp.limits import LEASE_MS_MINIMUM
 from raftudp.replica.received import Origin, ReceivedRequest
@@ -164,7 +164,7 @@ class SimulatedCaller(ABC):
             opened = self._decryptor.decrypt(data)
         except EnvelopeError:  # a repeated datagram
             return None
-        if opened.receiver.incarnation != self._process:
+        if opened.receiver.instance_id != self._process:
             return None
         source = Source(address_of(name), opened.sender, opened.process, opened.cluster)
         self._session.receive(source, opened.body, now_us)
@@ -205,7 +205,7 @@ class SimulatedCaller(ABC):
                 self._sent, ReceivedRequest(self._origin, request, cluster)
             )
         else:
-            me, anyone = ServerId("", self._process), ServerId("", ANY_INCARNATION)
+            me, anyone = ServerId("", self._process), ServerId("", ANY_INSTANCE)
             data = self._encryptor.encrypt(Kind.REQUEST, me, anyone, cluster, body)
             packet = EncryptedPacket(self.name, data, request)
         self._network_send(self.name, name_at(server), packet)

@@ -13,7 +13,7 @@ from raftudp.simulation.administrators import Administrators
 from raftudp.simulation.disk import IO_ERROR, NO_SPACE
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.simulation.network import Network
-from raftudp.simulation.pods import SLOTS_WANTED_MAXIMUM, Pods
+from raftudp.simulation.pods import MEMBERS_WANTED_MAXIMUM, Pods
 from raftudp.simulation.process import Process
 from raftudp.simulation.settings import DrawnFaults
 
@@ -132,7 +132,7 @@ class Nemesis:
         dismissed = self._administrators.dismissed()
         if dismissed and draw < 0.4:
             self._administrators.change_member(random.choice(dismissed), removes=False)
-        elif draw < 0.55 and len(pods.wanted) < SLOTS_WANTED_MAXIMUM:
+        elif draw < 0.55 and len(pods.wanted) < MEMBERS_WANTED_MAXIMUM:
             pods.add(random.choice(free))
         elif draw < 0.9 and len(pods.wanted) > 1:
             pods.scale_away(random.choice(pods.wanted))
@@ -147,7 +147,7 @@ class Nemesis:
         if not self._disasters_left:
             return
         self._disasters_left -= 1
-        members = [process for process in processes if process.state.fills_slot]
+        members = [process for process in processes if process.state.is_member]
         least = (len(members) + 1) // 2
         count = (
             len(members)

@@ -25,7 +25,7 @@ from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.simulation.clients import CallerEnvironment, SimulatedCaller
 from raftudp.simulation.simulated_clock import MILLION
 from raftudp.simulation.transport import address_of
-from raftudp.wire.client_messages import FoundCluster, OpenCluster, RecoverEpoch, Status
+from raftudp.wire.client_messages import CreateCluster, OpenCluster, RecoverEpoch, Status
 
 STALL_US_MAXIMUM: Final = 8_000_000
 TIMEOUT_S: Final = 30.0
@@ -216,7 +216,7 @@ class Operator(SimulatedCaller):
         self, server: str, cluster: Cluster, membership: Membership, *, timeout: float
     ) -> Administered:
         """Initialise an empty server."""
-        return self._administer(Administer(server, FoundCluster(cluster, membership)), timeout)
+        return self._administer(Administer(server, CreateCluster(cluster, membership)), timeout)
 
     def recover_epoch(self, server: str, cluster: Cluster, *, timeout: float) -> Administered:
         """Tell a surviving replica to continue alone."""

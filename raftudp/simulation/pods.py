@@ -15,7 +15,7 @@ from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.simulation.process import Process
 
-SLOTS_WANTED_MAXIMUM = 7
+MEMBERS_WANTED_MAXIMUM = 7
 
 
 class Pods:

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple, cast
 
 from raftudp.client.session.roster import Source
 from raftudp.consensus.messages import AddressedMessage
-from raftudp.consensus.vocabulary import ANY_INCARNATION, ServerId
+from raftudp.consensus.vocabulary import ANY_INSTANCE, ServerId
 from raftudp.network.addresses import AddressBook
 from raftudp.network.udp import Datagram, UdpSocket
 from raftudp.replica.received import AnswerTo, ReceivedRequest
@@ -63,7 +63,7 @@ class PlainTransport:
         self._process = process
         self._send = send
         self._opened: set[tuple[bytes, int]] = set()
-        nobody = ServerId(process.name, ANY_INCARNATION)
+        nobody = ServerId(process.name, ANY_INSTANCE)
         self._source = Source(address_of(process.name), nobody, process.process_id, None)
 
     def take_identity(self, identity: ServerId) -> None:

@@ -292,7 +292,7 @@ class World:
             p.name: (
                 p.replica.state(p.now_us()),
                 p.replica.last_applied,
-                [slot.name for slot in p.state.membership.slots if slot.incarnation],
+                [member.name for member in p.state.membership.members if member.instance_id],
                 "" if p.shutdown is None else "departing",
             )
             for p in self.pods.running()
@@ -317,7 +317,7 @@ class World:
         if not is_done or any(p.shutdown is not None and not p.has_stop_timed_out for p in running):
             return False
         members = newest.membership
-        names = {slot.name for slot in members.slots}
+        names = {member.name for member in members.members}
         if not names <= set(self.pods.wanted):
             return False
         if len(names) != min(len(self.pods.wanted), VOTERS_MAXIMUM):

@@ -24,7 +24,7 @@ class RefusalReason(IntEnum):
     NOT_OPEN = 2
     TRANSFERRING = 3
     NO_TARGET = 4
-    BLANK = 5
+    EMPTY = 5
     ALREADY_BOUND = 6
     TOO_LARGE = 7
     NOT_READY = 8
@@ -73,6 +73,11 @@ class RefusalReason(IntEnum):
     """The application key does not allow the request."""
     CHANGES_KEYS = 33
     """Only for SkipCommand: later writes of keys could get other results. See `ForceSkip`."""
+
+    @property
+    def label(self) -> str:
+        """The released text in log lines and metrics."""
+        return "blank" if self is RefusalReason.EMPTY else self.name.lower()
 
 
 class LeaderHint(NamedTuple):
@@ -364,7 +369,7 @@ class StatusAnswer(NamedTuple):
 
     request: int
     name: str
-    incarnation: bytes
+    instance_id: bytes
     role: str
     """leader, candidate, follower, learner or blank (not initialised)."""
     state: str
@@ -391,6 +396,11 @@ class StatusAnswer(NamedTuple):
     It does once its creation, or the recovery to this epoch, is complete.
     """
     followers: tuple[Follower, ...]
+
+    @property
+    def incarnation(self) -> bytes:
+        """The released name of `instance_id`."""
+        return self.instance_id
 
 
 class AddressRequest(NamedTuple):
@@ -550,7 +560,7 @@ class Transfer(NamedTuple):
     target: str
 
 
-class FoundCluster(NamedTuple):
+class CreateCluster(NamedTuple):
     """Create this cluster with this membership. Only for an empty server that is one of the
     members.
     """
@@ -621,7 +631,7 @@ class ForceSkip(NamedTuple):
 Action: TypeAlias = (
     Stop
     | Transfer
-    | FoundCluster
+    | CreateCluster
     | OpenCluster
     | RecoverEpoch
     | RemoveMember

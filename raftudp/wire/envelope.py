@@ -23,7 +23,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 from cryptography.exceptions import InvalidTag
 
 from raftudp.common.quick import new_tuple
-from raftudp.consensus.vocabulary import ANY_INCARNATION, Cluster, ServerId
+from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.encoding.fields import is_name
 from raftudp.errors import EnvelopeError, RaftudpError
 from raftudp.limits import (
@@ -64,7 +64,7 @@ assert _PREFIX_BYTES_MAXIMUM + _COUNTER_BYTES + _TAG_BYTES <= ENVELOPE_BYTES_MAX
 
 
 KeyT = TypeVar("KeyT")
-ANY_SERVER: Final = ServerId("", ANY_INCARNATION)
+ANY_SERVER: Final = ServerId("", ANY_INSTANCE)
 """The receiver of a client's request."""
 
 
@@ -242,8 +242,8 @@ class DatagramEncryptor:
             cluster_id,
             epoch,
             epoch_id,
-            sender.incarnation,
-            receiver.incarnation,
+            sender.instance_id,
+            receiver.instance_id,
         )
         return fixed + names
 
@@ -355,7 +355,7 @@ def _parse_prefix(prefix: bytes, cipher: Cipher) -> _Prefix:
         or kind not in Kind.__members__.values()
         or epoch > INTEGER_MAXIMUM
         or (no_cluster and (epoch != 0 or epoch_id != _NO_IDENTIFIER))
-        or (kind == Kind.SERVER and (not sender_name or sender_instance == ANY_INCARNATION))
+        or (kind == Kind.SERVER and (not sender_name or sender_instance == ANY_INSTANCE))
     ):
         raise EnvelopeError("malformed")
     return _Prefix(

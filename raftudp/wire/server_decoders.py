@@ -96,7 +96,7 @@ def _piece(piece: messages.InstallSnapshot) -> messages.InstallSnapshot:
     return piece
 
 
-_position = record(MembershipPosition, has_filled_slot=boolean)
+_position = record(MembershipPosition, was_member=boolean)
 _piece_count = in_range(0, SNAPSHOT_PIECES_MAXIMUM)
 _piece_number = in_range(0, SNAPSHOT_PIECES_MAXIMUM - 1)
 
@@ -124,7 +124,7 @@ MESSAGES: dict[int, Row[Message]] = {
         messages.ChallengeResponse,
         address=address,
         membership_position=_position,
-        wants_slot=boolean,
+        wants_to_join=boolean,
     ),
     13: row(messages.Leave),
     14: row(messages.Removed),

@@ -50,7 +50,7 @@ def _members(reports: Iterable[ServerReport]) -> set[str]:
     answers = [report.answer for report in reports if report.answer is not None]
     leaders = [answer for answer in answers if answer.role == "leader"]
     latest = max(leaders, key=lambda answer: answer.term, default=None)
-    return set() if latest is None else {slot.name for slot in latest.membership.slots}
+    return set() if latest is None else {member.name for member in latest.membership.members}
 
 
 class UnknownServer(RaftudpError):
@@ -121,8 +121,8 @@ class Servers:
         if report.answer is None:
             return
         self._addresses[report.answer.name] = report.server
-        for slot in report.answer.membership.slots:
-            self._addresses.setdefault(slot.name, slot.address)
+        for member in report.answer.membership.members:
+            self._addresses.setdefault(member.name, member.address)
 
     def known(self) -> dict[str, str]:
         """The addresses by name. The servers are asked if no name is known yet."""

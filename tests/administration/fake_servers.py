@@ -8,7 +8,7 @@ from pathlib import Path
 
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.client.results import Reported
-from raftudp.consensus.vocabulary import Cluster, Membership, Slot
+from raftudp.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.errors import NoAnswer
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.marker.file_marker import FileMarker
@@ -38,17 +38,17 @@ class Server:
         self.is_up = False
 
     @property
-    def incarnation(self) -> bytes:
+    def instance_id(self) -> bytes:
         return f"{self.name}/{self.life}".encode().ljust(16, b".")
 
     @property
-    def slot(self) -> Slot:
-        return Slot(self.name, self.address, self.incarnation)
+    def member(self) -> Member:
+        return Member(self.name, self.address, self.instance_id)
 
     def status(self) -> StatusAnswer:
         term, index = self.log
         return StatusAnswer(
-            1, self.name, self.incarnation, "follower", self.state, self.durability, term,
+            1, self.name, self.instance_id, "follower", self.state, self.durability, term,
             LeaderHint("", ""), self.commit_index, index, index, term, self.cluster, 1, "1",
             self.membership, False, self.is_open, (),
         )  # fmt: skip

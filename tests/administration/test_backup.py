@@ -22,7 +22,7 @@ from raftudp.administration.backup_places import (
     source_at,
 )
 from raftudp.client.results import Fetched
-from raftudp.consensus.vocabulary import Cluster, Membership, Slot, SnapshotHead
+from raftudp.consensus.vocabulary import Cluster, Member, Membership, SnapshotHead
 from raftudp.encoding.snapshots import SnapshotEncoder
 from raftudp.errors import BackupError, BackupGone, ClientError, NoAnswer, NotDone
 from raftudp.feature_level import MACHINES
@@ -43,7 +43,7 @@ def stream(
 ) -> bytes:
     """A snapshot of some items, and perhaps of a user's own state machine and of times to live."""
     encoder = SnapshotEncoder()
-    membership = Membership((Slot("ss-0", "host:1", b"i" * 16),))
+    membership = Membership((Member("ss-0", "host:1", b"i" * 16),))
     level = MACHINES if machine or leases else 0
     records = [item.revision.to_bytes(8) + item.value for item in held]
     return b"".join(

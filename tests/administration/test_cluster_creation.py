@@ -18,7 +18,7 @@ from raftudp.administration.cluster_creation import (
     replace_lost_cluster,
 )
 from raftudp.client.results import Administered
-from raftudp.consensus.vocabulary import Cluster, Membership, Slot
+from raftudp.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.errors import ClientError, FoundingError, NameNotResolved, NotDone, OutcomeUnknown
 from raftudp.marker.content import MarkerState
 from raftudp.marker.file_marker import FileMarker
@@ -41,9 +41,9 @@ class Servers(FakeServers):
         self, server: str, cluster: Cluster, membership: Membership, *, timeout: float
     ) -> Administered:
         told = self.by_address[server]
-        slot = membership.slot(told.name)
-        assert slot is not None
-        assert slot.incarnation == told.incarnation
+        member = membership.member(told.name)
+        assert member is not None
+        assert member.instance_id == told.instance_id
         self.told.append(told.name)
         told.cluster = cluster
         bound = [s for s in self.by_address.values() if s.cluster == cluster]
@@ -177,9 +177,9 @@ def test_a_server_of_another_cluster_is_refused(servers: Servers) -> None:
 def running_cluster(servers: Servers, epoch: int = 1) -> Cluster:
     """All servers are members of a cluster."""
     cluster = Cluster(b"o" * 16, epoch, b"p" * 16)
-    slots = tuple(Slot(n, a, servers[n].incarnation, b"v" * 16) for n, a in EXPECTED)
+    members = tuple(Member(n, a, servers[n].instance_id, b"v" * 16) for n, a in EXPECTED)
     for server in servers.servers.values():
-        server.cluster, server.membership = cluster, Membership(slots)
+        server.cluster, server.membership = cluster, Membership(members)
     return cluster
 
 
@@ -501,7 +501,7 @@ def test_an_interrupted_creation_after_a_total_loss_continues(
 def test_two_runs_after_a_total_loss_create_one_cluster(servers: Servers, lost: Cluster) -> None:
     """The second run finds the marker file of the first, and continues with its cluster."""
     other = Cluster(b"w" * 16, 1, b"v" * 16)
-    members = Membership(tuple(server.slot for server in servers.servers.values()))
+    members = Membership(tuple(server.member for server in servers.servers.values()))
     servers.on_confirm = lambda: servers.mark(
         state=MarkerState.CREATING, cluster=other, membership=members
     )

@@ -34,7 +34,7 @@ class Operator(FakeServers):
 
     def __init__(self, path: Path, size: int = 3, empty: Sequence[str] = ()) -> None:
         super().__init__(path, ((f"ss-{n}", f"host-ss-{n}:1") for n in range(size)))
-        self.membership = Membership(tuple(server.slot for server in self.servers.values()))
+        self.membership = Membership(tuple(server.member for server in self.servers.values()))
         for server in self.servers.values():
             server.cluster, server.membership = FIRST, self.membership
             server.state, server.log = "quorum-lost", (2, 10)
@@ -67,7 +67,7 @@ class Operator(FakeServers):
             raise NotDone("blank")
         self.told.append((told.name, cluster))
         told.cluster = cluster
-        told.membership = Membership((told.slot,))
+        told.membership = Membership((told.member,))
         self.on_told()
         self.step()
         return Administered(server)
@@ -155,7 +155,7 @@ def test_the_surviving_server_continues_in_a_new_epoch(lost: Operator) -> None:
     content = lost.marker.read()
     assert content.state is MarkerState.RECOVERED
     assert content.cluster == recovered.cluster
-    assert content.membership == Membership((lost["ss-0"].slot,))
+    assert content.membership == Membership((lost["ss-0"].member,))
 
 
 def test_what_will_be_done_is_shown_before(lost: Operator) -> None:
@@ -447,7 +447,7 @@ def test_a_second_recovery_does_not_report_success_while_the_majority_is_silent(
     recovered = lost.recover()
     for name in ("ss-1", "ss-2"):
         lost[name].cluster = recovered.cluster
-    lost["ss-0"].membership = Membership(tuple(server.slot for server in lost.servers.values()))
+    lost["ss-0"].membership = Membership(tuple(server.member for server in lost.servers.values()))
     lost["ss-1"].is_up = lost["ss-2"].is_up = False
     lost.can_open = False
     with pytest.raises(RecoveryError, match="The cluster has no majority now") as error:
@@ -488,8 +488,8 @@ def test_a_quorum_that_comes_back_while_the_id_is_typed_is_not_recovered(lost: O
 def test_members_without_an_instance_count(tmp_path: Path) -> None:
     """Two of four members are left. That is no majority, no matter which other servers exist."""
     operator = Operator(tmp_path / "marker", 4)
-    slots = [slot._replace(incarnation=None) for slot in operator.membership.slots[2:]]
-    membership = Membership((*operator.membership.slots[:2], *slots))
+    members = [member._replace(instance_id=None) for member in operator.membership.members[2:]]
+    membership = Membership((*operator.membership.members[:2], *members))
     for server in operator.servers.values():
         server.membership = membership
     operator.wipe("ss-2", "ss-3")
@@ -518,7 +518,7 @@ def test_the_highest_epoch_goes_before_the_longest_log(lost: Operator) -> None:
     lost.recover()
     straggler = lost["ss-1"]
     straggler.cluster, straggler.membership, straggler.log = FIRST, lost.membership, (9, 99)
-    lost["ss-0"].membership = Membership((lost["ss-0"].slot, lost["ss-2"].slot))
+    lost["ss-0"].membership = Membership((lost["ss-0"].member, lost["ss-2"].member))
     lost["ss-2"].lose_memory()
     with pytest.raises(RecoveryError, match="--from ss-0"):
         lost.recover("ss-1")
@@ -556,8 +556,8 @@ def test_servers_of_an_older_epoch_are_not_recovered_from(lost: Operator) -> Non
     lost.recover()
     straggler = lost["ss-1"]
     straggler.cluster = FIRST
-    vacant = lost["ss-2"].slot._replace(incarnation=None)
-    straggler.membership = Membership((lost["ss-0"].slot, straggler.slot, vacant))
+    vacant = lost["ss-2"].member._replace(instance_id=None)
+    straggler.membership = Membership((lost["ss-0"].member, straggler.member, vacant))
     lost["ss-0"].is_up = lost["ss-2"].is_up = False
     with pytest.raises(RecoveryError, match=r"before the latest recovery. ss-2 does not"):
         lost.recover("ss-1", gone=["ss-0"])
@@ -607,7 +607,7 @@ def test_a_recovery_can_be_finished_after_its_server_was_removed(
     A command that names it opens the cluster, also if the server is missing in the list of servers.
     """
     recovered = lost.recover()
-    others = Membership((lost["ss-1"].slot, lost["ss-2"].slot))
+    others = Membership((lost["ss-1"].member, lost["ss-2"].member))
     for name in ("ss-1", "ss-2"):
         lost[name].cluster, lost[name].membership = recovered.cluster, others
     lost["ss-0"].lose_memory()

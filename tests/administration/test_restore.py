@@ -18,7 +18,7 @@ from raftudp.administration.replacement import Replacement
 from raftudp.administration.restore import Restored, restore
 from raftudp.client.requests import ConditionalChange
 from raftudp.client.results import Administered, Fetched, Found, Reported
-from raftudp.consensus.vocabulary import Cluster, Membership, Slot
+from raftudp.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NoAnswer, NotDone
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.marker.file_marker import FileMarker
@@ -29,7 +29,9 @@ from tests.administration.fake_servers import Server
 from tests.administration.test_backup import CLUSTER, ITEMS, Source, backed_up, stream
 
 HERE = Cluster(b"h" * 16, 1, b"e" * 16)
-CREATED = MarkerContent(MarkerState.CREATED, HERE, Membership((Slot("ss-0", "host:1", b"i" * 16),)))
+CREATED = MarkerContent(
+    MarkerState.CREATED, HERE, Membership((Member("ss-0", "host:1", b"i" * 16),))
+)
 
 
 class Target:

@@ -22,7 +22,14 @@ from time import perf_counter, thread_time
 from raftudp.consensus.inputs import SnapshotArrived
 from raftudp.consensus.messages import InstallSnapshot
 from raftudp.consensus.outputs import PieceReceived, PieceToSend
-from raftudp.consensus.vocabulary import Entry, EntryKind, Membership, ServerId, Slot, SnapshotHead
+from raftudp.consensus.vocabulary import (
+    Entry,
+    EntryKind,
+    Member,
+    Membership,
+    ServerId,
+    SnapshotHead,
+)
 from raftudp.encoding import cbor
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.limits import DATAGRAM_BYTES_LOOPBACK, ENVELOPE_BYTES_MAXIMUM
@@ -31,9 +38,9 @@ from raftudp.store.commands import Command, OpenSession, Put
 from raftudp.store.state_machine import ReplicatedState
 from tests.benchmarks.measuring import parser_for, resident_bytes
 
-INCARNATION = b"i" * 16
-LEADER = ServerId("ss-0", INCARNATION)
-MEMBERSHIP = Membership((Slot("ss-0", "127.0.0.1:1", INCARNATION),))
+INSTANCE_ID = b"i" * 16
+LEADER = ServerId("ss-0", INSTANCE_ID)
+MEMBERSHIP = Membership((Member("ss-0", "127.0.0.1:1", INSTANCE_ID),))
 MIB = 1024 * 1024
 
 

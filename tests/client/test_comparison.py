@@ -73,7 +73,7 @@ def test_a_cluster_with_writes() -> None:
 
 def test_servers_that_can_not_be_compared() -> None:
     """The others are compared. Older versions don't answer, and a removed server doesn't count."""
-    reports = FakeCluster(blank={"ss-2"}).status()
+    reports = FakeCluster(empty={"ss-2"}).status()
     progress = begin(reports)
     silence = NoAnswer("no", "silent")
     found = progress.receive(

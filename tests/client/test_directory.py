@@ -35,9 +35,9 @@ def test_the_leader_that_an_empty_server_names_is_asked_too() -> None:
     Without asking the leader, a client would see no other server.
     """
     directory = Directory([A])
-    cluster = FakeCluster(blank={"ss-0"}, leader="ss-1")
+    cluster = FakeCluster(empty={"ss-0"}, leader="ss-1")
     answer = cluster.status()[0].answer
-    assert answer is not None and not answer.membership.slots
+    assert answer is not None and not answer.membership.members
     directory.learn({A: answer})
     assert [*timeouts(directory, A)] == [B]
 
@@ -54,11 +54,11 @@ def test_a_silent_server_is_known_by_the_name_that_was_given() -> None:
     short, full = "ss-1.service:6000", "ss-1.service.raft.svc:6000"
     for given, told in ((short, full), (full, short)):
         directory = Directory([A, given])
-        slots = tuple(
-            slot._replace(address=told) if slot.name == "ss-1" else slot
-            for slot in ANSWER.membership.slots
+        members = tuple(
+            member._replace(address=told) if member.name == "ss-1" else member
+            for member in ANSWER.membership.members
         )
-        directory.learn({A: ANSWER._replace(membership=Membership(slots))})
+        directory.learn({A: ANSWER._replace(membership=Membership(members))})
         assert directory.name_of(given) == "ss-1"
         assert told not in timeouts(directory, A, given)
 

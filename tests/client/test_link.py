@@ -30,7 +30,7 @@ def test_the_process_id_does_not_reveal_the_client_id(silent_server: str) -> Non
     """Otherwise an application could write in the session of an administrator."""
     with link_to(silent_server) as link:
         client_id = link.session._writes.idle_session().client_id
-        assert client_id[-8:] not in link._identity.incarnation
+        assert client_id[-8:] not in link._identity.instance_id
 
 
 @pytest.mark.parametrize(

@@ -7,13 +7,13 @@ import pytest
 from raftudp.client import calls
 from raftudp.client.requests import Administer
 from raftudp.client.results import Administered
-from raftudp.consensus.vocabulary import Membership, Slot
+from raftudp.consensus.vocabulary import Member, Membership
 from raftudp.errors import NotDone, OutcomeUnknown
 from raftudp.wire.client_messages import (
     Admin,
     Answer,
+    CreateCluster,
     ForceSkip,
-    FoundCluster,
     RefusalReason,
     SkipCommand,
 )
@@ -21,7 +21,7 @@ from tests.client.world import CLUSTER, MS, RECOVERED, SECOND, World, expect, fo
 
 ADD, REMOVE = calls.add_member("ss-2"), calls.remove_member("ss-2")
 TRANSFER = calls.transfer("ss-2")
-MEMBERSHIP = Membership((Slot("ss-1", "host-1:6000", b"i" * 16),))
+MEMBERSHIP = Membership((Member("ss-1", "host-1:6000", b"i" * 16),))
 OPEN_ATTEMPT_MS = 20
 """After so long the first leader has got the request."""
 
@@ -183,7 +183,7 @@ def test_a_server_that_restarts_may_have_executed_the_request() -> None:
         return [refusal_of(request, reason)]
 
     replica.script = for_kind(Admin, restarting)
-    outcome = world.ask(Administer("host-1:6000", FoundCluster(CLUSTER, MEMBERSHIP)))
+    outcome = world.ask(Administer("host-1:6000", CreateCluster(CLUSTER, MEMBERSHIP)))
     expect(outcome, OutcomeUnknown, "already belongs to a cluster")
 
 

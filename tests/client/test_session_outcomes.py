@@ -123,7 +123,7 @@ def test_what_was_sent_and_not_answered_is_unknown() -> None:
         RefusalReason.NOT_OPEN,
         RefusalReason.OVERLOADED,
         RefusalReason.NOT_READY,
-        RefusalReason.BLANK,
+        RefusalReason.EMPTY,
     ],
 )
 def test_what_was_refused_each_time_is_not_done(reason: RefusalReason) -> None:

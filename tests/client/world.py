@@ -17,7 +17,7 @@ from raftudp.client.results import Value, Written
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.roster import Source
-from raftudp.consensus.vocabulary import Cluster, Membership, ServerId, Slot
+from raftudp.consensus.vocabulary import Cluster, Member, Membership, ServerId
 from raftudp.diagnosis.commands import Places
 from raftudp.encoding.changes import encode_changes
 from raftudp.encoding.records import decode_command, encode_command
@@ -372,7 +372,7 @@ class Replica:
 
     def status(self, number: int) -> StatusAnswer:
         return StatusAnswer(
-            number, self.name, self.identity.incarnation, "follower", "ready", "memory", 1,
+            number, self.name, self.identity.instance_id, "follower", "ready", "memory", 1,
             self.hint, self.applied, self.applied, self.applied, 1, self.cluster, 1, "1",
             self.membership, False, True, (),
         )  # fmt: skip
@@ -452,8 +452,10 @@ class World:
 
     def report_members(self, name: str) -> None:
         """Let this replica's status name all replicas."""
-        slots = (Slot(r.name, r.address, r.identity.incarnation) for r in self.replicas.values())
-        self[name].membership = Membership(tuple(slots))
+        members = (
+            Member(r.name, r.address, r.identity.instance_id) for r in self.replicas.values()
+        )
+        self[name].membership = Membership(tuple(members))
 
     def run_for(self, duration_us: int) -> None:
         """Let time pass."""

@@ -52,9 +52,9 @@ class Leading(OneServer):
         entries = [entry for entry in self.appended if entry.kind is EntryKind.MEMBERSHIP]
         return [entry.data for entry in entries if isinstance(entry.data, Membership)]
 
-    def prove(self, who: ServerId, challenge: Challenge, wants_slot: bool = True) -> Outputs:
+    def prove(self, who: ServerId, challenge: Challenge, wants_to_join: bool = True) -> Outputs:
         """A server answers a challenge."""
-        answer = ChallengeResponse(challenge.nonce, f"{who.name}:6000", NO_POSITION, wants_slot)
+        answer = ChallengeResponse(challenge.nonce, f"{who.name}:6000", NO_POSITION, wants_to_join)
         return self.receive(who, answer)
 
     def beat(self) -> None:

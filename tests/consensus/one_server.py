@@ -29,16 +29,16 @@ from raftudp.consensus.recovered import RecoveredState
 from raftudp.consensus.server import Server, ServerConfiguration
 from raftudp.consensus.state import State
 from raftudp.consensus.vocabulary import (
-    ANY_INCARNATION,
+    ANY_INSTANCE,
     NOTHING,
     Cluster,
     Entry,
     EntryKind,
+    Member,
     Membership,
     MembershipPosition,
     Role,
     ServerId,
-    Slot,
     SnapshotHead,
 )
 from raftudp.simulation.schedules.scripted_cluster import BODY_BYTES, CLUSTER
@@ -47,12 +47,12 @@ M = TypeVar("M")
 
 
 def identity(name: str, life: int = 1) -> ServerId:
-    """The identity of this name's first incarnation, or another."""
+    """The identity of this name's first instance, or another."""
     return ServerId(name, f"{name}{life}".encode().ljust(16, b"."))
 
 
 SECOND_C = identity("c", life=2)
-ANY_INSTANCE_OF_A = ServerId("a", ANY_INCARNATION)
+ANY_INSTANCE_OF_A = ServerId("a", ANY_INSTANCE)
 NO_POSITION = MembershipPosition(False, 0, 0)
 """That of an empty server."""
 
@@ -64,7 +64,7 @@ def membership_of(names: Iterable[str]) -> Membership:
     """
     return Membership(
         tuple(
-            Slot(n.lower(), f"{n}:6000", None if n.isupper() else identity(n).incarnation)
+            Member(n.lower(), f"{n}:6000", None if n.isupper() else identity(n).instance_id)
             for n in names
         )
     )

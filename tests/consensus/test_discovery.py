@@ -26,16 +26,16 @@ from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.state import DISCOVERY_INTERVAL_HEARTBEATS
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import (
-    ANY_INCARNATION,
+    ANY_INSTANCE,
     Entry,
     EntryKind,
+    Member,
     Membership,
     MembershipPosition,
     Role,
     ServerId,
-    Slot,
 )
-from raftudp.limits import SLOTS_MAXIMUM
+from raftudp.limits import MEMBERS_MAXIMUM
 from tests.consensus.leading import ELECTION_TIMEOUT_MS, Leading
 from tests.consensus.one_server import (
     OneServer,
@@ -48,7 +48,7 @@ from tests.consensus.one_server import (
 )
 
 FRESH_MS = FRESH_INTERVALS * 250
-"""A greeting interval is five heartbeats of 50 ms."""
+"""A discovery interval is five heartbeats of 50 ms."""
 LATER = membership_entry(2, "abd")
 FIRST_MEMBER = MembershipPosition(True, 1, 1)
 
@@ -202,16 +202,16 @@ def test_all_expected_servers_are_empty() -> None:
     """Only if all of them have said so, and none has said otherwise since."""
     one = OneServer(has_cluster=False)
     one.greet(identity("b"))
-    assert not one.status().is_everyone_blank
+    assert not one.status().is_everyone_empty
     one.greet(identity("c"))
-    assert one.status().is_everyone_blank
-    assert not one.server.status(one.now_us + (FRESH_MS + 1) * 1_000).is_everyone_blank
+    assert one.status().is_everyone_empty
+    assert not one.server.status(one.now_us + (FRESH_MS + 1) * 1_000).is_everyone_empty
     one.greet(identity("c"), FIRST_MEMBER)
-    assert not one.status().is_everyone_blank
+    assert not one.status().is_everyone_empty
     member = OneServer()
     member.greet(second("b"))
     member.greet(second("c"))
-    assert not member.status().is_everyone_blank
+    assert not member.status().is_everyone_empty
 
 
 def test_an_unexpected_member_prevents_a_total_loss() -> None:
@@ -222,13 +222,13 @@ def test_an_unexpected_member_prevents_a_total_loss() -> None:
     one.greet(identity("b"))
     one.greet(identity("c"))
     one.greet(identity("x"), FIRST_MEMBER)
-    assert not one.status().is_everyone_blank
+    assert not one.status().is_everyone_empty
     one.wait(250)
     assert [receiver.name for receiver in one.receivers(DiscoveryMessage)] == ["b", "c", "x"]
     one.greet(identity("b"))
     one.greet(identity("c"))
     one.greet(identity("x"))
-    assert one.status().is_everyone_blank, "it has forgotten too"
+    assert one.status().is_everyone_empty, "it has forgotten too"
 
 
 def test_a_member_that_was_stopped_contacts_new_members() -> None:
@@ -246,9 +246,9 @@ def test_a_member_that_was_stopped_contacts_new_members() -> None:
 def test_an_empty_server_remembers_a_limited_number_of_members() -> None:
     """A sender with the key can invent names."""
     one = OneServer(has_cluster=False)
-    for number in range(2 * SLOTS_MAXIMUM):
+    for number in range(2 * MEMBERS_MAXIMUM):
         one.greet(identity(f"x-{number}"), FIRST_MEMBER)
-    assert len(one.state.members_heard_us) == SLOTS_MAXIMUM
+    assert len(one.state.members_heard_us) == MEMBERS_MAXIMUM
 
 
 # ---- who lost its slot
@@ -306,11 +306,11 @@ def memberships(names: str, vacated: int = 0, base: int = 0) -> OneServer:
     one = OneServer()
     entries = []
     for life in names:
-        slots = membership_of("ab").slots
-        filler = None if life == "0" else identity("c", int(life)).incarnation
-        remembered = identity("c", vacated).incarnation if vacated else None
-        slot = Slot("c", "c:6000", filler, remembered)
-        entries.append(membership_entry(2, Membership((*slots, slot))))
+        members = membership_of("ab").members
+        filler = None if life == "0" else identity("c", int(life)).instance_id
+        remembered = identity("c", vacated).instance_id if vacated else None
+        member = Member("c", "c:6000", filler, remembered)
+        entries.append(membership_entry(2, Membership((*members, member))))
     one.receive("b", AppendEntries(2, 1, 1, 1, 1 + len(names), tuple(entries)))
     if base:
         one.give(LogCompacted(base))
@@ -414,9 +414,7 @@ def test_a_server_with_a_leader_sends_no_discovery_messages() -> None:
     while not one.sent(DiscoveryMessage):
         one.time_out()
     assert one.sent(DiscoveryMessage) == [DiscoveryMessage("a:6000", FIRST_MEMBER)] * 3
-    assert set(one.receivers(DiscoveryMessage)) == {
-        ServerId(name, ANY_INCARNATION) for name in "bcd"
-    }
+    assert set(one.receivers(DiscoveryMessage)) == {ServerId(name, ANY_INSTANCE) for name in "bcd"}
 
 
 def test_a_new_server_contacts_the_leader_that_others_name() -> None:
@@ -433,7 +431,7 @@ def test_a_new_server_contacts_the_leader_that_others_name() -> None:
 def test_a_removed_name_is_told_so() -> None:
     """It is not added until an administrator allows it."""
     one = OneServer()
-    entry = membership_entry(2, Membership(membership_of("ab").slots, ("c",)))
+    entry = membership_entry(2, Membership(membership_of("ab").members, ("c",)))
     one.receive("b", AppendEntries(2, 1, 1, 1, 2, (entry,)))
     one.greet(second("c"))
     assert one.sent(DiscoveryResponse)[0].is_dismissed
@@ -461,7 +459,7 @@ def test_a_leader_contacts_silent_names() -> None:
     assert greets(one) == {"c", "d", "z"}
     one.greet(second("c"))
     assert greets(one) == {"d", "z"}
-    assert one.state.membership.slot("d") is None, "it was removed, and may not know"
+    assert one.state.membership.member("d") is None, "it was removed, and may not know"
 
 
 def greets(one: Leading) -> set[str]:

@@ -82,11 +82,11 @@ def test_removed_names_stay_removed_in_the_new_epoch() -> None:
     """Except the name of the surviving server itself."""
     for dismissed, kept in ((("d", "e"), ("d", "e")), (("d", "a"), ("d",))):
         one = survivor()
-        before = Membership(membership_of("abc").slots, dismissed)
+        before = Membership(membership_of("abc").members, dismissed)
         entry = membership_entry(2, before)
         one.receive("b", AppendEntries(2, 2, 3, 2, 4, (entry,)))
         one.give(RecoverRequested("recover", SECOND))
-        assert one.last.entries[0].data == Membership(ALONE.slots, kept)
+        assert one.last.entries[0].data == Membership(ALONE.members, kept)
 
 
 def test_a_surviving_server_serves_no_client_before_its_epoch_is_open() -> None:
@@ -146,8 +146,8 @@ def test_an_empty_server_can_not_be_recovered_from() -> None:
     """It has no data."""
     one = OneServer(has_cluster=False)
     one.give(RecoverRequested("recover", SECOND))
-    assert one.last.proposals[0].refusal is Refusal.BLANK
-    assert one.state.role is Role.BLANK
+    assert one.last.proposals[0].refusal is Refusal.EMPTY
+    assert one.state.role is Role.EMPTY
 
 
 def test_a_recovery_can_be_repeated() -> None:

@@ -25,7 +25,7 @@ from raftudp.consensus.messages import (
 )
 from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import ANY_INCARNATION, Membership, Role, ServerId, Slot
+from raftudp.consensus.vocabulary import ANY_INSTANCE, Member, Membership, Role, ServerId
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, ScriptedCluster, opened
 from tests.consensus.leading import Leading
 from tests.consensus.one_server import (
@@ -37,7 +37,7 @@ from tests.consensus.one_server import (
     membership_of,
 )
 
-BLANK_GREETING = DiscoveryMessage("x:6000", NO_POSITION)
+DISCOVERY_OF_EMPTY = DiscoveryMessage("x:6000", NO_POSITION)
 ANOTHER = CLUSTER._replace(cluster_id=b"another cluster!")
 
 
@@ -46,10 +46,10 @@ def test_an_empty_server_never_campaigns() -> None:
     one = OneServer(has_cluster=False)
     for _ in range(100):
         one.time_out()
-        assert set(one.receivers()) == {ServerId(name, ANY_INCARNATION) for name in "bc"}
+        assert set(one.receivers()) == {ServerId(name, ANY_INSTANCE) for name in "bc"}
         assert one.sent(DiscoveryMessage) == [DiscoveryMessage("a:6000", NO_POSITION)] * 2
         assert all(addressed.cluster is None for addressed in one.last.messages)
-    assert (one.state.role, one.state.current_term) == (Role.BLANK, 0)
+    assert (one.state.role, one.state.current_term) == (Role.EMPTY, 0)
 
 
 @pytest.mark.parametrize(
@@ -71,7 +71,7 @@ def test_an_empty_server_neither_votes_nor_campaigns_nor_ends(message: Message) 
     outputs = one.receive("b", message)
     assert outputs.misaddressed == 1
     assert one.sent(type(message)) == []
-    assert (one.state.role, one.state.log.last_index) == (Role.BLANK, 0)
+    assert (one.state.role, one.state.log.last_index) == (Role.EMPTY, 0)
 
 
 @pytest.mark.parametrize("is_for_it", [True, False])
@@ -84,7 +84,7 @@ def test_a_message_from_a_leader_makes_an_empty_server_a_learner(
     receiver = one.identity if is_for_it else identity("a", life=2)
     one.receive("b", AppendEntries(2, 1, 0, 0, 1, (entry,)), receiver=receiver)
     assert one.last.misaddressed == (not is_for_it)
-    assert one.state.role is (Role.LEARNER if is_for_it else Role.BLANK)
+    assert one.state.role is (Role.LEARNER if is_for_it else Role.EMPTY)
     assert one.last.joined_cluster == (CLUSTER if is_for_it else None)
     assert one.last.entries == ([entry] if is_for_it else [])
 
@@ -115,7 +115,7 @@ def test_an_instance_joins_one_cluster() -> None:
 
 
 @pytest.mark.parametrize(
-    "names", [membership_of("bc"), Membership((Slot("a", "a:6000", b"another life of a"),))]
+    "names", [membership_of("bc"), Membership((Member("a", "a:6000", b"another life of a"),))]
 )
 def test_a_first_membership_without_this_instance_is_refused(
     names: Membership,
@@ -125,7 +125,7 @@ def test_a_first_membership_without_this_instance_is_refused(
     one.give(CreateRequested("t", CLUSTER, names))
     assert one.last.proposals[0].refusal is Refusal.ALREADY_BOUND
     one.receive("b", FirstMembership(names))
-    assert one.state.role is Role.BLANK
+    assert one.state.role is Role.EMPTY
 
 
 def test_a_candidate_forwards_the_first_membership() -> None:
@@ -176,11 +176,11 @@ def test_an_empty_replica_learns_that_a_cluster_exists() -> None:
     answer = DiscoveryResponse(identity("b"), "b:6000", is_dismissed=False, is_quorum_lost=False)
     one.receive("c", answer)
     assert [(event.action, event.other) for event in one.last.trace] == [
-        (Action.GREETING_ANSWERED, identity("c"))
+        (Action.DISCOVERY_ANSWERED, identity("c"))
     ]
     assert one.receive("b", answer).trace == []
     status = one.server.status(0)
-    assert (status.role, status.cluster, status.cluster_seen) == (Role.BLANK, None, CLUSTER)
+    assert (status.role, status.cluster, status.cluster_seen) == (Role.EMPTY, None, CLUSTER)
     assert status.leader_seen == ("b", "b:6000")
 
 
@@ -198,8 +198,8 @@ def test_an_unknown_server_gets_the_leaders_name_and_address(stranger: ServerId)
 def test_a_discovery_message_for_another_name_is_refused() -> None:
     """Another replica may have got its address."""
     one = OneServer()
-    nobody = ServerId("b", ANY_INCARNATION)
-    assert one.receive("c", BLANK_GREETING, receiver=nobody, cluster=None).misaddressed == 1
+    nobody = ServerId("b", ANY_INSTANCE)
+    assert one.receive("c", DISCOVERY_OF_EMPTY, receiver=nobody, cluster=None).misaddressed == 1
 
 
 def test_empty_servers_do_not_answer_one_another() -> None:
@@ -241,6 +241,6 @@ def test_opening_waits_for_an_entry_of_the_leaders_own_term() -> None:
     one.win()
     one.give(OpenRequested("t"))
     assert one.last.proposals[0].refusal is Refusal.NOT_READY
-    blank = OneServer(has_cluster=False)
-    blank.give(OpenRequested("t"), CommandsProposed("u", [b""]))
-    assert [p.refusal for p in blank.last.proposals] == [Refusal.BLANK, Refusal.BLANK]
+    empty = OneServer(has_cluster=False)
+    empty.give(OpenRequested("t"), CommandsProposed("u", [b""]))
+    assert [p.refusal for p in empty.last.proposals] == [Refusal.EMPTY, Refusal.EMPTY]

@@ -74,7 +74,7 @@ def test_beyond_the_voter_limit_servers_stay_learners(voters: int) -> None:
     one.joins(NEW)
     one.until(Action.CAUGHT_UP)
     one.beats(2_000)
-    assert len(one.state.membership.slots) == VOTERS_MAXIMUM
+    assert len(one.state.membership.members) == VOTERS_MAXIMUM
     assert (Action.ADD in one.actions) == (voters < VOTERS_MAXIMUM)
     one.propose(b"x")
     one.beat()
@@ -250,7 +250,7 @@ def test_the_last_member_is_not_removed() -> None:
 
 
 @pytest.mark.parametrize(
-    ("has_cluster", "refusal"), [(True, Refusal.NOT_LEADER), (False, Refusal.BLANK)]
+    ("has_cluster", "refusal"), [(True, Refusal.NOT_LEADER), (False, Refusal.EMPTY)]
 )
 def test_only_a_leader_changes_the_membership(has_cluster: bool, refusal: Refusal) -> None:
     """Other servers refuse the request."""
@@ -343,7 +343,7 @@ def test_a_server_that_left_is_not_added_again() -> None:
     assert one.sent(Removed)
     one.beats(400)
     for receiver, challenge in one.challenges:
-        one.prove(receiver, challenge, wants_slot=False)
+        one.prove(receiver, challenge, wants_to_join=False)
     one.beats(1_000)
     assert changes(one) == ["a b"]
     one.joins(SECOND_C)

@@ -9,11 +9,11 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from raftudp.consensus.log import Log, entry_bytes
-from raftudp.consensus.vocabulary import Cluster, Entry, EntryKind, Membership, ServerId, Slot
+from raftudp.consensus.vocabulary import Cluster, Entry, EntryKind, Member, Membership, ServerId
 from tests.consensus.one_server import head_of
 
 MEMBERSHIPS = [
-    Membership(tuple(Slot(name, f"{name}:1", name.encode() * 16) for name in names))
+    Membership(tuple(Member(name, f"{name}:1", name.encode() * 16) for name in names))
     for names in ("a", "ab", "abc")
 ]
 CLUSTERS = [Cluster(b"c" * 16, epoch, b"e" * 16) for epoch in (1, 2)]

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from raftudp.consensus import membership
 from raftudp.consensus.quorum import quorum_size
-from raftudp.consensus.vocabulary import Membership, ServerId, Slot
-from raftudp.limits import DISMISSED_MAXIMUM, SLOTS_MAXIMUM
+from raftudp.consensus.vocabulary import Member, Membership, ServerId
+from raftudp.limits import DISMISSED_MAXIMUM, MEMBERS_MAXIMUM
 from tests.consensus.one_server import identity, membership_of
 
 CHANGES = st.lists(
@@ -24,17 +24,17 @@ CHANGES = st.lists(
 def test_vacate_remembers_the_instance() -> None:
     """The address stays, so that a restarted server can be recognised."""
     vacated = membership.vacated(membership_of("abc"), identity("b"))
-    assert vacated.slot("b") == Slot("b", "b:6000", None, identity("b").incarnation)
+    assert vacated.member("b") == Member("b", "b:6000", None, identity("b").instance_id)
     assert vacated.identities() == (identity("a"), identity("c"))
-    assert [slot.name for slot in vacated.slots] == ["a", "b", "c"], "the order stays"
+    assert [member.name for member in vacated.members] == ["a", "b", "c"], "the order stays"
 
 
 def test_fill_takes_the_newcomers_address_and_remembers_the_one_before() -> None:
     """The newcomer itself reports its address."""
     vacated = membership.vacated(membership_of("abc"), identity("b"))
     filled = membership.filled(vacated, identity("b", life=2), "elsewhere:7")
-    assert filled.slot("b") == Slot(
-        "b", "elsewhere:7", identity("b", life=2).incarnation, identity("b").incarnation
+    assert filled.member("b") == Member(
+        "b", "elsewhere:7", identity("b", life=2).instance_id, identity("b").instance_id
     )
 
 
@@ -42,15 +42,15 @@ def test_a_member_that_moved_is_the_same_server() -> None:
     """All quorums stay the same, and nothing else changes."""
     vacated = membership.vacated(membership_of("abc"), identity("b"))
     moved = membership.readdressed(vacated, identity("c"), "elsewhere:7")
-    assert moved.slot("c") == Slot("c", "elsewhere:7", identity("c").incarnation)
+    assert moved.member("c") == Member("c", "elsewhere:7", identity("c").instance_id)
     assert moved.identities() == vacated.identities()
-    assert moved.slots[:2] == vacated.slots[:2]
+    assert moved.members[:2] == vacated.members[:2]
 
 
 def test_a_removed_name_is_remembered_until_it_is_allowed_or_added() -> None:
     """Not if the server left by itself."""
     left = membership.removed(membership_of("abc"), "c", is_dismissed=False)
-    assert (left.dismissed, left.slot("c")) == ((), None)
+    assert (left.dismissed, left.member("c")) == ((), None)
     removed = membership.removed(membership_of("abc"), "c", is_dismissed=True)
     assert removed.dismissed == ("c",)
     assert membership.allowed(removed, "c") == left
@@ -71,7 +71,7 @@ def test_the_oldest_removed_name_is_dropped_first() -> None:
 
 def full() -> Membership:
     """A membership with the largest number of members."""
-    return Membership(tuple(Slot(f"s{n}", "", bytes(16)) for n in range(SLOTS_MAXIMUM)))
+    return Membership(tuple(Member(f"s{n}", "", bytes(16)) for n in range(MEMBERS_MAXIMUM)))
 
 
 @pytest.mark.parametrize(
@@ -102,17 +102,17 @@ def test_wrong_changes_are_asserted(change: Callable[[], Membership]) -> None:
 def changed(present: Membership, kind: str, which: int, life: int) -> Membership:
     """A change of this kind, or none if there is nothing to change."""
     filled = present.identities()
-    vacant = [slot.name for slot in present.slots if slot.incarnation is None]
+    vacant = [member.name for member in present.members if member.instance_id is None]
     if kind == "vacate" and len(filled) > 1:
         return membership.vacated(present, filled[which % len(filled)])
     if kind == "fill" and vacant:
         return membership.filled(present, identity(vacant[which % len(vacant)], life), "x:1")
     if kind == "add":
         name = f"n{which}"
-        if present.slot(name) is None:
+        if present.member(name) is None:
             return membership.added(present, identity(name, life), "x:1")
-    if kind == "remove" and len(present.slots) > 1:
-        name = present.slots[which % len(present.slots)].name
+    if kind == "remove" and len(present.members) > 1:
+        name = present.members[which % len(present.members)].name
         return membership.removed(present, name, is_dismissed=bool(which % 2))
     return membership.allowed(present, f"n{which}") if kind == "allow" else present
 
@@ -123,8 +123,8 @@ def test_any_quorums_of_adjacent_memberships_share_a_server(changes: list[tuple[
     present = membership_of("abc")
     for life, (kind, which) in enumerate(changes, 2):
         following = changed(present, kind, which, life)
-        assert len({slot.name for slot in following.slots}) == len(following.slots) >= 1
-        if len(following.slots) <= 5:
+        assert len({member.name for member in following.members}) == len(following.members) >= 1
+        if len(following.members) <= 5:
             assert not disjoint_quorums(present, following)
         present = following
 
@@ -141,7 +141,7 @@ def disjoint_quorums(one: Membership, other: Membership) -> list[tuple[ServerId,
 def test_larger_changes_would_not_be_safe() -> None:
     """A change from one instance to another in one step, and two additions in one step."""
     three = membership_of("abc")
-    slot = Slot("c", "c:6000", identity("c", life=2).incarnation)
-    assert disjoint_quorums(three, Membership((*three.slots[:2], slot)))
+    member = Member("c", "c:6000", identity("c", life=2).instance_id)
+    assert disjoint_quorums(three, Membership((*three.members[:2], member)))
     assert disjoint_quorums(membership_of("ab"), membership_of("abcd")) == []
     assert disjoint_quorums(membership_of("abc"), membership_of("abcde")) != []

@@ -25,7 +25,7 @@ from raftudp.simulation.schedules.scripted_cluster import CLUSTER
 from tests.consensus.leading import Leading
 from tests.consensus.one_server import OneServer, identity, membership_entry, membership_of
 
-GREETING_MS = 250
+DISCOVERY_MS = 250
 
 
 def says_where(one: OneServer, member: ServerId, address: str, nonce: int = 0) -> Outputs:
@@ -35,7 +35,7 @@ def says_where(one: OneServer, member: ServerId, address: str, nonce: int = 0) -
 
 def addresses(membership: Membership) -> list[str]:
     """The addresses in the membership."""
-    return [slot.address for slot in membership.slots]
+    return [member.address for member in membership.members]
 
 
 def moved() -> OneServer:
@@ -103,7 +103,9 @@ def test_a_candidate_says_where_it_is() -> None:
     one.state.rollback_check = None
     one.campaign()
     assert one.sent(RequestVote, "b")
-    assert [greeting.address for greeting in one.sent(DiscoveryMessage, "b")] == ["new:1"]
+    assert [discovery_message.address for discovery_message in one.sent(DiscoveryMessage, "b")] == [
+        "new:1"
+    ]
 
 
 def test_a_follower_reports_its_address_until_it_is_corrected() -> None:
@@ -117,15 +119,15 @@ def test_a_follower_reports_its_address_until_it_is_corrected() -> None:
     for name in "bc":
         one.receive(name, DiscoveryResponse(identity("b"), "b:6000", False, False, nonce))
     for round_ in range(2, 5):
-        one.now_us += GREETING_MS * 1_000
+        one.now_us += DISCOVERY_MS * 1_000
         one.receive("b", AppendEntries(2, round_, 1, 1, 1, ()))
         assert [(each.address, each.nonce) for each in one.sent(DiscoveryMessage, "b")] == [
             ("new:1", 0)
         ]
-    slots = tuple(slot._replace(address="new:1") for slot in membership_of("a").slots)
-    mended = Membership((*slots, *membership_of("bc").slots))
+    members = tuple(member._replace(address="new:1") for member in membership_of("a").members)
+    mended = Membership((*members, *membership_of("bc").members))
     one.receive("b", AppendEntries(2, 5, 1, 1, 1, (membership_entry(2, mended),)))
-    one.now_us += GREETING_MS * 1_000
+    one.now_us += DISCOVERY_MS * 1_000
     one.receive("b", AppendEntries(2, 6, 2, 2, 1, ()))
     assert not one.sent(DiscoveryMessage)
 
@@ -139,7 +141,7 @@ def test_a_follower_names_the_leaders_new_address_at_once() -> None:
     assert Action.MOVED in [event.action for event in says_where(one, identity("b"), "new:2").trace]
     one.follow("b")
     assert one.status().leader_address == "new:2"
-    slots = tuple(slot._replace(address="newer:2") for slot in membership_of("abc").slots)
-    entry = membership_entry(2, Membership(slots))
+    members = tuple(member._replace(address="newer:2") for member in membership_of("abc").members)
+    entry = membership_entry(2, Membership(members))
     one.receive("b", AppendEntries(2, 2, 1, 1, 1, (entry,)))
     assert one.status().leader_address == "newer:2"

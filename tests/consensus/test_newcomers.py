@@ -69,7 +69,7 @@ def test_a_newcomer_that_answers_becomes_a_learner() -> None:
     one.beat()
     assert STRANGER in one.state.progress
     assert Action.NEWCOMER in one.actions
-    assert one.state.membership.slot("z") is None
+    assert one.state.membership.member("z") is None
 
 
 @pytest.mark.parametrize(
@@ -178,7 +178,7 @@ def test_a_newcomer_that_stops_is_dropped() -> None:
     one.joins(STRANGER)
     one.proving.clear()
     one.beat()
-    one.prove(*one.challenges[0], wants_slot=False)
+    one.prove(*one.challenges[0], wants_to_join=False)
     assert one.state.newcomers == {}
 
 
@@ -187,7 +187,7 @@ def filled_twice() -> Leading:
     one = Leading()
     for who in (SECOND_C, THIRD_C):
         one.ends(SECOND_C)
-        one.returns("c", life=int(who.incarnation[1:2]))
+        one.returns("c", life=int(who.instance_id[1:2]))
         one.until(Action.FILL)
         one.beat()
     one.falls_silent("c")
@@ -256,7 +256,8 @@ def test_a_newcomer_that_learns_that_it_was_a_member_is_dropped() -> None:
     ((_, challenge),) = one.challenges
     membership_position = MembershipPosition(True, 2, BEFORE_ITS_FILL)
     one.receive(
-        SECOND_C, ChallengeResponse(challenge.nonce, "c:6000", membership_position, wants_slot=True)
+        SECOND_C,
+        ChallengeResponse(challenge.nonce, "c:6000", membership_position, wants_to_join=True),
     )
     assert one.state.newcomers == {}
 
@@ -296,8 +297,8 @@ def test_an_answer_says_whether_the_server_wants_to_join(
         one.give(told)
     one.receive("b", Challenge(77))
     (answer,) = one.sent(ChallengeResponse)
-    wants_slot = not has_cluster and not isinstance(told, StopRequested)
-    assert answer == ChallengeResponse(77, "a:6000", one.state.membership_position, wants_slot)
+    wants_to_join = not has_cluster and not isinstance(told, StopRequested)
+    assert answer == ChallengeResponse(77, "a:6000", one.state.membership_position, wants_to_join)
     clusters = [m.cluster for m in one.last.messages if isinstance(m.message, ChallengeResponse)]
     assert clusters == [CLUSTER]
 

@@ -231,7 +231,7 @@ def test_votes_of_an_older_term_are_not_counted() -> None:
 
 @pytest.mark.parametrize("stranger", [identity("b", life=2), identity("z"), identity("a", life=2)])
 def test_votes_of_non_members_are_not_counted(stranger: ServerId) -> None:
-    """Another incarnation under a member's name is as much a stranger as an unknown name."""
+    """Another instance under a member's name is as much a stranger as an unknown name."""
     one = OneServer()
     one.pre_campaign()
     one.receive(stranger, RequestPreVoteResponse(1, one.state.ballot, True))

@@ -68,7 +68,7 @@ def test_a_refusal_of_the_log_in_the_same_term_confirms_leadership_all_the_same(
 
 
 def test_answers_of_non_members_confirm_no_read() -> None:
-    """Another incarnation of a member, or an unknown name, is no part of a quorum."""
+    """Another instance of a member, or an unknown name, is no part of a quorum."""
     one = Leading()
     one.read("r")
     one.acknowledge(identity("b", life=2))
@@ -163,8 +163,8 @@ def test_a_refused_read_has_its_reason(make, refusal: Refusal) -> None:
     assert one.last.reads == [ReadGrant("r", refusal)]
 
 
-def test_a_blank_server_refuses_reads() -> None:
+def test_an_empty_server_refuses_reads() -> None:
     """It knows nothing."""
     one = OneServer(has_cluster=False)
     one.read("r")
-    assert one.last.reads == [ReadGrant("r", Refusal.BLANK)]
+    assert one.last.reads == [ReadGrant("r", Refusal.EMPTY)]

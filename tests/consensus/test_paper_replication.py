@@ -190,7 +190,7 @@ def test_an_acknowledgement_is_counted_once_for_each_identity() -> None:
 
 @pytest.mark.parametrize("stranger", [identity("b", life=2), identity("z"), identity("a", life=2)])
 def test_acknowledgements_of_non_members_are_not_counted(stranger: ServerId) -> None:
-    """Another incarnation under a member's name holds nothing of what its predecessor held."""
+    """Another instance under a member's name holds nothing of what its predecessor held."""
     one, before = proposing()
     one.acknowledge(stranger)
     assert one.state.commit_index == before

@@ -8,20 +8,22 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftudp.consensus.quorum import is_quorum, quorum_size, quorum_value
-from raftudp.consensus.vocabulary import Membership, ServerId, Slot
+from raftudp.consensus.vocabulary import Member, Membership, ServerId
 from tests.consensus.one_server import SECOND_C, identity, membership_of
 
 NAMES = "abcdefg"
 
 
 @st.composite
-def memberships(draw: st.DrawFn, slots_maximum: int = 7) -> Membership:
-    """Slots of distinct names, each vacant or filled by one of three incarnations."""
-    names = draw(st.lists(st.sampled_from(NAMES), min_size=1, max_size=slots_maximum, unique=True))
+def memberships(draw: st.DrawFn, members_maximum: int = 7) -> Membership:
+    """Slots of distinct names, each vacant or filled by one of three instances."""
+    names = draw(
+        st.lists(st.sampled_from(NAMES), min_size=1, max_size=members_maximum, unique=True)
+    )
     lives = [draw(st.sampled_from([None, 1, 2, 3])) for _ in names]
     return Membership(
         tuple(
-            Slot(name, f"{name}:6000", identity(name, life).incarnation if life else None)
+            Member(name, f"{name}:6000", identity(name, life).instance_id if life else None)
             for name, life in zip(names, lives, strict=True)
         )
     )
@@ -30,21 +32,21 @@ def memberships(draw: st.DrawFn, slots_maximum: int = 7) -> Membership:
 @st.composite
 def adjacent(draw: st.DrawFn) -> tuple[Membership, Membership]:
     """Two memberships that differ by one slot: filled, vacated, added filled, or removed."""
-    before = draw(memberships(slots_maximum=6))
-    slots = list(before.slots)
-    place = draw(st.integers(0, len(slots)))
-    if place == len(slots):
-        unused = sorted(set(NAMES) - {slot.name for slot in slots})
+    before = draw(memberships(members_maximum=6))
+    members = list(before.members)
+    place = draw(st.integers(0, len(members)))
+    if place == len(members):
+        unused = sorted(set(NAMES) - {member.name for member in members})
         name = draw(st.sampled_from(unused))
-        slots.append(Slot(name, f"{name}:6000", identity(name, 1).incarnation))
-    elif slots[place].incarnation is None:
-        name = slots[place].name
-        slots[place] = slots[place]._replace(incarnation=identity(name, 9).incarnation)
-    elif draw(st.booleans()) or len(slots) == 1:
-        slots[place] = slots[place]._replace(incarnation=None)
+        members.append(Member(name, f"{name}:6000", identity(name, 1).instance_id))
+    elif members[place].instance_id is None:
+        name = members[place].name
+        members[place] = members[place]._replace(instance_id=identity(name, 9).instance_id)
+    elif draw(st.booleans()) or len(members) == 1:
+        members[place] = members[place]._replace(instance_id=None)
     else:
-        del slots[place]
-    return before, Membership(tuple(slots))
+        del members[place]
+    return before, Membership(tuple(members))
 
 
 def quorums(membership: Membership) -> list[frozenset[ServerId]]:
@@ -85,8 +87,8 @@ def test_a_slot_swapped_from_occupied_to_occupied_breaks_that_overlap() -> None:
     See raftudp/consensus/README.md#one-step-swap.
     """
     before = membership_of("abc")
-    swapped = before.slots[2]._replace(incarnation=SECOND_C.incarnation)
-    after = Membership((*before.slots[:2], swapped))
+    swapped = before.members[2]._replace(instance_id=SECOND_C.instance_id)
+    after = Membership((*before.members[:2], swapped))
     assert any(not one & other for one in quorums(before) for other in quorums(after))
 
 
@@ -94,7 +96,7 @@ def test_a_slot_swapped_from_occupied_to_occupied_breaks_that_overlap() -> None:
 def test_quorum_value_is_the_greatest_that_a_quorum_has_reached(
     membership: Membership, data: st.DataObject
 ) -> None:
-    """Those that are vacant, unknown, or of another incarnation count as absent."""
+    """Those that are vacant, unknown, or of another instance count as absent."""
     known = data.draw(
         st.dictionaries(
             st.builds(identity, st.sampled_from(NAMES), st.integers(1, 3)), st.integers(0, 9)
@@ -104,7 +106,7 @@ def test_quorum_value_is_the_greatest_that_a_quorum_has_reached(
     naive = max(
         value
         for value in range(10)
-        if value == 0 or sum(r >= value for r in reached) * 2 > len(membership.slots)
+        if value == 0 or sum(r >= value for r in reached) * 2 > len(membership.members)
     )
     assert quorum_value(membership, known, absent=0) == naive
 
@@ -114,5 +116,5 @@ def test_is_quorum_is_a_majority_of_all_slots(membership: Membership, data: st.D
     """Strangers among those who answered change nothing."""
     answered = data.draw(st.sets(st.builds(identity, st.sampled_from(NAMES), st.integers(1, 3))))
     counted = sum(1 for member in membership.identities() if member in answered)
-    assert is_quorum(membership, answered) == (counted * 2 > len(membership.slots))
-    assert quorum_size(membership) * 2 > len(membership.slots) >= quorum_size(membership) * 2 - 2
+    assert is_quorum(membership, answered) == (counted * 2 > len(membership.members))
+    assert quorum_size(membership) * 2 > len(membership.members) >= quorum_size(membership) * 2 - 2

@@ -22,7 +22,7 @@ from raftudp.consensus.messages import (
 from raftudp.consensus.recovered import RecoveredState
 from raftudp.consensus.rollback_detection import WITHHOLD_ELECTION_TIMEOUTS
 from raftudp.consensus.vocabulary import (
-    ANY_INCARNATION,
+    ANY_INSTANCE,
     NOTHING,
     NOTHING_SEEN,
     Entry,
@@ -60,9 +60,11 @@ class ResumedServer(OneServer):
 
     def ask(self) -> int:
         """The server sends its first discovery message. Returns its number."""
-        greetings = {addressed.message for addressed in self.give().messages}
-        (greeting,) = [each for each in greetings if isinstance(each, DiscoveryMessage)]
-        return greeting.nonce
+        discovery_messages = {addressed.message for addressed in self.give().messages}
+        (discovery_message,) = [
+            each for each in discovery_messages if isinstance(each, DiscoveryMessage)
+        ]
+        return discovery_message.nonce
 
     def hear(self, name: str, nonce: int, seen: ObservedState = NOTHING_SEEN) -> None:
         self.receive(name, DiscoveryResponse(None, "", False, False, nonce, seen))
@@ -109,7 +111,7 @@ def test_a_restarted_server_asks_all_servers_at_once() -> None:
     """By name, because it can't know the current instances."""
     one = ResumedServer()
     one.give()
-    assert set(one.receivers()) == {ServerId(name, ANY_INCARNATION) for name in "bc"}
+    assert set(one.receivers()) == {ServerId(name, ANY_INSTANCE) for name in "bc"}
 
 
 def test_a_restarted_server_without_answers_neither_votes_nor_campaigns() -> None:
@@ -186,7 +188,7 @@ def test_a_restarted_server_votes_in_the_end() -> None:
     one.ask()
     asked_us = one.now_us = 90_000_000
     one.receive(D, RequestVote(TERM + 1, 9, 9))
-    assert set(one.receivers(DiscoveryMessage)) >= {ServerId("d", ANY_INCARNATION)}
+    assert set(one.receivers(DiscoveryMessage)) >= {ServerId("d", ANY_INSTANCE)}
     timeout_us = WITHHOLD_ELECTION_TIMEOUTS * TIMEOUT_MS * 1_000
     one.now_us = asked_us + timeout_us - 1
     one.receive(D, RequestVote(TERM + 1, 9, 9))

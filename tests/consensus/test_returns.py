@@ -84,7 +84,7 @@ class Instance:
                 return False
             status = self.cluster.status(name)
             names = sorted(identity.name for identity in status.membership.identities())
-            if names != sorted(self.wanted) or len(status.membership.slots) != len(names):
+            if names != sorted(self.wanted) or len(status.membership.members) != len(names):
                 return False
             if not status.membership.is_filled_by(machine.identity):
                 return False
@@ -131,7 +131,7 @@ class Instance:
         for leader in self.leaders():
             self.cluster.step(leader, MemberAdditionRequested("allow", name))
             membership = self.cluster.status(leader).membership
-            is_out = membership.slot(name) is None and name in membership.dismissed
+            is_out = membership.member(name) is None and name in membership.dismissed
         if is_out:
             self.network.call_at(self.cluster.now_us + 300_000, lambda: self.allow(name))
 

@@ -316,7 +316,7 @@ def test_only_applied_entries_are_compacted() -> None:
 
 
 @pytest.mark.parametrize("names", ["abc", "abcde"])
-def test_a_leader_that_compacts_all_the_time_still_brings_a_blank_replica_up(names: str) -> None:
+def test_a_leader_that_compacts_all_the_time_still_brings_an_empty_replica_up(names: str) -> None:
     """And a change of leader in the middle begins anew, with the next leader's snapshot."""
     cluster = opened(names)
     for round_ in range(60):

@@ -25,11 +25,11 @@ NEXT_EPOCH = CLUSTER._replace(epoch=2, epoch_id=b"the second epoch")
 SAME_EPOCH_NUMBER = CLUSTER._replace(epoch_id=b"another-epoch---")
 OTHER_CLUSTER = NEXT_EPOCH._replace(cluster_id=b"another cluster!")
 ALL = membership_of("abc")
-OWN_SLOT = ALL.slots[0]
-SLOT_OF_ANOTHER_INSTANCE = OWN_SLOT._replace(incarnation=identity("a", life=2).incarnation)
+OWN_MEMBER = ALL.members[0]
+MEMBER_HAS_ANOTHER_INSTANCE = OWN_MEMBER._replace(instance_id=identity("a", life=2).instance_id)
 
 
-def blank() -> State:
+def empty() -> State:
     """A server that is bound to no cluster."""
     return OneServer(has_cluster=False).state
 
@@ -42,14 +42,14 @@ def follower() -> State:
 
 
 def learner() -> State:
-    """One that fills no slot of its latest membership."""
+    """One that is not a member of its latest membership."""
     one = OneServer()
     one.state.role = Role.LEARNER
     return one.state
 
 
 def vacated() -> State:
-    """A follower whose slot is filled by another incarnation since."""
+    """A follower whose slot is filled by another instance since."""
     state = OneServer().state
     state.log.append([membership_entry(1, "bcd")])
     return state
@@ -77,21 +77,21 @@ def leader() -> State:
 # A transition, its arguments between the state and the time, and the states in which it is illegal.
 ILLEGAL = [
     ("join_cluster", (CLUSTER, ALL), (follower, learner, pre_candidate, candidate, leader)),
-    ("join_cluster", (CLUSTER, membership_of("bc")), (blank,)),
+    ("join_cluster", (CLUSTER, membership_of("bc")), (empty,)),
     ("join_as_learner", (CLUSTER,), (follower, learner, candidate, leader)),
-    ("adopt_epoch", (NEXT_EPOCH, OWN_SLOT), (blank,)),
-    ("adopt_epoch", (SAME_EPOCH_NUMBER, OWN_SLOT), (follower, leader)),
-    ("adopt_epoch", (OTHER_CLUSTER, OWN_SLOT), (follower, leader)),
-    ("adopt_epoch", (NEXT_EPOCH, SLOT_OF_ANOTHER_INSTANCE), (follower, leader)),
+    ("adopt_epoch", (NEXT_EPOCH, OWN_MEMBER), (empty,)),
+    ("adopt_epoch", (SAME_EPOCH_NUMBER, OWN_MEMBER), (follower, leader)),
+    ("adopt_epoch", (OTHER_CLUSTER, OWN_MEMBER), (follower, leader)),
+    ("adopt_epoch", (NEXT_EPOCH, MEMBER_HAS_ANOTHER_INSTANCE), (follower, leader)),
     ("update_term", (2,), (follower, candidate, leader)),  # their current term
-    ("update_term", (9,), (blank,)),
-    ("become_follower", (), (blank,)),
-    ("recognise_leader", (identity("b"),), (blank, leader)),
-    ("give_up_leader", (), (blank, follower, pre_candidate, candidate, leader)),
-    ("become_pre_candidate", (), (blank, learner, leader, vacated)),
-    ("become_candidate", (), (blank, learner, candidate, leader, vacated)),
-    ("become_leader", (), (blank, follower, learner, pre_candidate, leader)),
-    ("grant_vote", (identity("b"),), (blank, follower, candidate, leader)),
+    ("update_term", (9,), (empty,)),
+    ("become_follower", (), (empty,)),
+    ("recognise_leader", (identity("b"),), (empty, leader)),
+    ("give_up_leader", (), (empty, follower, pre_candidate, candidate, leader)),
+    ("become_pre_candidate", (), (empty, learner, leader, vacated)),
+    ("become_candidate", (), (empty, learner, candidate, leader, vacated)),
+    ("become_leader", (), (empty, follower, learner, pre_candidate, leader)),
+    ("grant_vote", (identity("b"),), (empty, follower, candidate, leader)),
 ]
 
 
@@ -156,7 +156,7 @@ def test_a_recovery_makes_any_initialised_server_a_follower_of_a_new_term(
     """With its whole log, a membership of its one slot, no vote and no leader."""
     state = make()
     term, entries = state.current_term, state.log.between(1, state.log.last_index)
-    transitions.adopt_epoch(state, NEXT_EPOCH, OWN_SLOT, 0)
+    transitions.adopt_epoch(state, NEXT_EPOCH, OWN_MEMBER, 0)
     alone = membership_entry(term + 1, "a")
     assert state.log.between(1, state.log.last_index) == [*entries, alone]
     assert (state.role, state.cluster, state.is_open) == (Role.FOLLOWER, NEXT_EPOCH, False)
@@ -171,7 +171,7 @@ def test_a_follower_without_a_slot_is_a_learner_and_a_learner_with_one_a_followe
     state.log.truncate_after(state.log.last_index - 1)
     transitions.refresh_role(state)
     assert state.role is Role.FOLLOWER
-    for make, role in ((candidate, Role.CANDIDATE), (leader, Role.LEADER), (blank, Role.BLANK)):
+    for make, role in ((candidate, Role.CANDIDATE), (leader, Role.LEADER), (empty, Role.EMPTY)):
         state = make()
         transitions.refresh_role(state)
         assert state.role is role

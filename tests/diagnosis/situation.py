@@ -36,7 +36,7 @@ class Situation(FakeCluster):
         self.servers = {f"ss-{n}": _words(one.split(",")) for n, one in enumerate(servers.split())}
         super().__init__(
             leader=next(iter(self.having("leader")), ""),
-            membership=Membership(MEMBERSHIP.slots[: int(options.get("members", 3))]),
+            membership=Membership(MEMBERSHIP.members[: int(options.get("members", 3))]),
             cluster_id=CLUSTER.cluster_id if "used" in options else None,
         )
         self.addresses = {name: ADDRESSES[name] for name in self.servers}
@@ -72,7 +72,7 @@ class Situation(FakeCluster):
             raise FoundingError("The marker file is damaged.")
         if not state.startswith("recover"):
             return MarkerContent(MarkerState[state.upper()], CLUSTER, MEMBERSHIP)
-        survivor = Membership((MEMBERSHIP.slot(self.options.get("from", "ss-0")),))
+        survivor = Membership((MEMBERSHIP.member(self.options.get("from", "ss-0")),))
         return MarkerContent(MarkerState[state.upper()], CLUSTER._replace(epoch=2), survivor)
 
     def __str__(self) -> str:
@@ -99,7 +99,7 @@ class Situation(FakeCluster):
         if "empty" not in words:
             return answer
         answer = answer._replace(role="blank", state=words["empty"] or "returning", cluster=None)
-        return answer._replace(incarnation=b"\xff" * 16, membership=Membership(()))
+        return answer._replace(instance_id=b"\xff" * 16, membership=Membership(()))
 
     def ask_status(self, servers: Iterable[str], **_: object) -> dict[str, Reported | NoAnswer]:
         found = dict.fromkeys(servers, NoAnswer("no answer", "silent"))

@@ -34,7 +34,7 @@ def test_a_marker_that_was_not_read_yet_may_record_a_cluster() -> None:
     reads = []
     watch = MarkerWatch(SimpleNamespace(read=lambda: None), int, reads.append)
     watch.check(Telemetry("ss-0"), None)
-    judge, empty = OwnStateJudge(SITE, watch, int, list), ALONE._replace(is_everyone_blank=True)
+    judge, empty = OwnStateJudge(SITE, watch, int, list), ALONE._replace(is_everyone_empty=True)
     assert judge("unformed", empty).command is None
     reads[0]()
     assert judge("unformed", empty).command.startswith("raftudp init ")

@@ -58,7 +58,7 @@ def error_of(situation: Situation) -> str:
                 Source(server.address, ServerId(name, b""), b"", answer.cluster), server, 0
             )
             roster.note_names(answer.membership)
-            usual = "not-open" if situation.leader else "not-leader" if answer.cluster else "blank"
+            usual = "not-open" if situation.leader else "not-leader" if answer.cluster else "empty"
             reason = answer.state if answer.state in {"quorum-lost", "total-loss"} else usual
             refusal = RefusalReason[reason.upper().replace("-", "_")]
             roster.note_refusal(server, refusal, answer.leader)
@@ -72,8 +72,8 @@ def readiness_of(situation: Situation) -> str:
     if (own := answers["ss-0"]) is None:
         return ""
     status = LEADER._replace(
-        identity=ServerId(own.name, own.incarnation),
-        is_everyone_blank=all(one and one.cluster is None for one in answers.values()),
+        identity=ServerId(own.name, own.instance_id),
+        is_everyone_empty=all(one and one.cluster is None for one in answers.values()),
         **{key: getattr(own, key) for key in {*own._fields} & {*LEADER._fields} - {"leader"}},
     )
     marker = MarkerWatch(situation, lambda: 0, lambda read: read())

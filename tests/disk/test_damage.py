@@ -288,7 +288,7 @@ def test_a_server_resumes_with_everything_or_not_at_all(mixture: list[Change]) -
     recovery.log.close()
     assert kept_of(reopen(files)) == came_back
     if recovery.instance is not None:
-        peers = tuple((slot.name, slot.address) for slot in MEMBERSHIP.slots)
+        peers = tuple((member.name, member.address) for member in MEMBERSHIP.members)
         configuration = ServerConfiguration(ME, peers, 944)
         server = Server(configuration, random.Random(1), 0, recovery.instance.state)
         server.step([], server.next_deadline())

@@ -48,7 +48,7 @@ def test_it_says_what_is_there_and_changes_nothing(directory: Path) -> None:
     done = inspect(directory)
     assert done.exit_code == 0
     for expected in (
-        ME.incarnation.hex(),
+        ME.instance_id.hex(),
         "up to 7, feature level 0",
         "continues with this data",
         "log-000000000001",

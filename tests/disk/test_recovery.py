@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.vocabulary import Cluster, Entry, EntryKind, HardState, Membership, Slot
+from raftudp.consensus.vocabulary import Cluster, Entry, EntryKind, HardState, Member, Membership
 from raftudp.disk.disk_log import DiskLog, set_aside
 from raftudp.disk.log_file import Segment, segment_name
 from raftudp.disk.log_records import Record, writing_of
@@ -241,7 +241,7 @@ def test_a_new_epoch_is_there_with_its_membership_or_not_at_all() -> None:
     """
     files, log = begun()
     epoch = CLUSTER._replace(epoch=2)
-    alone = Entry(2, EntryKind.MEMBERSHIP, Membership(MEMBERSHIP.slots[:1]))
+    alone = Entry(2, EntryKind.MEMBERSHIP, Membership(MEMBERSHIP.members[:1]))
     before = [*creation().entries, command(1, bytes(350))]
     adopted = Outputs(
         joined_cluster=epoch, hard_state=HardState(3, ME), first_index=3, entries=[alone]
@@ -333,20 +333,20 @@ def test_a_crash_during_a_start_changes_nothing() -> None:
 def test_it_is_known_whether_this_instance_was_a_member() -> None:
     """From a membership in the log, and after a snapshot from the headers of the segments."""
     files, log = begun()
-    without = Membership((Slot("ss-1", "h-1:6000", OTHER.incarnation),))
+    without = Membership((Member("ss-1", "h-1:6000", OTHER.instance_id),))
     leaving = Entry(1, EntryKind.MEMBERSHIP, without)
     write(log, Outputs(first_index=2, entries=[leaving]))
     grow(log, 3, 12)
     for _ in range(2):
         life = reopen(files).instance
-        assert life is not None and life.state.has_filled_slot
+        assert life is not None and life.state.was_member
     learner = MemoryFiles()
     log = reopen(learner).log
     log.begin(ME)
     write(log, Outputs(joined_cluster=CLUSTER, hard_state=HardState(1, None)))
     write(log, Outputs(first_index=1, entries=[leaving]))
     life = reopen(learner).instance
-    assert life is not None and not life.state.has_filled_slot
+    assert life is not None and not life.state.was_member
 
 
 def test_a_process_that_ended_before_its_first_batch_left_nothing() -> None:
@@ -377,7 +377,7 @@ def test_segments_of_another_instance_or_cluster_are_damage() -> None:
     one, log = begun()
     grow(log, 2, 12)
     for identity, cluster in (
-        (ME._replace(incarnation=b"another-life...."), CLUSTER),
+        (ME._replace(instance_id=b"another-life...."), CLUSTER),
         (ME, Cluster(b"another-cluster!", 1, b"the-first-epoch!")),
     ):
         other = MemoryFiles()
@@ -412,10 +412,10 @@ def test_the_next_instance_starts_empty() -> None:
     log.set_aside()
     assert logs(files) == [] and len(files.aside) == 1
     assert reopen(files).instance is None
-    log.begin(ME._replace(incarnation=b"the-second-life."))
+    log.begin(ME._replace(instance_id=b"the-second-life."))
     write(log, creation())
     life = reopen(files).instance
-    assert life is not None and life.identity.incarnation == b"the-second-life."
+    assert life is not None and life.identity.instance_id == b"the-second-life."
 
 
 def test_a_wrong_length_does_not_make_a_record_look_torn() -> None:

@@ -14,9 +14,9 @@ from raftudp.consensus.vocabulary import (
     EntryKind,
     HardState,
     Index,
+    Member,
     Membership,
     ServerId,
-    Slot,
     SnapshotHead,
     Term,
 )
@@ -36,8 +36,8 @@ OTHER = ServerId("ss-1", b"of-somebody-else")
 CLUSTER = Cluster(b"the-one-cluster!", 1, b"the-first-epoch!")
 MEMBERSHIP = Membership(
     (
-        Slot("ss-0", "h-0:6000", ME.incarnation),
-        Slot("ss-1", "h-1:6000", OTHER.incarnation),
+        Member("ss-0", "h-0:6000", ME.instance_id),
+        Member("ss-1", "h-1:6000", OTHER.instance_id),
     )
 )
 KEY, VALUE = b"key", b"value"

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.consensus.vocabulary import Membership, Slot, SnapshotHead
+from raftudp.consensus.vocabulary import Member, Membership, SnapshotHead
 from raftudp.encoding import cbor
 from raftudp.encoding import snapshots as module
 from raftudp.encoding.snapshots import FORMAT_VERSION, SnapshotDecoder, SnapshotEncoder
@@ -43,7 +43,7 @@ from tests.wire import strategies
 
 INDEX = 1_000
 CLIENT = b"c" * 16
-MEMBERSHIP = Membership((Slot("ss-0", "host:1", CLIENT),), ("ss-9",))
+MEMBERSHIP = Membership((Member("ss-0", "host:1", CLIENT),), ("ss-9",))
 HEAD = SnapshotHead(INDEX, 7, MEMBERSHIP, 3, 2, None)
 NO_PARTS = PartsSlice(0, 0, b"")
 

@@ -31,7 +31,7 @@ NON_MEMBERS: Final = [
     identity("z"),
     identity("b", 2),
     identity("a", 2),
-    ServerId("b", ME.incarnation),
+    ServerId("b", ME.instance_id),
 ]
 """An unknown server, other instances of known servers, and a server that uses this one's instance
 ID.

@@ -106,7 +106,7 @@ class FalseRequests:
             [
                 w.Stop(),
                 w.Transfer(self._random.choice(["", "ss-0", "ss-1", "nobody"])),
-                w.FoundCluster(cluster, self.membership),
+                w.CreateCluster(cluster, self.membership),
                 w.OpenCluster(cluster),
             ]
         )

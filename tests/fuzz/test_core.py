@@ -24,7 +24,7 @@ from raftudp.consensus import invariants
 from raftudp.consensus.inputs import TransferRequested
 from raftudp.consensus.messages import DiscoveryMessage, Message, RequestPreVoteResponse
 from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import ANY_INCARNATION, Cluster, Role, ServerId
+from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, Role, ServerId
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER
 from tests.consensus.one_server import OneServer, identity
 from tests.fuzz import false_messages
@@ -100,7 +100,7 @@ def send_false_messages(
             message = message_for(server.state)
             receiver, cluster = server.identity, server.state.cluster or CLUSTER
             if isinstance(message, DiscoveryMessage):
-                receiver = receiver._replace(incarnation=ANY_INCARNATION)
+                receiver = receiver._replace(instance_id=ANY_INSTANCE)
             sender = random.choice(senders)
             server.receive(sender, message, receiver=receiver, cluster=cluster)
         else:

@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftudp.consensus.messages import DiscoveryMessage
-from raftudp.consensus.vocabulary import ANY_INCARNATION, ServerId
+from raftudp.consensus.vocabulary import ANY_INSTANCE, ServerId
 from raftudp.limits import DATAGRAM_BYTES_MAXIMUM
 from raftudp.network.addresses import AddressBook
 from raftudp.network.udp import Datagram, UdpSocket
@@ -47,7 +47,7 @@ class ReplicaAccess:
         self._encryptor = DatagramEncryptor(KEYS, ATTACKER)
         self._decryptor = DatagramDecryptor(KEYS)
         book = AddressBook(node.identity.name, lambda host, port: [(host, port)])
-        book.learn([(slot.name, slot.address) for slot in cluster.membership.slots], 0)
+        book.learn([(member.name, member.address) for member in cluster.membership.members], 0)
         socket = cast("UdpSocket", self)
         self.mailroom = DatagramTransport(node.process, KEYS, socket, book)
         self.mailroom.take_identity(node.identity)
@@ -90,7 +90,7 @@ class ReplicaAccess:
         message = self.false_messages.anything_but_append_entries(state)
         receiver = self.node.identity
         if isinstance(message, DiscoveryMessage):
-            receiver = receiver._replace(incarnation=ANY_INCARNATION)
+            receiver = receiver._replace(instance_id=ANY_INSTANCE)
         nodes = [node.identity for node in self.replicas.nodes.values()]
         sender = self._random.choice([*nodes, ServerId("stranger", b"s" * 16)])
         body = encode_message(message)
@@ -112,7 +112,7 @@ class ReplicaAccess:
 
     def _seal_request(self, body: bytes) -> bytes:
         me, name = ServerId("", ATTACKER), self._random.choice(["", self.node.identity.name])
-        receiver = ServerId(name, ANY_INCARNATION)
+        receiver = ServerId(name, ANY_INSTANCE)
         return self._encryptor.encrypt(Kind.REQUEST, me, receiver, None, body)
 
 

@@ -26,8 +26,8 @@ def is_voter(seen: dict[str, StatusAnswer], name: str) -> bool:
     leader, answer = leader_of(seen), seen.get(name)
     if leader is None or answer is None or answer.state != "ready":
         return False
-    slot = leader.membership.slot(name)
-    return slot is not None and slot.incarnation == answer.incarnation
+    member = leader.membership.member(name)
+    return member is not None and member.instance_id == answer.instance_id
 
 
 def wait_for(
@@ -50,7 +50,7 @@ def wait_for_voters(
 
     def all_are(seen: dict[str, StatusAnswer]) -> bool:
         return all(is_voter(seen, name) for name in names) and not any(
-            seen[name].incarnation in not_as for name in names
+            seen[name].instance_id in not_as for name in names
         )
 
     return wait_for(client, f"{', '.join(names)} as voters", all_are)

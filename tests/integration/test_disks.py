@@ -52,7 +52,7 @@ def has(client: Client, count: int) -> bool:
     return all(client.get(f"key-{n}").value == b"value-%d" % n for n in range(count))
 
 
-def incarnations(run: RealCluster) -> dict[str, str]:
+def instance_ids(run: RealCluster) -> dict[str, str]:
     """The instance ID that each replica logged last."""
     return {name: run.lines(name, "incarnation")[-1]["incarnation_whole"] for name in NAMES}
 
@@ -133,7 +133,7 @@ def test_a_whole_cluster_comes_back_by_itself_as_it_was(tmp_path: Path) -> None:
     """
     with cluster(tmp_path) as run, run.client(timeout=TIMEOUT_S) as client:
         write(client, 0, 20)
-        before = incarnations(run)
+        before = instance_ids(run)
         for rounds in range(1, 3):
             for name in NAMES:
                 run.kill(name)
@@ -141,7 +141,7 @@ def test_a_whole_cluster_comes_back_by_itself_as_it_was(tmp_path: Path) -> None:
                 run.start(name)
             assert has(client, 20 * rounds)
             write(client, 20 * rounds, 20)
-        assert incarnations(run) == before
+        assert instance_ids(run) == before
         reports = [report.answer for report in client.status()]
         assert {answer.durability for answer in reports if answer is not None} == {"disk"}
 
@@ -150,18 +150,18 @@ def test_some_have_disks_and_some_have_not(tmp_path: Path) -> None:
     """All replicas are killed. Those with disks restart, and the one without a disk joins again."""
     with cluster(tmp_path, ["ss-0", "ss-1"]) as run, run.client(timeout=TIMEOUT_S) as client:
         write(client, 0, 20)
-        before = incarnations(run)
+        before = instance_ids(run)
         for name in NAMES:
             run.kill(name)
         for name in NAMES:
             run.start(name)
         assert has(client, 20)
         wait_until_ready(client)
-        after = incarnations(run)
+        after = instance_ids(run)
         assert [name for name in NAMES if after[name] != before[name]] == ["ss-2"]
 
 
-def test_damage_becomes_a_blank_return(tmp_path: Path) -> None:
+def test_damage_becomes_an_empty_return(tmp_path: Path) -> None:
     """One byte in the middle of the log is changed.
 
     The data is set aside, this is logged, and the replica gets all data from the cluster.
@@ -170,7 +170,7 @@ def test_damage_becomes_a_blank_return(tmp_path: Path) -> None:
         write(client, 0, 20)
         leader = run.leader(client)
         victim = next(name for name in NAMES if name != leader)
-        before = incarnations(run)
+        before = instance_ids(run)
         directory = disks(tmp_path)[victim]
         wait_until_stored(directory, 19)
         write(client, 20, 1)  # damage in the last write would count as an interrupted write
@@ -186,7 +186,7 @@ def test_damage_becomes_a_blank_return(tmp_path: Path) -> None:
         aside = directory / str(told["set_aside"])
         assert bytes(data) == (aside / segment.name).read_bytes()
         wait_until_ready(client)
-        assert incarnations(run)[victim] != before[victim]
+        assert instance_ids(run)[victim] != before[victim]
         assert has(client, 20)
         run.kill(victim)
         run.start(victim)
@@ -211,7 +211,7 @@ def test_a_directory_that_was_put_back_is_found_out(tmp_path: Path) -> None:
         for number in range(5, 20):
             write(client, number, 1)
             wait_until_stored(directory, number)
-        before = incarnations(run)
+        before = instance_ids(run)
         run.kill(victim)
         shutil.rmtree(directory)
         copy.rename(directory)
@@ -222,7 +222,7 @@ def test_a_directory_that_was_put_back_is_found_out(tmp_path: Path) -> None:
             "it lost entries that it had acknowledged",
         }
         wait_until_ready(client)
-        assert incarnations(run)[victim] != before[victim]
+        assert instance_ids(run)[victim] != before[victim]
         assert has(client, 20)
 
 
@@ -273,7 +273,7 @@ def test_snapshots_are_saved_and_installed_and_survive(tmp_path: Path) -> None:
     directories = disks(tmp_path)
     run = RealCluster(tmp_path, 3, options=STABLE_LEADER, disks=directories)
     with run, run.client(timeout=TIMEOUT_S) as client:
-        before = incarnations(run)
+        before = instance_ids(run)
         leader = run.leader(client)
         away = next(name for name in NAMES if name != leader)
         run.kill(away)
@@ -294,7 +294,7 @@ def test_snapshots_are_saved_and_installed_and_survive(tmp_path: Path) -> None:
         assert has(client, 5)
         for number in range(141, 150):
             assert client.get(f"large-{number % 9}").value == b"%d " % number * 200_000
-        assert incarnations(run) == before
+        assert instance_ids(run) == before
 
 
 # ---- failing disks
@@ -316,7 +316,7 @@ def test_a_replica_whose_disk_fails_ends_and_loses_nothing(
     run.environment = failing.environment
     with run, run.client(timeout=TIMEOUT_S) as client:
         write(client, 0, 10)
-        before = incarnations(run)
+        before = instance_ids(run)
         leader = run.leader(client)
         for name in NAMES:
             if name != leader:
@@ -338,7 +338,7 @@ def test_a_replica_whose_disk_fails_ends_and_loses_nothing(
         run.start(leader)
         wait_until_ready(client)
         assert has(client, 20)
-        assert incarnations(run) == before
+        assert instance_ids(run) == before
 
 
 @pytest.mark.skipif(why_no_small_file_system() is not None, reason=str(why_no_small_file_system()))
@@ -353,7 +353,7 @@ def test_a_disk_that_fills_ends_its_replica_alone(tmp_path: Path) -> None:
         directories["ss-1"] = small / "data"
         run = RealCluster(tmp_path, 3, disks=directories)
         with run, run.client(timeout=TIMEOUT_S) as client:
-            before = incarnations(run)
+            before = instance_ids(run)
             for number in range(400):
                 client.put(f"large-{number % 7}", bytes(150_000))
                 if run.process("ss-1").poll() is not None:
@@ -367,7 +367,7 @@ def test_a_disk_that_fills_ends_its_replica_alone(tmp_path: Path) -> None:
             run.start("ss-1")
             wait_until_ready(client)
             assert "Traceback" not in run.log("ss-1")
-            assert incarnations(run) == before
+            assert instance_ids(run) == before
 
 
 def test_a_directory_that_vanishes_ends_its_replica(tmp_path: Path) -> None:
@@ -498,7 +498,7 @@ def test_an_older_epoch_on_a_disk_is_set_aside(tmp_path: Path) -> None:
     """
     with cluster(tmp_path) as run, run.client(timeout=TIMEOUT_S) as client:
         write(client, 0, 5)
-        before = incarnations(run)
+        before = instance_ids(run)
         for name in NAMES:
             run.kill(name)
         marker = json.loads(run.marker_file.read_text())

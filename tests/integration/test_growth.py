@@ -25,7 +25,7 @@ LEAVING = ("--stop-timeout", str(STOP_TIMEOUT_S), "--on-stop", "leave")
 def members(seen: dict[str, StatusAnswer]) -> set[str]:
     """The names of the members, according to the leader."""
     leader = leader_of(seen)
-    return set() if leader is None else {slot.name for slot in leader.membership.slots}
+    return set() if leader is None else {member.name for member in leader.membership.members}
 
 
 def wait_for_members(client: Client, *names: str) -> None:

@@ -17,7 +17,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from raftudp.consensus.messages import AppendEntries, RequestVote
-from raftudp.consensus.vocabulary import ANY_INCARNATION, Cluster, ServerId
+from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.limits import DATAGRAM_BYTES_MAXIMUM
 from raftudp.wire.client_messages import Hello, StatusAnswer
 from raftudp.wire.codec import encode_message, encode_request
@@ -56,7 +56,7 @@ class Attacker:
         host, _, port = cluster.addresses[leader.name].rpartition(":")
         self._address = (host, int(port))
         self._random = random.Random(int.from_bytes(os.urandom(4)))
-        self._victim = ServerId(leader.name, leader.incarnation)
+        self._victim = ServerId(leader.name, leader.instance_id)
         self._others = others
         self._cluster = leader.cluster
         keys = KeyRing.parse(cluster.key_file.read_text())
@@ -121,7 +121,7 @@ class Attacker:
         return question
 
     def _request(self, body: bytes) -> bytes:
-        me, anybody = ServerId("", self._process), ServerId("", ANY_INCARNATION)
+        me, anybody = ServerId("", self._process), ServerId("", ANY_INSTANCE)
         return self._encryptor.encrypt(Kind.REQUEST, me, anybody, None, body)
 
     def _mail(
@@ -171,7 +171,7 @@ class Attacker:
         another = self._random.randbytes(16)
         for receiver in (
             ServerId(self._victim.name, another),
-            ServerId("another", self._victim.incarnation),
+            ServerId("another", self._victim.instance_id),
         ):
             addressed = self._mail(receiver, self._cluster, self._encryptor)
             yield Refused(addressed, "misaddressed")
@@ -204,9 +204,9 @@ def test_hostile_datagrams_cost_a_counter_each(
         name = cluster.leader(client)
         before = status(client.status(), name)
         others = [
-            ServerId(slot.name, slot.incarnation)
-            for slot in before.membership.slots
-            if slot.name != name and slot.incarnation is not None
+            ServerId(member.name, member.instance_id)
+            for member in before.membership.members
+            if member.name != name and member.instance_id is not None
         ]
         attacker = Attacker(cluster, before, others)
         try:
@@ -251,7 +251,7 @@ def facts(answer: StatusAnswer) -> tuple[object, ...]:
 
     Role and term are left out, because a busy machine can cause an election at any time.
     """
-    return (answer.incarnation, answer.cluster, answer.membership)
+    return (answer.instance_id, answer.cluster, answer.membership)
 
 
 def resident_kb(pid: int) -> int:

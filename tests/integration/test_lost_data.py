@@ -48,7 +48,7 @@ def cluster_id(cluster: RealCluster) -> str:
     return content.cluster.cluster_id.hex()
 
 
-def return_blank(cluster: RealCluster, *names: str) -> None:
+def return_empty(cluster: RealCluster, *names: str) -> None:
     """Kill and restart all of these at once. They lose their data."""
     for name in names:
         cluster.kill(name)
@@ -120,16 +120,16 @@ def test_two_of_three_replicas_lose_their_data(whose: str, tmp_path: Path) -> No
         in_order = [leader, *followers] if by_hand else [followers[0], leader, followers[1]]
         survivor, *victims = in_order
         held_by(client, survivor, before[leader].commit_index)
-        return_blank(cluster, *victims)
+        return_empty(cluster, *victims)
         lost = dict.fromkeys(cluster.names, "quorum-lost")
         wait_for(client, "quorum lost", lambda seen: states(seen) == lost)
         check_refused(cluster, client, survivor)
         recover = recover_by_hand if by_hand else recover_by_script
         recover(cluster, survivor)
-        gone = tuple(before[name].incarnation for name in victims)
+        gone = tuple(before[name].instance_id for name in victims)
         after = wait_for_voters(client, *cluster.names, not_as=gone)
         assert {one.cluster.epoch for one in after.values() if one.cluster} == {2}
-        assert after[survivor].incarnation == before[survivor].incarnation
+        assert after[survivor].instance_id == before[survivor].instance_id
         assert client.put("b", "2").revision > before[survivor].commit_index
         assert [item.key for item in client.list()] == [b"a", b"b"]
         assert (client.epoch, epochs) == (2, [2])
@@ -170,7 +170,7 @@ def test_a_paused_leader_of_the_old_epoch(tmp_path: Path) -> None:
             recover_by_script(cluster, survivor, "--gone", straggler)
             with pytest.raises(OutcomeUnknown):
                 pending.result(LONG_S)
-            gone = (before[victim].incarnation, before[straggler].incarnation)
+            gone = (before[victim].instance_id, before[straggler].instance_id)
             wait_for_voters(client, survivor, victim, not_as=gone)
             client.put("a", "2")
             assert (client.epoch, epochs) == (2, [2])
@@ -199,7 +199,7 @@ def test_total_loss(tmp_path: Path) -> None:
         watching(cluster, timeout_s=TIMEOUT_S / 2) as (client, epochs),
     ):
         lost_id = cluster_id(cluster)
-        return_blank(cluster, *cluster.names)
+        return_empty(cluster, *cluster.names)
         lost = dict.fromkeys(cluster.names, "total-loss")
         wait_for(client, "total loss", lambda seen: states(seen) == lost)
         with pytest.raises(NotDone, match="Total loss"):

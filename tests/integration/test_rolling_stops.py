@@ -40,12 +40,12 @@ def first_known_voter_s(cluster: RealCluster, name: str) -> float:
     The leader knows it first. A replica with the leader's permission may end a millisecond before
     the new voter itself knows.
     """
-    incarnation = cluster.lines(name, "incarnation")[-1]["incarnation"]
+    instance_id = cluster.lines(name, "incarnation")[-1]["incarnation"]
     known = [
         time_s(line)
         for member in cluster.names
         for line in cluster.lines(member, "membership_in_force")
-        if line["slots"].get(name) == incarnation
+        if line["slots"].get(name) == instance_id
     ]
     assert known, f"{name} is no voter yet"
     return min(known)
@@ -82,7 +82,7 @@ def test_two_of_three_at_once(whose: str, tmp_path: Path) -> None:
             assert first_known_voter_s(cluster, first) <= time_s(stopped)
             writers.wait_for_more(50, TIMEOUT_S)
             cluster.start(second)
-            gone = tuple(before[name].incarnation for name in leaving)
+            gone = tuple(before[name].instance_id for name in leaving)
             wait_for_voters(client, *cluster.names, not_as=gone)
         check_nothing_lost(client, writers)
         assert not any(told.unknown or told.not_done for told in writers.told)

@@ -11,7 +11,7 @@ import pytest
 
 from raftudp import Client, Dump, NotDone
 from raftudp.consensus.messages import AppendEntries
-from raftudp.consensus.vocabulary import Entry, EntryKind, Membership, Slot, SnapshotHead
+from raftudp.consensus.vocabulary import Entry, EntryKind, Member, Membership, SnapshotHead
 from raftudp.disk.files import RealFiles
 from raftudp.disk.manifest import Manifest, read_manifest, write_manifest
 from raftudp.encoding.snapshots import SnapshotEncoder
@@ -125,7 +125,7 @@ def test_the_released_version_reads_nothing_behind_a_feature_level(tmp_path: Pat
     source = released_source(tmp_path)
     entries = (Entry(1, EntryKind.LEVEL, 1), Entry(1, EntryKind.COMMAND, b"transaction"))
     message = encode_message(AppendEntries(1, 1, 1, 1, 1, entries))
-    membership = Membership((Slot("ss-0", "host:1", b"i" * 16),))
+    membership = Membership((Member("ss-0", "host:1", b"i" * 16),))
     snapshot = SnapshotEncoder().head(SnapshotHead(9, 1, membership, 1, 1, None, 1))
     files = RealFiles(tmp_path / "data")
     (tmp_path / "data").mkdir()

@@ -23,7 +23,7 @@ from tests.integration.up_process import (
 )
 
 
-def wait_for_founding(process: subprocess.Popen[str]) -> list[int]:
+def wait_for_creation(process: subprocess.Popen[str]) -> list[int]:
     """Read the output until the cluster was created. Returns the processes of the replicas."""
     assert process.stderr is not None
     for line in process.stderr:
@@ -76,7 +76,7 @@ def test_commands_of_the_command_line_as_json(tmp_path: Path) -> None:
     assert [found["name"] for found in objects[2:]] == ["ss-0", "ss-1", "ss-2"]
 
 
-def test_a_stopped_replica_is_started_blank(tmp_path: Path) -> None:
+def test_a_stopped_replica_is_started_empty(tmp_path: Path) -> None:
     """`stop` ends a real process, and the others continue. `start` restarts it without data."""
     commands = "submit write a 1\nstop ss-0\nstatus ss-0\nstart ss-0\nsubmit read a\nstop ss-0\n"
     done = run_up(tmp_path, "--json", commands=commands)
@@ -97,7 +97,7 @@ def test_a_signal_ends_everything(
 ) -> None:
     """Ctrl-C, SIGTERM and SIGHUP leave no process and no file. The exit status is 0."""
     with started_up(tmp_path, *options) as process:
-        replicas = wait_for_founding(process)
+        replicas = wait_for_creation(process)
         if not options:
             run_one_command(process)
         process.send_signal(number)
@@ -125,7 +125,7 @@ def test_a_signal_at_the_start_ends_everything(
 def test_end_of_input_ends_everything(tmp_path: Path) -> None:
     """The same applies to a closed pipe."""
     with started_up(tmp_path) as process:
-        replicas = wait_for_founding(process)
+        replicas = wait_for_creation(process)
         assert process.stdin is not None
         process.stdin.close()
         assert process.wait(DEADLINE_S) == 0
@@ -139,14 +139,14 @@ def test_kill_9_leaves_no_replica_and_its_files_not_for_long(tmp_path: Path) -> 
     The next run removes the files of a killed one, but not those of a running one.
     """
     with started_up(tmp_path, "--no-shell") as process:
-        replicas = wait_for_founding(process)
+        replicas = wait_for_creation(process)
         os.kill(replicas[0], signal.SIGSTOP)
         process.kill()
         process.wait(DEADLINE_S)
     assert wait_until_gone(replicas) == []
     (left,) = files_left(tmp_path)
     with started_up(tmp_path, "--no-shell") as other:
-        wait_for_founding(other)
+        wait_for_creation(other)
         (in_use,) = files_left(tmp_path)
         done = run_up(tmp_path)
         assert (done.returncode, done.stdout) == (0, "")
@@ -159,7 +159,7 @@ def test_kill_9_leaves_no_replica_and_its_files_not_for_long(tmp_path: Path) -> 
 def test_a_replica_that_died_is_told_and_its_log_kept(tmp_path: Path) -> None:
     """The log of a crashed replica is kept, so that it can be read."""
     with started_up(tmp_path) as process:
-        replicas = wait_for_founding(process)
+        replicas = wait_for_creation(process)
         os.kill(replicas[0], signal.SIGKILL)
         assert wait_until_gone(replicas[:1]) == []
         out, err = process.communicate("submit write a 1\n", timeout=DEADLINE_S)

@@ -32,7 +32,7 @@ def run(directory: Path, *commands: str, options: tuple[str, ...] = ()) -> list[
     return [json.loads(line) for line in done.stdout.splitlines()]
 
 
-def incarnations(answers: list[dict[str, Any]]) -> dict[str, str]:
+def instance_ids(answers: list[dict[str, Any]]) -> dict[str, str]:
     """The instance IDs that `status` shows."""
     return {answer["name"]: answer["incarnation"] for answer in answers if "incarnation" in answer}
 
@@ -43,8 +43,8 @@ def test_the_same_cluster_comes_back_at_other_ports(tmp_path: Path) -> None:
     assert stat.S_IMODE((tmp_path / "data" / "key").stat().st_mode) == 0o600
     found, _, *second = run(tmp_path, "submit read a", "submit write b 2", "status")
     assert (found["value"], found["revision"]) == ("1", written["revision"])
-    assert len(incarnations(first)) == 3
-    assert incarnations(first) == incarnations(second)
+    assert len(instance_ids(first)) == 3
+    assert instance_ids(first) == instance_ids(second)
     assert {answer["cluster_id"] for answer in second} == {first[0]["cluster_id"]}
     assert {answer["durability"] for answer in second} == {"disk"}
 
@@ -77,7 +77,7 @@ def test_clients_are_led_to_where_the_leader_is_now(tmp_path: Path) -> None:
             while told != addresses:
                 (answer,) = [r.answer for r in client.status() if r.server == addresses[0]]
                 assert answer is not None
-                told = [slot.address for slot in answer.membership.slots]
+                told = [member.address for member in answer.membership.members]
 
 
 def test_stop_keeps_and_forget_forgets(tmp_path: Path) -> None:
@@ -86,8 +86,8 @@ def test_stop_keeps_and_forget_forgets(tmp_path: Path) -> None:
     stopped = run(tmp_path, "status", "forget ss-1", "submit write b 2")
     forgotten = run(tmp_path, "submit read a", "status")
     members = {each["name"]: each["incarnation"] for each in before[-1]["membership"]}
-    assert incarnations(stopped) == members
-    after = incarnations(forgotten)
+    assert instance_ids(stopped) == members
+    after = instance_ids(forgotten)
     assert [name for name in members if after[name] != members[name]] == ["ss-1"]
 
 

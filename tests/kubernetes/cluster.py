@@ -138,7 +138,7 @@ class Cluster:
         """The state of each replica, by name."""
         return {name: line.get("state", "") for name, line in self.status().items()}
 
-    def incarnations(self) -> dict[str, str]:
+    def instance_ids(self) -> dict[str, str]:
         """The instance IDs of the three voters by name, once there are three."""
         return {name: line["incarnation"] for name, line in self.wait_for_voters(*THREE).items()}
 
@@ -310,11 +310,11 @@ def _voters(seen: dict[str, dict[str, Any]]) -> set[str]:
     if not leaders:
         return set()
     voters = set()
-    for slot in seen[leaders[0]]["membership"]:
-        answer = seen.get(slot["name"], {})
-        is_there = answer.get("incarnation") == slot["incarnation"] and slot["voter"]
+    for member in seen[leaders[0]]["membership"]:
+        answer = seen.get(member["name"], {})
+        is_there = answer.get("incarnation") == member["incarnation"] and member["voter"]
         is_ready = answer.get("state") == "ready" and answer["term"] == seen[leaders[0]]["term"]
         if not is_there or not is_ready:
             return set()
-        voters.add(slot["name"])
+        voters.add(member["name"])
     return voters

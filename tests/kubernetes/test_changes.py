@@ -37,9 +37,9 @@ def test_a_deleted_pod_returns(cluster: Cluster, tmp_path: Path, tell: Tell) -> 
     """A follower, then the leader. Each gets its data back, and the others keep their instances."""
     with Load(cluster, tmp_path / "deleted") as load:
         for choose in (cluster.follower, cluster.leader):
-            before, name = cluster.incarnations(), choose()
+            before, name = cluster.instance_ids(), choose()
             cluster.delete(name)
-            after = cluster.incarnations()
+            after = cluster.instance_ids()
             assert {n for n in THREE if before[n] != after[n]} == {name}
             assert not re.search(r'"what_to_do": "[Ss]tart ss-', early_log(cluster, name))
     tell(load.check())
@@ -60,10 +60,10 @@ def test_all_three_deleted_at_once_stop_one_after_the_other(
     cluster: Cluster, tmp_path: Path, tell: Tell
 ) -> None:
     """No data is lost, although all instances were replaced."""
-    before = cluster.incarnations()
+    before = cluster.instance_ids()
     with Load(cluster, tmp_path / "three") as load:
         cluster.delete(*THREE)
-    after = cluster.incarnations()
+    after = cluster.instance_ids()
     assert not set(before.values()) & set(after.values())
     tell(load.check())
 
@@ -96,8 +96,8 @@ def test_voters_follow_the_scale(cluster: Cluster, tmp_path: Path, tell: Tell) -
         cluster.scale(3)
         cluster.wait_for_voters(*THREE)
     tell(load.check())
-    slots = cluster.leader_status()["membership"]
-    assert {slot["name"] for slot in slots} == set(THREE)
+    members = cluster.leader_status()["membership"]
+    assert {member["name"] for member in members} == set(THREE)
     # Clients that were started with five replicas still have all five names.
     servers = ",".join(f"{name}={name}.ss-service:6000" for name in FIVE)
     told = cluster.wait_for(

@@ -20,7 +20,7 @@ def wait_for_addresses(cluster: Cluster, addresses: set[str]) -> None:
 
     def listed() -> set[str]:
         lines = cluster.wait_for_voters(*THREE).values()
-        return {slot["address"] for line in lines for slot in line["membership"]}
+        return {member["address"] for line in lines for member in line["membership"]}
 
     cluster.wait_for(f"the addresses {addresses}", listed, lambda seen: seen == addresses)
 

@@ -62,17 +62,17 @@ def test_a_lost_node_is_replaced(cluster: Cluster, tmp_path: Path, tell: Tell) -
         cluster.attempt(f"leader transfer {name}")
         return cluster.leader()
 
-    before = cluster.incarnations()
+    before = cluster.instance_ids()
     with Load(cluster, tmp_path / "lost") as load:
         cluster.wait_for(f"{name} as the leader", leader_after_transfer, name.__eq__)
         with lost(cluster, name) as node:
             cluster.wait_for("a lost node", lambda: ready_nodes(cluster), lambda n: node not in n)
             cluster.kubectl("delete", "pod", name, "--force")
-            after = cluster.incarnations()
+            after = cluster.instance_ids()
             assert nodes_of(cluster, name)[name] != node
         cluster.wait_for("the node again", lambda: ready_nodes(cluster), lambda n: node in n)
     assert {n for n in THREE if before[n] != after[n]} == {name}
-    assert cluster.incarnations() == after
+    assert cluster.instance_ids() == after
     tell(load.check())
 
 

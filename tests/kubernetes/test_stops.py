@@ -26,7 +26,7 @@ def removable(images: None) -> Iterator[Cluster]:
 
 def test_a_stop_in_the_shell_restarts_nothing_but_the_program(cluster: Cluster) -> None:
     """Also several times: Kubernetes would wait longer before each restart of the container."""
-    seen = {cluster.incarnations()["ss-1"]}
+    seen = {cluster.instance_ids()["ss-1"]}
     for _ in range(3):
         done = cluster.run_when_answered(*cluster.exec_words("c1", *STOP))
         assert done.returncode in (0, OUTCOME_UNKNOWN), done.stderr
@@ -35,7 +35,7 @@ def test_a_stop_in_the_shell_restarts_nothing_but_the_program(cluster: Cluster) 
             lambda: cluster.status().get("ss-1", {}).get("incarnation"),
             lambda found: found not in (None, *seen),
         )
-        seen.add(cluster.incarnations()["ss-1"])
+        seen.add(cluster.instance_ids()["ss-1"])
     assert cluster.pods()["ss-1"].restarts == 0
 
 

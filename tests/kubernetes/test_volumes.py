@@ -74,7 +74,7 @@ def test_deployed_again_nothing_changes(durable: Cluster) -> None:
     durable.shell("submit write deployed once")
     before = (
         durable.ready_pods(),
-        durable.incarnations(),
+        durable.instance_ids(),
         data_of(durable, "secret", "raftudp-key"),
         data_of(durable, "configmap", "raftudp-marker"),
     )
@@ -83,7 +83,7 @@ def test_deployed_again_nothing_changes(durable: Cluster) -> None:
         assert deploy(durable, *options).startswith("next: kubectl exec")
     after = (
         durable.pods(),
-        durable.incarnations(),
+        durable.instance_ids(),
         data_of(durable, "secret", "raftudp-key"),
         data_of(durable, "configmap", "raftudp-marker"),
     )
@@ -132,10 +132,10 @@ def test_the_api_server_accepts_the_single_file(durable: Cluster, tmp_path: Path
 
 def test_a_pod_keeps_its_identity(durable: Cluster, tmp_path: Path, tell: Tell) -> None:
     """The leader's pod is deleted under load."""
-    before = durable.incarnations()
+    before = durable.instance_ids()
     with Load(durable, tmp_path / "one") as load:
         durable.delete(durable.leader())
-    assert durable.incarnations() == before
+    assert durable.instance_ids() == before
     tell(load.check())
 
 
@@ -146,11 +146,11 @@ def test_two_deleted_at_once_keep_their_identities(
 
     The second one stops only when the first one is a member again.
     """
-    before, leader = durable.incarnations(), durable.leader()
+    before, leader = durable.instance_ids(), durable.leader()
     other = next(name for name in THREE if name != leader)
     with Load(durable, tmp_path / "two") as load:
         durable.delete(leader, other)
-    assert durable.incarnations() == before
+    assert durable.instance_ids() == before
     tell(load.check())
 
 
@@ -162,34 +162,34 @@ def test_all_three_killed_at_once_come_back_with_the_data(
     Each continues as the same instance, without an administrator. Requests from that time are
     answered later.
     """
-    before, pods = durable.incarnations(), durable.ready_pods()
+    before, pods = durable.instance_ids(), durable.ready_pods()
     with Load(durable, tmp_path / "three") as load:
         durable.kill(*THREE)
         durable.wait_until_replaced(pods, *THREE)
-    assert durable.incarnations() == before
+    assert durable.instance_ids() == before
     tell(load.check())
 
 
 def test_a_rolling_update_keeps_identities(durable: Cluster, tmp_path: Path, tell: Tell) -> None:
     """Under load. Every pod is replaced."""
-    pods, before = durable.ready_pods(), durable.incarnations()
+    pods, before = durable.ready_pods(), durable.instance_ids()
     with Load(durable, tmp_path / "rollout") as load:
         durable.roll()
-    assert durable.incarnations() == before
+    assert durable.instance_ids() == before
     assert not {pod.uid for pod in pods.values()} & {pod.uid for pod in durable.pods().values()}
     tell(load.check())
 
 
 def test_a_cluster_can_be_scaled_to_zero_and_back(durable: Cluster) -> None:
     """A deployment in the meantime does not start it."""
-    before = durable.incarnations()
+    before = durable.instance_ids()
     durable.shell("submit write slept well")
     durable.scale(0)
     told = deploy(durable, "--no-build")
     assert told == f"next: kubectl scale -n {durable.namespace} statefulset ss --replicas=3\n"
     assert not durable.pods()
     durable.scale(3)
-    assert durable.incarnations() == before
+    assert durable.instance_ids() == before
     (read,) = durable.shell("submit read slept")
     assert read["value"] == "well"
 
@@ -199,13 +199,13 @@ def test_a_removed_deployment_keeps_its_data_until_it_is_purged(durable: Cluster
 
     With --purge it removes them too. Both can be run twice.
     """
-    before = durable.incarnations()
+    before = durable.instance_ids()
     durable.shell("submit write removed no")
     for _ in range(2):
         durable.script("undeploy.sh")
         wait_until_gone(durable, "all")
     deploy(durable, "--no-build")
-    assert durable.incarnations() == before
+    assert durable.instance_ids() == before
     (read,) = durable.shell("submit read removed")
     assert read["value"] == "no"
     for _ in range(2):

@@ -20,7 +20,7 @@ HELD_S = (0.6, 2.2)
 CALM_S = (0.1, 0.9)
 STORM_SHARE = 0.3
 """The share of the other faults that are combined with a bad network."""
-BLANK_RETURN_SHARE = 0.5
+EMPTY_RETURN_SHARE = 0.5
 """The share of killed replicas that restart without data, and must become members again."""
 
 
@@ -94,7 +94,7 @@ class Nemesis:
         leader = self._cluster.leader()
         victim = leader if self._random.random() < 0.5 else self._random.choice(self._living())
         self._cluster.kill(victim)
-        if self._random.random() < BLANK_RETURN_SHARE:
+        if self._random.random() < EMPTY_RETURN_SHARE:
             self._cluster.start(victim)
 
     def _pause(self) -> Callable[[], None]:

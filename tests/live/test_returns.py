@@ -59,7 +59,7 @@ class Returns:
             self._cluster = cluster = stack.enter_context(LiveCluster(lab, NAMES, directory))
             cluster.create_cluster(CLIENT_HOSTS[0])
             watcher = stack.enter_context(Watcher(lab, CLIENT_HOSTS[0], cluster))
-            self._incarnations = {name: watcher.wait_for_voter(name) for name in NAMES}
+            self._instance_ids = {name: watcher.wait_for_voter(name) for name in NAMES}
             clients = [
                 stack.enter_context(ClientProcess(lab, host, plan(cluster, number, seed)))
                 for number, host in enumerate(CLIENT_HOSTS)
@@ -82,19 +82,19 @@ class Returns:
         cluster.kill(victim)
         time.sleep(self._random.uniform(0, DEAD_S))
         cluster.start(victim)
-        before = self._incarnations[victim]
-        incarnation = watcher.wait_for_voter(victim, not_as=before)
-        self._incarnations[victim] = incarnation
-        filled_s = self._filled_s(victim, incarnation)
+        before = self._instance_ids[victim]
+        instance_id = watcher.wait_for_voter(victim, not_as=before)
+        self._instance_ids[victim] = instance_id
+        filled_s = self._filled_s(victim, instance_id)
         self.times_s.append(filled_s - cluster.started_s[victim])
         self.own_times_s.append(filled_s - _time_s(cluster.life(victim)[0]))
 
-    def _filled_s(self, victim: str, incarnation: str) -> float:
+    def _filled_s(self, victim: str, instance_id: str) -> float:
         """When the replica logged that it is a member. Its status says so earlier."""
         for _ in until_timeout():
             for line in self._cluster.life(victim):
                 if line["event"] == "membership_in_force":
-                    if line["slots"].get(victim) == incarnation[:8]:
+                    if line["slots"].get(victim) == instance_id[:8]:
                         return _time_s(line)
         raise AssertionError(f"{victim} is a voter, but has not logged this")
 

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from raftudp.wire.client_messages import FoundCluster
+from raftudp.wire.client_messages import CreateCluster
 from tests.replica.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster
 
 
@@ -16,7 +16,7 @@ def test_the_first_election_needs_no_timeout(size: int) -> None:
     """The clock stands still in this test."""
     cluster = InMemoryCluster(size)
     for node in cluster.nodes.values():
-        InMemoryClient(cluster).command(node, FoundCluster(CLUSTER, cluster.membership))
+        InMemoryClient(cluster).command(node, CreateCluster(CLUSTER, cluster.membership))
     assert cluster.leader().name == f"ss-{size - 1}"
 
 

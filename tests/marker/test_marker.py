@@ -7,15 +7,17 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.consensus.vocabulary import Cluster, Membership, Slot
+from raftudp.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.errors import ConfigurationError, FoundingError
 from raftudp.limits import MARKER_BYTES_MAXIMUM
 from raftudp.marker.content import MarkerContent, MarkerState, content_read, content_to_json
 from raftudp.marker.file_marker import FileMarker
 from raftudp.marker.locations import marker_at
 
-SLOTS = (Slot("ss-0", "a:1", b"0" * 16), Slot("ss-1", "b:2", b"1" * 16))
-CREATING = MarkerContent(MarkerState.CREATING, Cluster(b"c" * 16, 1, b"e" * 16), Membership(SLOTS))
+MEMBERS = (Member("ss-0", "a:1", b"0" * 16), Member("ss-1", "b:2", b"1" * 16))
+CREATING = MarkerContent(
+    MarkerState.CREATING, Cluster(b"c" * 16, 1, b"e" * 16), Membership(MEMBERS)
+)
 CREATED = CREATING._replace(state=MarkerState.CREATED)
 
 
@@ -23,7 +25,7 @@ CREATED = CREATING._replace(state=MarkerState.CREATED)
 def test_every_state_is_kept_with_its_epoch(tmp_path: Path, state: MarkerState) -> None:
     """During a recovery, it names only the surviving server."""
     marker = FileMarker(tmp_path / "marker")
-    later = MarkerContent(state, Cluster(b"c" * 16, 7, b"f" * 16), Membership(SLOTS[:1]))
+    later = MarkerContent(state, Cluster(b"c" * 16, 7, b"f" * 16), Membership(MEMBERS[:1]))
     marker.create(CREATED)
     assert marker.replace(CREATED, later)
     assert FileMarker(tmp_path / "marker").read() == later

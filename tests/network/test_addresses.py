@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 import pytest
 
-from raftudp.consensus.vocabulary import ANY_INCARNATION, ServerId
+from raftudp.consensus.vocabulary import ANY_INSTANCE, ServerId
 from raftudp.errors import ConfigurationError
-from raftudp.limits import NAME_BYTES_MAXIMUM, SLOTS_MAXIMUM
+from raftudp.limits import MEMBERS_MAXIMUM, NAME_BYTES_MAXIMUM
 from raftudp.network.addresses import (
     IDENTITIES_REMEMBERED_MAXIMUM,
     SILENCE_US,
@@ -24,7 +24,7 @@ from raftudp.network.addresses import (
 from raftudp.network.udp import SocketAddress
 
 A, A2, B = ServerId("a", b"1" * 16), ServerId("a", b"2" * 16), ServerId("b", b"3" * 16)
-ANY_INSTANCE_OF_A = ServerId("a", ANY_INCARNATION)
+ANY_INSTANCE_OF_A = ServerId("a", ANY_INSTANCE)
 FIRST, SECOND, THIRD = ("10.0.0.1", 6000), ("10.0.0.2", 6000), ("10.0.0.3", 6000)
 
 
@@ -122,7 +122,7 @@ def test_named_servers_keep_their_order() -> None:
         "a_b=h:1",
         "ä=h:1",
         "a" * (NAME_BYTES_MAXIMUM + 1) + "=h:1",
-        ",".join(f"s{n}=h:{n + 1}" for n in range(SLOTS_MAXIMUM + 1)),
+        ",".join(f"s{n}=h:{n + 1}" for n in range(MEMBERS_MAXIMUM + 1)),
     ],
 )
 def test_named_servers_that_contradict_are_refused(text: str) -> None:
@@ -134,8 +134,8 @@ def test_named_servers_that_contradict_are_refused(text: str) -> None:
 def test_the_greatest_list_of_servers_is_taken() -> None:
     """The bounds themselves are allowed."""
     name = "a" * NAME_BYTES_MAXIMUM
-    text = ",".join([f"{name}=h:9999", *(f"s{n}=h:{n + 1}" for n in range(SLOTS_MAXIMUM - 1))])
-    assert len(parse_named_servers(text)) == SLOTS_MAXIMUM
+    text = ",".join([f"{name}=h:9999", *(f"s{n}=h:{n + 1}" for n in range(MEMBERS_MAXIMUM - 1))])
+    assert len(parse_named_servers(text)) == MEMBERS_MAXIMUM
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "127.9.9.9", "::1", "localhost", "LOCALHOST"])
@@ -318,7 +318,7 @@ def test_a_silent_server_whose_name_is_gone_keeps_its_last_address(
 
 
 def test_a_newcomer_takes_no_mail_of_the_one_before_it(names: Names, book: AddressBook) -> None:
-    """Two incarnations of one name have an address each."""
+    """Two instances of one name have an address each."""
     names.addresses["10.0.0.1"] = FIRST
     book.learn([("a", "10.0.0.1:6000")], 0)
     book.heard(A, FIRST, 1)

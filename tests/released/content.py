@@ -15,5 +15,5 @@ def plain(value: object) -> object:
     if isinstance(value, tuple):
         return [plain(one) for one in value]
     if isinstance(value, Membership):  # the recorded content has its caches too
-        return [*map(plain, (value.slots, value.dismissed, value.identities())), {}]
+        return [*map(plain, (value.members, value.dismissed, value.identities())), {}]
     return value

@@ -86,7 +86,7 @@ def test_marker_and_backup() -> None:
     marker = FileMarker(FILES / "marker").read()
     assert marker is not None
     assert marker.state is MarkerState.CREATED
-    assert [slot.name for slot in marker.membership.slots] == ["ss-0"]
+    assert [member.name for member in marker.membership.members] == ["ss-0"]
     facts = backup_file.verify(FILES / "backup")
     assert facts.cluster == marker.cluster
     assert list(backup_file.items(FILES / "backup")) == ITEMS
@@ -105,7 +105,7 @@ def test_data_directory(tmp_path: Path) -> None:
     assert recovery.instance is not None
     identity, state, store = recovery.instance
     assert state.base.index > 0
-    assert state.has_filled_slot
+    assert state.was_member
     for index, entry in enumerate(state.entries, start=state.base.index + 1):
         if entry.kind is EntryKind.COMMAND:
             assert isinstance(entry.data, bytes)

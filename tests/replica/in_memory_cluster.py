@@ -14,7 +14,7 @@ from typing import TypeVar
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.server import Server, ServerConfiguration
 from raftudp.consensus.trace import TraceEvent
-from raftudp.consensus.vocabulary import Cluster, Membership, Role, ServerId, Slot
+from raftudp.consensus.vocabulary import Cluster, Member, Membership, Role, ServerId
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.data_limit import UNLIMITED
@@ -30,7 +30,7 @@ from raftudp.wire.client_messages import (
     Answer,
     ChallengeAnswer,
     ChallengeRequest,
-    FoundCluster,
+    CreateCluster,
     GetRequest,
     OpenCluster,
     Read,
@@ -163,7 +163,9 @@ class InMemoryCluster:
             for name, _ in peers
         }
         self.membership = Membership(
-            tuple(Slot(name, where, self.nodes[name].identity.incarnation) for name, where in peers)
+            tuple(
+                Member(name, where, self.nodes[name].identity.instance_id) for name, where in peers
+            )
         )
         self.cut_off: set[str] = set()
         """Replicas that are cut off from the network."""
@@ -222,7 +224,7 @@ class InMemoryCluster:
         """Create the cluster, elect a leader, and open the cluster to clients."""
         administrator = InMemoryClient(self)
         for node in self.nodes.values():
-            administrator.command(node, FoundCluster(CLUSTER, self.membership))
+            administrator.command(node, CreateCluster(CLUSTER, self.membership))
         self.run(ELECTION_US)
         if is_open:
             administrator.command(self.leader(), OpenCluster(CLUSTER))

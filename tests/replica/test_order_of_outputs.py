@@ -16,10 +16,10 @@ from raftudp.consensus.vocabulary import (
     Entry,
     EntryKind,
     HardState,
+    Member,
     Membership,
     Role,
     ServerId,
-    Slot,
 )
 from raftudp.encoding.records import decode_command
 from raftudp.replica.received import AnswerTo
@@ -55,8 +55,8 @@ class Script:
         return 0
 
     def status(self, now_us: int) -> ServerStatus:
-        slots = (Slot(name, f"{name}:1", name.encode() * 16) for name in ("a", *self.others))
-        membership = Membership(tuple(slots))
+        members = (Member(name, f"{name}:1", name.encode() * 16) for name in ("a", *self.others))
+        membership = Membership(tuple(members))
         return LEADER._replace(
             identity=ME,
             cluster=CLUSTER,
@@ -252,7 +252,7 @@ def test_a_step_without_data_is_not_written() -> None:
 @pytest.mark.parametrize("role", [Role.FOLLOWER, Role.LEADER])
 def test_the_latest_status_is_current(role: Role) -> None:
     """It includes the changes of the latest step."""
-    script = Script(Role.BLANK)
+    script = Script(Role.EMPTY)
     joined = replica(script, Diary(at_once=True))
     script.role = role
     script.outputs = [Outputs(trace=[TraceEvent(Action.FOLLOW, 1, 1)])]

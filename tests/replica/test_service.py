@@ -14,7 +14,7 @@ from raftudp.wire.client_messages import (
     Admin,
     AdminAnswer,
     Answer,
-    FoundCluster,
+    CreateCluster,
     GetRequest,
     Hello,
     HelloAnswer,
@@ -65,9 +65,9 @@ def test_hello_returns_process_and_leader(cluster: InMemoryCluster, client: InMe
     """
     follower, leader = cluster.follower(), cluster.leader()
     (answer,) = client.send(follower, Hello(3))
-    slot = cluster.membership.slot(leader.name)
-    assert slot is not None
-    hint = LeaderHint(slot.name, slot.address)
+    member = cluster.membership.member(leader.name)
+    assert member is not None
+    hint = LeaderHint(member.name, member.address)
     assert answer == HelloAnswer(3, follower.process, hint, True)
 
 
@@ -81,10 +81,10 @@ def test_an_empty_replica_refuses_requests() -> None:
         Read(False, (GetRequest(2, b"a"),)),
         List(2, True, b"", None, 10),
     ):
-        refused = RequestRefused((2,), RefusalReason.BLANK, NOBODY)
+        refused = RequestRefused((2,), RefusalReason.EMPTY, NOBODY)
         assert client.send(node, read) == [refused]
     refusal = client.ask(node, client.write(node, {1: Put(b"a", b"")}), WriteRefused)
-    assert (refusal.reason, refusal.sequences) == (RefusalReason.BLANK, (1,))
+    assert (refusal.reason, refusal.sequences) == (RefusalReason.EMPTY, (1,))
 
 
 def test_an_empty_replica_names_the_leader_that_it_heard_of(cluster: InMemoryCluster) -> None:
@@ -93,9 +93,9 @@ def test_an_empty_replica_names_the_leader_that_it_heard_of(cluster: InMemoryClu
     client.send(leader, Admin(3, client.challenge(leader), RemoveMember(node.name)))
     cluster.run(10 * ELECTION_US)
     assert node.replica.status(cluster.now_us).cluster is None
-    slot = cluster.membership.slot(leader.name)
-    assert slot is not None
-    hint = LeaderHint(slot.name, slot.address)
+    member = cluster.membership.member(leader.name)
+    assert member is not None
+    hint = LeaderHint(member.name, member.address)
     assert client.send(node, Hello(1)) == [HelloAnswer(1, node.process, hint, False)]
 
 
@@ -452,12 +452,12 @@ def test_a_cluster_is_created_once() -> None:
     cluster = InMemoryCluster(3)
     client, node = InMemoryClient(cluster), cluster.nodes["ss-0"]
     other = Cluster(b"another-cluster!", 1, b"another-epoch-id")
-    strange = FoundCluster(CLUSTER, Membership(cluster.membership.slots[1:]))
+    strange = CreateCluster(CLUSTER, Membership(cluster.membership.members[1:]))
     assert refused(RefusalReason.ALREADY_BOUND, [client.command(node, strange)])
     for _ in range(2):
-        founding = FoundCluster(CLUSTER, cluster.membership)
+        founding = CreateCluster(CLUSTER, cluster.membership)
         assert isinstance(client.command(node, founding), AdminAnswer)
-    founding = FoundCluster(other, cluster.membership)
+    founding = CreateCluster(other, cluster.membership)
     assert refused(RefusalReason.ALREADY_BOUND, [client.command(node, founding)])
 
 
@@ -467,8 +467,8 @@ def test_the_cluster_is_open_when_the_opening_is_committed() -> None:
     """
     cluster = InMemoryCluster(3)
     client = InMemoryClient(cluster)
-    blank = cluster.nodes["ss-0"]
-    assert refused(RefusalReason.BLANK, [client.command(blank, OpenCluster(CLUSTER))])
+    empty = cluster.nodes["ss-0"]
+    assert refused(RefusalReason.EMPTY, [client.command(empty, OpenCluster(CLUSTER))])
     leader = cluster.create_cluster(is_open=False).leader()
     answer = client.ask(leader, client.write(leader, {1: Delete(b"a")}), WriteRefused)
     assert answer.reason is RefusalReason.NOT_OPEN

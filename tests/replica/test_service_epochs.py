@@ -108,7 +108,7 @@ def test_a_total_loss_is_reported_to_all_clients() -> None:
     cluster = InMemoryCluster(3)
     node = cluster.nodes["ss-0"]
     client = InMemoryClient(cluster)
-    blank = node.replica.latest_status
+    empty = node.replica.latest_status
     service = node.replica.service
 
     def answers(request: Request) -> list[Answer]:
@@ -120,7 +120,7 @@ def test_a_total_loss_is_reported_to_all_clients() -> None:
     read = Read(False, (GetRequest(2, b"k"),))
     for request in (Hello(1), read, List(3, True, b"", None, 9), write):
         assert refusals(answers(request)) == [RefusalReason.TOTAL_LOSS]
-    service.update(blank._replace(cluster=CLUSTER), cluster.now_us)
+    service.update(empty._replace(cluster=CLUSTER), cluster.now_us)
     assert isinstance(answers(Hello(5))[0], HelloAnswer)
 
 

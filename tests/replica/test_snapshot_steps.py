@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from raftudp.consensus.inputs import SnapshotArrived, SnapshotDamaged, SnapshotProduced
 from raftudp.consensus.messages import InstallSnapshot
 from raftudp.consensus.outputs import PieceReceived, PieceToSend
-from raftudp.consensus.vocabulary import Cluster, Membership, ServerId, Slot, SnapshotHead
+from raftudp.consensus.vocabulary import Cluster, Member, Membership, ServerId, SnapshotHead
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
@@ -32,10 +32,10 @@ from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.codec import encode_message
 from tests.store.applying import empty_machine, execute, machine_with_session
 
-INCARNATION = b"i" * 16
-LEADER, OTHER = ServerId("ss-0", INCARNATION), ServerId("ss-1", INCARNATION)
-MEMBERSHIP = Membership((Slot("ss-0", "host:1", INCARNATION), Slot("ss-1", "host:2", None)))
-CLUSTER = Cluster(INCARNATION, 1, INCARNATION)
+INSTANCE_ID = b"i" * 16
+LEADER, OTHER = ServerId("ss-0", INSTANCE_ID), ServerId("ss-1", INSTANCE_ID)
+MEMBERSHIP = Membership((Member("ss-0", "host:1", INSTANCE_ID), Member("ss-1", "host:2", None)))
+CLUSTER = Cluster(INSTANCE_ID, 1, INSTANCE_ID)
 PIECE_BYTES = 40
 BODY_BYTES = PIECE_BYTES + SNAPSHOT_PIECE_OVERHEAD_BYTES
 

@@ -12,7 +12,7 @@ from raftudp.consensus.inputs import Input, SnapshotProduced
 from raftudp.consensus.messages import AddressedMessage, InstallSnapshot, TimeoutNow
 from raftudp.consensus.outputs import Outputs, PieceReceived
 from raftudp.consensus.server import Server, ServerConfiguration
-from raftudp.consensus.vocabulary import Membership, ServerId, Slot, SnapshotHead
+from raftudp.consensus.vocabulary import Member, Membership, ServerId, SnapshotHead
 from raftudp.limits import SNAPSHOT_BACKLOG_BYTES, SNAPSHOT_PAUSE_US
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.snapshot_work import SnapshotWork
@@ -23,7 +23,7 @@ from raftudp.wire.client_messages import Backup
 from tests.store.applying import empty_machine, execute, machine_with_session
 
 IDENTITY = ServerId("ss-0", b"i" * 16)
-MEMBERSHIP = Membership((Slot("ss-0", "host:1", IDENTITY.incarnation),))
+MEMBERSHIP = Membership((Member("ss-0", "host:1", IDENTITY.instance_id),))
 BODY_BYTES = 944
 NOW_US = 7_000_000
 

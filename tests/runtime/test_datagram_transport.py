@@ -18,7 +18,7 @@ from raftudp.consensus.messages import (
     TimeoutNow,
 )
 from raftudp.consensus.vocabulary import (
-    ANY_INCARNATION,
+    ANY_INSTANCE,
     Cluster,
     Entry,
     EntryKind,
@@ -51,7 +51,7 @@ from tests.replica.in_memory_cluster import CLUSTER
 
 ME, PEER = ServerId("me", b"m" * 16), ServerId("peer", b"p" * 16)
 STRANGER = ServerId("stranger", b"s" * 16)
-ANYBODY = ServerId("", ANY_INCARNATION)
+ANYBODY = ServerId("", ANY_INSTANCE)
 OTHER_CLUSTER = Cluster(b"another-cluster!", 1, b"another-epoch-id")
 KEYS, OTHER_KEYS = KeyRing([b"k" * 32]), KeyRing([b"o" * 32])
 HOME: SocketAddress = ("10.0.0.1", 6000)
@@ -88,7 +88,7 @@ class Place:
         self.identity, self.wire = identity, Wire()
         book = AddressBook(identity.name, lambda host, port: [(host, port)])
         book.learn([(peer.name, "10.0.0.1:6000")], 0)
-        self.process = identity.incarnation[::-1][:15] + b"!"
+        self.process = identity.instance_id[::-1][:15] + b"!"
         udp_socket = cast("UdpSocket", self.wire)
         self.transport = DatagramTransport(self.process, keys, udp_socket, book, paths)
         self.transport.take_identity(identity)
@@ -123,14 +123,14 @@ def from_client(
 ) -> list[Datagram]:
     """The first request of a client process."""
     me = ServerId("", b"client-process-1")
-    encryptor, body = DatagramEncryptor(keys, me.incarnation), encode_request(request)
+    encryptor, body = DatagramEncryptor(keys, me.instance_id), encode_request(request)
     return [(encryptor.encrypt(Kind.REQUEST, me, receiver, cluster, body), CLIENT)]
 
 
 def discovery(sender: ServerId, address: str) -> AddressedMessage:
     """The discovery message of an empty server."""
     message = DiscoveryMessage(address, MembershipPosition(False, 0, 0))
-    return AddressedMessage(sender, ServerId("me", ANY_INCARNATION), None, message)
+    return AddressedMessage(sender, ServerId("me", ANY_INSTANCE), None, message)
 
 
 def test_messages_arrive_unchanged(me: Place, peer: Place) -> None:
@@ -194,9 +194,9 @@ def test_a_repeated_datagram_is_refused(me: Place, peer: Place) -> None:
     ("receiver", "taken"),
     [
         (ME, True),
-        (ServerId("me", ANY_INCARNATION), True),
+        (ServerId("me", ANY_INSTANCE), True),
         (ServerId("me", b"before-my-birth!"), False),
-        (ServerId("peer", ANY_INCARNATION), False),
+        (ServerId("peer", ANY_INSTANCE), False),
     ],
 )
 def test_messages_for_another_instance_are_refused(
@@ -214,10 +214,10 @@ def test_messages_for_another_instance_are_refused(
     ("receiver", "cluster", "taken"),
     [
         (ANYBODY, None, True),
-        (ServerId("", ME.incarnation), CLUSTER, True),
+        (ServerId("", ME.instance_id), CLUSTER, True),
         (ME, CLUSTER, True),
         (ANYBODY, OTHER_CLUSTER, False),
-        (ServerId("", PEER.incarnation), None, False),
+        (ServerId("", PEER.instance_id), None, False),
         (PEER, None, False),
     ],
 )
@@ -251,7 +251,7 @@ def test_an_answer_is_for_its_client(me: Place) -> None:
 
 def test_a_replica_ignores_answers(me: Place, peer: Place) -> None:
     """Replicas send no requests of clients."""
-    origin = Origin(CLIENT, ME.incarnation)
+    origin = Origin(CLIENT, ME.instance_id)
     peer.transport.send_answers([AnswerTo(origin, AdminAnswer(4))])
     ((data, _),) = peer.wire.sent
     assert me.transport.open_batch([(data, HOME)], 1) == ([], [])
@@ -261,8 +261,8 @@ def test_a_replica_ignores_answers(me: Place, peer: Place) -> None:
 def test_a_server_with_a_new_name_can_be_answered(me: Place) -> None:
     """Its address comes from its discovery message. The address of a known name does not."""
     stranger = Place(STRANGER, ME)
-    greeting = discovery(STRANGER, "10.0.0.7:6000")
-    stranger.transport.send_messages([greeting])
+    discovery_message = discovery(STRANGER, "10.0.0.7:6000")
+    stranger.transport.send_messages([discovery_message])
     ((data, _),) = stranger.wire.sent
     me.transport.open_batch([(data, MOVED)], 1)
     me.transport.send_messages([AddressedMessage(ME, STRANGER, CLUSTER, TimeoutNow(1))])
@@ -273,10 +273,10 @@ def test_keys_are_replaced_without_a_stop(me: Place, peer: Place) -> None:
     """If one side knows both keys, the other can use either."""
     both = KeyRing([b"k" * 32, b"o" * 32])
     me.transport.replace_keys(both)
-    greeting = discovery(PEER, "10.0.0.1:6000")
-    peer.transport.send_messages([greeting])
+    discovery_message = discovery(PEER, "10.0.0.1:6000")
+    peer.transport.send_messages([discovery_message])
     peer.transport.replace_keys(OTHER_KEYS)
-    peer.transport.send_messages([greeting])
+    peer.transport.send_messages([discovery_message])
     assert len(me.transport.open_batch(peer.wire.sent, 1).addressed_messages) == 2
 
 

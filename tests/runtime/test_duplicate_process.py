@@ -41,5 +41,5 @@ def test_another_identity_is_another_server() -> None:
     watch = DuplicateProcessWatch()
     for now_us in range(0, 4 * OVERLAP_US, OVERLAP_US // 10):
         watch.observe(ONE, BEFORE, now_us)
-        watch.observe(ONE._replace(incarnation=b"another-life...."), AFTER, now_us)
+        watch.observe(ONE._replace(instance_id=b"another-life...."), AFTER, now_us)
     assert watch.take_found() == []

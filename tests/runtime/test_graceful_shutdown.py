@@ -40,13 +40,13 @@ def shutdown(
 
 def test_an_empty_replica_ends_at_once(following: ServerStatus) -> None:
     """No other replica needs it."""
-    blank = following._replace(role=Role.BLANK, cluster=None, membership=Membership(()))
-    assert shutdown().may_end(blank, 0)
+    empty = following._replace(role=Role.EMPTY, cluster=None, membership=Membership(()))
+    assert shutdown().may_end(empty, 0)
 
 
 def test_a_replica_that_is_no_member_ends_at_once(following: ServerStatus) -> None:
     """No other replica needs a learner, or a server that was removed."""
-    others = tuple(s for s in following.membership.slots if s.name != following.identity.name)
+    others = tuple(s for s in following.membership.members if s.name != following.identity.name)
     learner = following._replace(role=Role.LEARNER, membership=Membership(others))
     assert shutdown().may_end(learner, 0)
     assert shutdown(leaves=True).may_end(learner, 0)
@@ -58,25 +58,25 @@ def test_a_replica_that_leaves_removes_the_member_with_its_name(following: Serve
     If no leader can remove it, the replica does not wait.
     """
     vacant = tuple(
-        slot._replace(incarnation=None) if slot.name == following.identity.name else slot
-        for slot in following.membership.slots
+        member._replace(instance_id=None) if member.name == following.identity.name else member
+        for member in following.membership.members
     )
     learner = following._replace(role=Role.LEARNER, membership=Membership(vacant))
-    blank = learner._replace(
-        role=Role.BLANK,
+    empty = learner._replace(
+        role=Role.EMPTY,
         cluster=None,
         membership=Membership(()),
         cluster_seen=following.cluster,
     )
     fresh = learner._replace(membership=Membership(()), is_caught_up=False)
-    for status in (learner, blank, fresh):
+    for status in (learner, empty, fresh):
         leaving = shutdown(leaves=True)
         assert not leaving.may_end(status, TIMEOUT_US - 1)
         assert leaving.may_end(status, TIMEOUT_US)
         assert leaving.may_end(status._replace(is_quorum_lost=True), 0)
         assert leaving.may_end(status._replace(is_dismissed=True), 0)
         assert shutdown().may_end(status, 0)
-    assert shutdown(leaves=True).may_end(blank._replace(cluster_seen=None), 0)
+    assert shutdown(leaves=True).may_end(empty._replace(cluster_seen=None), 0)
 
 
 def test_an_empty_replica_that_leaves_is_removed() -> None:
@@ -85,7 +85,7 @@ def test_an_empty_replica_that_leaves_is_removed() -> None:
     node = cluster.restart(cluster.follower().name)
     node.replica.ask_to_stop(cluster.now_us, leaves=True)
     cluster.run(2 * ELECTION_US)
-    assert cluster.leader().replica.latest_status.membership.slot(node.name) is None
+    assert cluster.leader().replica.latest_status.membership.member(node.name) is None
     assert Action.FILL not in [event.action for event in cluster.leader().watcher.events]
     status = node.replica.status(cluster.now_us)
     assert shutdown(leaves=True).may_end(status, cluster.now_us)
@@ -95,7 +95,7 @@ def test_the_only_server_ends_at_once(leading: ServerStatus) -> None:
     """The only member waits for no other. But after a recovery it has the only copy of the data,
     and waits until the others have it.
     """
-    own = tuple(s for s in leading.membership.slots if s.name == leading.identity.name)
+    own = tuple(s for s in leading.membership.members if s.name == leading.identity.name)
     alone = leading._replace(membership=Membership(own))
     assert shutdown(peers=()).may_end(alone, 0)
     assert not shutdown().may_end(alone, TIMEOUT_US - 1)
@@ -118,7 +118,7 @@ def test_the_last_copy_waits_longer_for_a_recovery(following: ServerStatus) -> N
     for now_us in range(0, LAST_COPY_TIMEOUT_US, TIMEOUT_US - 1):
         assert not never_recovered.may_end(lost, now_us)
     assert never_recovered.may_end(lost, LAST_COPY_TIMEOUT_US)
-    assert leaving.may_end(lost._replace(cluster=None), 0)  # a blank one has nothing to lose
+    assert leaving.may_end(lost._replace(cluster=None), 0)  # an empty one has nothing to lose
 
 
 def test_the_stop_timeout(following: ServerStatus) -> None:
@@ -193,6 +193,6 @@ def test_a_server_that_leaves_permanently_is_removed(was_to_return: bool) -> Non
         node.replica.ask_to_stop(cluster.now_us, leaves=False)
     node.replica.ask_to_stop(cluster.now_us, leaves=True)
     cluster.run(ELECTION_US)
-    assert cluster.leader().replica.latest_status.membership.slot(node.name) is None
+    assert cluster.leader().replica.latest_status.membership.member(node.name) is None
     status = node.replica.status(cluster.now_us)
     assert shutdown(leaves=True).may_end(status, cluster.now_us)

@@ -21,14 +21,14 @@ from raftudp.common.clock import monotonic_us
 from raftudp.consensus.recovered import RecoveredState
 from raftudp.consensus.server import Server, ServerConfiguration
 from raftudp.consensus.vocabulary import (
-    ANY_INCARNATION,
+    ANY_INSTANCE,
     NOTHING,
     Entry,
     EntryKind,
     HardState,
+    Member,
     Membership,
     ServerId,
-    Slot,
 )
 from raftudp.diagnosis.finding import Finding
 from raftudp.network.addresses import AddressBook, look_up_for
@@ -49,7 +49,7 @@ from raftudp.wire.client_messages import (
     Answer,
     ChallengeAnswer,
     ChallengeRequest,
-    FoundCluster,
+    CreateCluster,
     Hello,
     HelloAnswer,
     Request,
@@ -97,8 +97,8 @@ class Running:
         peers = (("ss-0", f"127.0.0.1:{self.address[1]}"),)
         self._silent = UdpSocket("127.0.0.1", 0)
         silent = f"127.0.0.1:{self._silent.local_address[1]}"
-        absent = [Slot(f"ss-{n}", silent, bytes([n]) * 16) for n in range(1, 1 + others)]
-        self.membership = Membership((Slot(*peers[0], ME.incarnation), *absent))
+        absent = [Member(f"ss-{n}", silent, bytes([n]) * 16) for n in range(1, 1 + others)]
+        self.membership = Membership((Member(*peers[0], ME.instance_id), *absent))
         book = AddressBook("ss-0", look_up_for(self.udp_socket.family))
         process, now_us = os.urandom(16), monotonic_us()
         self.began_us, telemetry = now_us, Telemetry("ss-0")
@@ -135,7 +135,7 @@ class Running:
             telemetry=telemetry,
             clock=monotonic_us,
             publisher=publisher,
-            stop_settings=StopSettings(stop_timeout_us, 0, [slot.name for slot in absent]),
+            stop_settings=StopSettings(stop_timeout_us, 0, [member.name for member in absent]),
             stop_intent=stop_intent or StopIntent(lambda: RETURNS, start=at_once),
             run_periodic_tasks=self.kept_house.set,
         )
@@ -158,7 +158,7 @@ class Running:
     def opened(self, request: Request) -> DecryptedDatagram:
         """The answer with its envelope."""
         body = encode_request(request)
-        whom = ServerId("", ANY_INCARNATION)
+        whom = ServerId("", ANY_INSTANCE)
         me = ServerId("", self.process)
         self.client.sendto(
             self._encryptor.encrypt(Kind.REQUEST, me, whom, None, body), self.address
@@ -171,7 +171,7 @@ class Running:
         assert self.ask(Admin(2, challenge.challenge, action)) == AdminAnswer(2)
 
     def create_cluster(self) -> None:
-        self.command(FoundCluster(CLUSTER, self.membership))
+        self.command(CreateCluster(CLUSTER, self.membership))
 
     def wait_until_it_leads(self) -> StatusAnswer:
         for number in range(1_000_000):
@@ -210,7 +210,7 @@ def test_requests_are_answered(running: Running) -> None:
 
 def test_the_first_answer_after_a_restart_names_the_cluster() -> None:
     """A client would take the server for an empty one, and advise to create a cluster."""
-    founding = Entry(1, EntryKind.MEMBERSHIP, Membership((Slot("ss-0", "h:1", ME.incarnation),)))
+    founding = Entry(1, EntryKind.MEMBERSHIP, Membership((Member("ss-0", "h:1", ME.instance_id),)))
     kept = RecoveredState(CLUSTER, HardState(1, None), NOTHING, [founding], True)
     with closing(Running(recovered=kept)) as running:
         assert running.opened(Hello(1)).cluster == CLUSTER

@@ -9,7 +9,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from raftudp.consensus.outputs import ServerStatus
-from raftudp.consensus.vocabulary import Cluster, Membership, Role, Slot
+from raftudp.consensus.vocabulary import Cluster, Member, Membership, Role
 from raftudp.errors import FoundingError
 from raftudp.marker.content import MarkerContent
 from raftudp.marker.file_marker import FileMarker
@@ -164,8 +164,8 @@ def test_a_marker_may_be_ahead_of_its_replica() -> None:
 
 def leading(*names: str, role: Role = Role.LEADER) -> ServerStatus:
     """The status of a leader with these members."""
-    slots = tuple(Slot(name, f"{name}:1", b"i" * 16) for name in names)
-    return LEADER._replace(role=role, cluster=CREATED.cluster, membership=Membership(slots))
+    members = tuple(Member(name, f"{name}:1", b"i" * 16) for name in names)
+    return LEADER._replace(role=role, cluster=CREATED.cluster, membership=Membership(members))
 
 
 def test_the_leader_records_members_that_joined_later(tmp_path: Path) -> None:

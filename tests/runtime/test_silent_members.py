@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from raftudp.consensus.outputs import FollowerStatus, ServerStatus
-from raftudp.consensus.vocabulary import Membership, Role, Slot
+from raftudp.consensus.vocabulary import Member, Membership, Role
 from raftudp.runtime.silent_members import SILENT_US, SilentMembers
 from tests.runtime.server_statuses import LEADER
 
 INSTANCE = b"\x01" * 16
-MEMBERSHIP = Membership((Slot("ss-0", "h:0", INSTANCE), Slot("ss-1", "h:1", INSTANCE)))
+MEMBERSHIP = Membership((Member("ss-0", "h:0", INSTANCE), Member("ss-1", "h:1", INSTANCE)))
 NOTHING: tuple[list[str], list[str]] = ([], [])
 
 
@@ -44,6 +44,6 @@ def test_a_member_that_lost_its_data_does_not_answer_again() -> None:
     """The instance that was silent never comes back: the membership tells about the new one."""
     members = SilentMembers()
     assert members.update(status(SILENT_US), 0) == (["ss-1"], [])
-    vacated = Membership((MEMBERSHIP.slots[0], Slot("ss-1", "h:1", None)))
+    vacated = Membership((MEMBERSHIP.members[0], Member("ss-1", "h:1", None)))
     assert members.update(status(0, membership=vacated), 1) == NOTHING
     assert members.update(status(0), 2) == NOTHING

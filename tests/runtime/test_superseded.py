@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.vocabulary import Cluster, Membership, ServerId, Slot
+from raftudp.consensus.vocabulary import Cluster, Member, Membership, ServerId
 from raftudp.errors import ConfigurationError
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.runtime.superseded import is_superseded
@@ -16,7 +16,7 @@ ME, SURVIVOR = ServerId("ss-0", b"0" * 16), ServerId("ss-1", b"1" * 16)
 
 def content(state: MarkerState, cluster: Cluster, survivor: ServerId = SURVIVOR) -> MarkerContent:
     return MarkerContent(
-        state, cluster, Membership((Slot(survivor.name, "host:1", survivor.incarnation),))
+        state, cluster, Membership((Member(survivor.name, "host:1", survivor.instance_id),))
     )
 
 

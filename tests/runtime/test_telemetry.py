@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 
 from raftudp.consensus.outputs import FollowerStatus, ServerStatus
 from raftudp.consensus.trace import Action, TraceEvent
-from raftudp.consensus.vocabulary import Membership, Role, ServerId, Slot
+from raftudp.consensus.vocabulary import Member, Membership, Role, ServerId
 from raftudp.network.paths import PathChange
 from raftudp.network.udp import GsoRefusal
 from raftudp.replica.received import Origin, RequestReport
@@ -139,7 +139,7 @@ def test_a_request_has_its_outcome(telemetry: Telemetry) -> None:
 
 def test_a_membership_is_logged(telemetry: Telemetry) -> None:
     """It has the members and their instances."""
-    membership = Membership((Slot("ss-1", "h:1", OTHER.incarnation), Slot("ss-2", "h:2", None)))
+    membership = Membership((Member("ss-1", "h:1", OTHER.instance_id), Member("ss-2", "h:2", None)))
     status = STATUS._replace(membership=membership)
     with capture_logs() as lines:
         telemetry.handle_membership(status, 0)
@@ -156,7 +156,7 @@ def test_old_memberships_have_the_level_debug(telemetry: Telemetry) -> None:
     status = STATUS
     with capture_logs() as lines:
         for index in range(1, 3 * LINES_PER_SECOND):
-            membership = Membership((Slot("ss-1", f"h:{index}", OTHER.incarnation),))
+            membership = Membership((Member("ss-1", f"h:{index}", OTHER.instance_id),))
             status = STATUS._replace(membership=membership, is_caught_up=False)
             telemetry.handle_membership(status, 0)
             telemetry.handle_trace(TraceEvent(Action.MEMBERSHIP, 3, index, None, "past"), 0)
@@ -268,7 +268,9 @@ def test_every_state_has_a_message(telemetry: Telemetry, state: str) -> None:
 
 def test_a_member_that_does_not_answer_is_logged_once(telemetry: Telemetry) -> None:
     """So an administrator sees in the leader's log that a member is down, and when it is back."""
-    membership = Membership((Slot("ss-0", "h:0", b"\xcd" * 16), Slot("ss-1", "h:1", b"\xab" * 16)))
+    membership = Membership(
+        (Member("ss-0", "h:0", b"\xcd" * 16), Member("ss-1", "h:1", b"\xab" * 16))
+    )
     leads = STATUS._replace(role=Role.LEADER, term=2, membership=membership)
 
     def follower(last_heard_us: int | None) -> ServerStatus:

@@ -28,7 +28,7 @@ from raftudp.client.results import (
     Transacted,
     Written,
 )
-from raftudp.consensus.vocabulary import Cluster, Membership, Slot
+from raftudp.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.errors import ClientError, NoAnswer
 from raftudp.local.process_failure import ProcessFailure
@@ -57,7 +57,7 @@ NAMES = {address: name for name, address in ADDRESSES.items()}
 CLUSTER = Cluster(bytes(range(16)), 1, bytes(16))
 MEMBERSHIP = Membership(
     tuple(
-        Slot(name, address, bytes([number]) * 16)
+        Member(name, address, bytes([number]) * 16)
         for number, (name, address) in enumerate(ADDRESSES.items())
     )
 )
@@ -100,7 +100,7 @@ class FakeCluster:
     epoch: int | None = None
     lost: str | None = None
     """The state that servers are in, if it is not ready; all but ss-0 are blank then."""
-    blank: set[str] = field(default_factory=set)
+    empty: set[str] = field(default_factory=set)
     """Those that came back without their memory."""
     durability: str = "memory"
     answers: dict[str, dict[str, object]] = field(default_factory=dict)
@@ -233,7 +233,7 @@ class FakeCluster:
         answer = StatusAnswer(
             request=1,
             name=name,
-            incarnation=MEMBERSHIP.slots[list(ADDRESSES).index(name)].incarnation or b"",
+            instance_id=MEMBERSHIP.members[list(ADDRESSES).index(name)].instance_id or b"",
             role="leader" if is_leader else "follower",
             state="ready",
             durability=self.durability,
@@ -254,23 +254,23 @@ class FakeCluster:
             else (),
         )
         if self.lost is not None:
-            is_blank = self.lost in ("unformed", "total-loss") or (
+            is_empty = self.lost in ("unformed", "total-loss") or (
                 self.lost == "quorum-lost" and name != "ss-0"
             )
             answer = answer._replace(
-                role="blank" if is_blank else "follower",
+                role="blank" if is_empty else "follower",
                 state=self.lost,
-                incarnation=b"\xff" * 16 if is_blank else answer.incarnation,
+                instance_id=b"\xff" * 16 if is_empty else answer.instance_id,
                 leader=LeaderHint("", ""),
-                cluster=None if is_blank else self.cluster,
-                membership=Membership(()) if is_blank else self.membership,
+                cluster=None if is_empty else self.cluster,
+                membership=Membership(()) if is_empty else self.membership,
                 followers=(),
             )
-        if name in self.blank:
+        if name in self.empty:
             answer = answer._replace(
                 role="blank",
                 state="returning",
-                incarnation=b"\xff" * 16,
+                instance_id=b"\xff" * 16,
                 cluster=None,
                 membership=Membership(()),
             )

@@ -8,7 +8,7 @@ from textwrap import dedent
 import pytest
 
 from raftudp.client.results import ServerReport
-from raftudp.consensus.vocabulary import Membership, Slot
+from raftudp.consensus.vocabulary import Member, Membership
 from raftudp.diagnosis.commands import Places
 from raftudp.errors import NotDone, OutcomeUnknown
 from raftudp.wire.client_messages import Follower
@@ -26,7 +26,11 @@ from tests.shell.fakes import (
 )
 
 VACANT = Membership(
-    (*MEMBERSHIP.slots[:1], MEMBERSHIP.slots[1]._replace(incarnation=None), MEMBERSHIP.slots[2])
+    (
+        *MEMBERSHIP.members[:1],
+        MEMBERSHIP.members[1]._replace(instance_id=None),
+        MEMBERSHIP.members[2],
+    )
 )
 
 
@@ -47,8 +51,8 @@ def test_addresses_of_kubernetes_are_not_folded(
     """With long addresses there is no room for instance IDs. `status NAME` shows them."""
     monkeypatch.setenv("COLUMNS", "80")
     place = "ss-service.my-namespace.svc:6000"
-    slots = [slot._replace(address=f"{slot.name}.{place}") for slot in MEMBERSHIP.slots]
-    run(FakeCluster(membership=Membership(tuple(slots))), "members")
+    members = [member._replace(address=f"{member.name}.{place}") for member in MEMBERSHIP.members]
+    run(FakeCluster(membership=Membership(tuple(members))), "members")
     assert capsys.readouterr().out == dedent(f"""\
         NAME  VOTER  ADDRESS                                STATE
         ss-0  yes    ss-0.{place}  ready
@@ -70,21 +74,21 @@ def test_a_narrow_table_says_less(capsys: Captured, monkeypatch: pytest.MonkeyPa
 
 def test_members_are_in_the_order_of_their_names(capsys: Captured) -> None:
     """As in all tables. The membership has the order in which they were added."""
-    membership = Membership(MEMBERSHIP.slots[::-1])
+    membership = Membership(MEMBERSHIP.members[::-1])
     objects = printed_json(capsys, FakeCluster(membership=membership), "members")
     assert [each["name"] for each in objects] == ["ss-0", "ss-1", "ss-2"]
 
 
 def test_a_new_instance_is_shown_below_the_old_one(capsys: Captured) -> None:
     """Until it votes: the old instance is still the member, and the new one is catching up."""
-    assert printed(capsys, FakeCluster(blank={"ss-1"}), "members") == dedent("""\
+    assert printed(capsys, FakeCluster(empty={"ss-1"}), "members") == dedent("""\
         NAME  INSTANCE                          VOTER  ADDRESS         STATE
         ss-0  00000000000000000000000000000000  yes    127.0.0.1:6000  ready
         ss-1  01010101010101010101010101010101  yes    127.0.0.1:6001  lost its data
         ss-1  ffffffffffffffffffffffffffffffff  no     127.0.0.1:6001  returning
         ss-2  02020202020202020202020202020202  yes    127.0.0.1:6002  ready
     """)
-    objects = printed_json(capsys, FakeCluster(membership=VACANT, blank={"ss-1"}), "members")
+    objects = printed_json(capsys, FakeCluster(membership=VACANT, empty={"ss-1"}), "members")
     assert [(each["name"], each["incarnation"], each["voter"]) for each in objects[1:3]] == [
         ("ss-1", None, True),
         ("ss-1", "ff" * 16, False),
@@ -101,7 +105,7 @@ class RunningTwice(FakeCluster):
 
 def test_two_processes_with_one_name_are_shown(capsys: Captured) -> None:
     """The member still has its data, although another process answers under its name."""
-    out = printed(capsys, RunningTwice(blank={"ss-1"}), "members", "status")
+    out = printed(capsys, RunningTwice(empty={"ss-1"}), "members", "status")
     assert "yes    127.0.0.1:6001  runs twice" in out
     assert "no     10.0.0.9:6001   returning" in out
     assert "ss-1 runs twice, at 127.0.0.1:6001 and at 10.0.0.9:6001" in out
@@ -179,7 +183,7 @@ def test_adding_a_stopped_server_shows_how_to_start_it(
     capsys: Captured, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Under `raftudp up`, elsewhere, and on Kubernetes."""
-    removed = Membership(MEMBERSHIP.slots[:2], ("ss-2",))
+    removed = Membership(MEMBERSHIP.members[:2], ("ss-2",))
     cluster = FakeCluster(membership=removed, silent={"ss-2"})
     assert "in place of HOST:PORT:\nraftudp serve" in printed(capsys, cluster, "member add ss-2")
     run(
@@ -219,8 +223,8 @@ def test_nobody_is_removed_without_a_leader(capsys: Captured) -> None:
 
 def of(size: int) -> Membership:
     """A membership with this many members. The first three are those of the cluster."""
-    further = [Slot(f"ss-{n}", f"127.0.0.1:{6000 + n}", bytes([n]) * 16) for n in range(3, size)]
-    return Membership((*MEMBERSHIP.slots, *further)[:size])
+    further = [Member(f"ss-{n}", f"127.0.0.1:{6000 + n}", bytes([n]) * 16) for n in range(3, size)]
+    return Membership((*MEMBERSHIP.members, *further)[:size])
 
 
 @pytest.mark.parametrize(

@@ -19,7 +19,7 @@ from tests.shell.fakes import (
     run,
 )
 
-NEW_INSTANCE = {"incarnation": b"new" + bytes(13)}
+NEW_INSTANCE = {"instance_id": b"new" + bytes(13)}
 """It was wiped, and has all data again. It can't vote yet."""
 
 
@@ -58,9 +58,9 @@ def test_a_stop_that_takes_the_majority_is_refused_in_a_pipeline(capsys: Capture
 
 def test_a_removed_server_does_not_return(capsys: Captured) -> None:
     """Its process restarts, but it can't join the cluster."""
-    membership = Membership(MEMBERSHIP.slots[:2], ("ss-2",))
+    membership = Membership(MEMBERSHIP.members[:2], ("ss-2",))
     processes = FakeProcessManager(ended={"ss-2"})
-    run(FakeCluster(membership=membership, blank={"ss-2"}), "start ss-2", processes=processes)
+    run(FakeCluster(membership=membership, empty={"ss-2"}), "start ss-2", processes=processes)
     out = capsys.readouterr().out
     assert "it was removed from the cluster; 'member add ss-2' lets it join again" in out
     assert processes.started == ["ss-2"]
@@ -127,7 +127,7 @@ def test_the_only_server_with_the_data(capsys: Captured) -> None:
     for cluster in (
         FakeCluster(silent={"ss-1", "ss-2"}),
         FakeCluster(lost="quorum-lost"),
-        FakeCluster(membership=Membership(MEMBERSHIP.slots[:1]), silent={"ss-1", "ss-2"}),
+        FakeCluster(membership=Membership(MEMBERSHIP.members[:1]), silent={"ss-1", "ss-2"}),
     ):
         assert run(cluster, "stop ss-0", processes=FakeProcessManager()) is ExitStatus.WRONG_USAGE
         assert (
@@ -166,7 +166,7 @@ def test_start_says_that_the_others_can_not_send_the_data(capsys: Captured) -> N
 
 def test_start_does_not_advise_to_start_what_lost_its_data(capsys: Captured) -> None:
     """Two of three had it in memory, and were stopped: only a recovery helps."""
-    cluster = FakeCluster(leader="", silent={"ss-2"}, blank={"ss-1"})
+    cluster = FakeCluster(leader="", silent={"ss-2"}, empty={"ss-1"})
     run(cluster, "start ss-1", processes=FakeProcessManager(ended={"ss-1", "ss-2"}))
     out = capsys.readouterr().out
     assert "ss-0 has the newest copy" in out
@@ -237,7 +237,7 @@ def test_start_with_a_disk_and_without_a_majority(capsys: Captured) -> None:
 
 def test_start_after_a_recovery(capsys: Captured) -> None:
     """Only ss-0 has data, and sends it at once. So ss-1 is a member before it is asked."""
-    cluster = FakeCluster(membership=Membership(MEMBERSHIP.slots[:2]), silent={"ss-2"})
+    cluster = FakeCluster(membership=Membership(MEMBERSHIP.members[:2]), silent={"ss-2"})
     run(cluster, "start ss-1", processes=FakeProcessManager(ended={"ss-1", "ss-2"}))
     assert "ss-1 is started, and gets its data from the others" in capsys.readouterr().out
 
@@ -262,7 +262,7 @@ def test_stop_that_stops_the_cluster(capsys: Captured) -> None:
 
 def test_the_only_server_with_the_data_is_not_stopped_without_a_question(capsys: Captured) -> None:
     """After a recovery, before the others have started again."""
-    alone = Membership(MEMBERSHIP.slots[:1])
+    alone = Membership(MEMBERSHIP.members[:1])
     cluster = FakeCluster(durability="disk", silent={"ss-1", "ss-2"}, membership=alone)
     assert run(cluster, "stop ss-0") is ExitStatus.WRONG_USAGE
     assert "Only ss-0 has the data." in capsys.readouterr().err

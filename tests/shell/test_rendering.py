@@ -70,7 +70,7 @@ def test_a_restart_with_a_disk_is_no_loss_of_data(
     text = printed(capsys, FakeCluster(leader, answers=restarted), line)
     assert text.splitlines()[-1].startswith("ss-1 is a member, and applies what was committed")
     assert "vote" not in text
-    lost = printed(capsys, FakeCluster(leader, blank={"ss-1"}), line)
+    lost = printed(capsys, FakeCluster(leader, empty={"ss-1"}), line)
     assert "can't vote yet" in lost or "is empty" in lost
 
 
@@ -237,9 +237,9 @@ def test_status_in_30_columns(capsys: Captured, monkeypatch: pytest.MonkeyPatch)
 
 def test_an_empty_server_waits_for_a_leader(capsys: Captured) -> None:
     """The others can send it the data only when they have a leader."""
-    out = printed(capsys, FakeCluster(blank={"ss-1"}), "status")
+    out = printed(capsys, FakeCluster(empty={"ss-1"}), "status")
     assert "is catching up" in " ".join(out.split())
-    out = printed(capsys, FakeCluster(blank={"ss-1"}, leader=""), "status")
+    out = printed(capsys, FakeCluster(empty={"ss-1"}, leader=""), "status")
     assert "is empty, and waits for a leader to send it the data" in " ".join(out.split())
 
 

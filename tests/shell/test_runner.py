@@ -209,7 +209,7 @@ def test_a_process_that_ended_is_shown_as_stopped(capsys: Captured) -> None:
 
 def test_an_empty_server_has_no_data(capsys: Captured) -> None:
     """The error says that it is empty, in every state of the cluster."""
-    cluster = FakeCluster(blank={"ss-1"})
+    cluster = FakeCluster(empty={"ss-1"})
     assert run(cluster, "store") is ExitStatus.DONE
     assert "ss-1 is empty" in capsys.readouterr().out
     assert run(cluster, "store ss-1") is ExitStatus.FAILED

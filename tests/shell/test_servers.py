@@ -68,7 +68,7 @@ def test_a_silent_server_is_found_by_the_address_that_status_shows() -> None:
 
 def test_a_server_that_left_need_not_answer() -> None:
     """After a scale-down there is nothing to correct."""
-    scaled = FakeCluster(silent={"ss-2"}, membership=Membership(MEMBERSHIP.slots[:2]))
+    scaled = FakeCluster(silent={"ss-2"}, membership=Membership(MEMBERSHIP.members[:2]))
     servers = Servers(scaled, ADDRESSES)
     errors = {report.name: report.error for report in servers.ask()}
     assert errors["ss-2"] == f"ss-2 {HINT_NO_MEMBER}"

@@ -126,7 +126,7 @@ def judged() -> Checks:
 
 
 def kept(entries: list[Entry], hard_state: HardState = VOTED) -> RecoveredState:
-    return RecoveredState(CLUSTER, hard_state, NOTHING, entries, has_filled_slot=True)
+    return RecoveredState(CLUSTER, hard_state, NOTHING, entries, was_member=True)
 
 
 def test_a_disk_may_keep_what_is_durable_and_what_was_begun() -> None:

@@ -14,10 +14,10 @@ from raftudp.consensus.vocabulary import (
     Entry,
     EntryKind,
     HardState,
+    Member,
     Membership,
     Role,
     ServerId,
-    Slot,
 )
 from raftudp.simulation.checks.epoch_record import EpochRecord
 from raftudp.simulation.checks.membership_rules import MembershipChecks, check_vacated
@@ -29,7 +29,7 @@ from tests.consensus.one_server import head_of, identity, membership_of
 
 VACANT = membership.vacated(membership_of("abc"), identity("c"))
 SWAPPED = Membership(
-    (*membership_of("ab").slots, Slot("c", "c:6000", identity("c", life=2).incarnation))
+    (*membership_of("ab").members, Member("c", "c:6000", identity("c", life=2).instance_id))
 )
 
 
@@ -69,7 +69,7 @@ def test_wrong_membership_changes_are_found(memberships: list[Membership], check
     ("before", "after"),
     [
         (membership_of("abc"), membership_of("abC")),
-        (VACANT, Membership((*VACANT.slots[:2], VACANT.slots[2]._replace(vacated=bytes(16))))),
+        (VACANT, Membership((*VACANT.members[:2], VACANT.members[2]._replace(vacated=bytes(16))))),
     ],
 )
 def test_a_missing_last_instance_is_found(before: Membership, after: Membership) -> None:

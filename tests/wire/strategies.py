@@ -9,12 +9,12 @@ from raftudp.consensus.vocabulary import (
     Cluster,
     Entry,
     EntryKind,
+    Member,
     Membership,
     MembershipPosition,
     ObservedState,
     ServerId,
     Skip,
-    Slot,
 )
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import (
@@ -40,7 +40,7 @@ from raftudp.wire import client_messages as w
 
 integers = st.one_of(st.integers(0, 30), st.integers(0, INTEGER_MAXIMUM), st.just(INTEGER_MAXIMUM))
 identifiers = st.binary(min_size=16, max_size=16)
-incarnations = identifiers.filter(any)
+instance_ids = identifiers.filter(any)
 names = st.text(
     "abcdefghijklmnopqrstuvwxyzABCXYZ0123456789-._", min_size=1, max_size=NAME_BYTES_MAXIMUM
 )
@@ -53,14 +53,14 @@ keys = st.one_of(st.binary(max_size=8), st.binary(max_size=KEY_BYTES_MAXIMUM))
 values = st.binary(max_size=200)
 times_to_live = st.integers(LEASE_MS_MINIMUM, LEASE_MS_MAXIMUM)
 
-server_ids = st.builds(ServerId, names, incarnations)
-clusters = st.builds(Cluster, incarnations, integers, identifiers)
-slots = st.builds(
-    Slot, names, addresses, st.none() | incarnations, vacated=st.none() | incarnations
+server_ids = st.builds(ServerId, names, instance_ids)
+clusters = st.builds(Cluster, instance_ids, integers, identifiers)
+members = st.builds(
+    Member, names, addresses, st.none() | instance_ids, vacated=st.none() | instance_ids
 )
 memberships = st.builds(
     Membership,
-    st.lists(slots, min_size=1, max_size=5, unique_by=lambda slot: slot.name).map(tuple),
+    st.lists(members, min_size=1, max_size=5, unique_by=lambda member: member.name).map(tuple),
     st.lists(names, max_size=3, unique=True).map(tuple),
 )
 entries = st.one_of(
@@ -111,7 +111,7 @@ def pieces(draw: st.DrawFn) -> m.InstallSnapshot:
 
 
 @st.composite
-def greeting_responses(draw: st.DrawFn) -> m.DiscoveryResponse:
+def discovery_responses(draw: st.DrawFn) -> m.DiscoveryResponse:
     """Only a leader has an address, and it may be unknown."""
     leader = draw(st.none() | server_ids)
     address = "" if leader is None else draw(st.just("") | addresses)
@@ -141,7 +141,7 @@ messages = st.one_of(
     st.builds(m.TimeoutNow, integers),
     st.builds(m.FirstMembership, memberships),
     st.builds(m.DiscoveryMessage, addresses, membership_position, integers),
-    greeting_responses(),
+    discovery_responses(),
     st.builds(m.Challenge, integers),
     st.builds(m.ChallengeResponse, integers, addresses, membership_position, st.booleans()),
     st.builds(m.Leave, integers, integers),
@@ -214,7 +214,7 @@ commands = st.one_of(
 actions = st.one_of(
     st.just(w.Stop()),
     st.builds(w.Transfer, st.just("") | names),
-    st.builds(w.FoundCluster, clusters, memberships),
+    st.builds(w.CreateCluster, clusters, memberships),
     st.builds(w.OpenCluster, clusters),
     st.builds(w.RecoverEpoch, clusters),
     st.builds(w.RemoveMember, names),
@@ -330,7 +330,7 @@ answers = st.one_of(
         w.StatusAnswer,
         request=integers,
         name=names,
-        incarnation=incarnations,
+        instance_id=instance_ids,
         role=words,
         state=words,
         durability=words,

@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftudp.consensus import messages as m
-from raftudp.consensus.vocabulary import Entry, EntryKind, Membership, MembershipPosition, Slot
+from raftudp.consensus.vocabulary import Entry, EntryKind, Member, Membership, MembershipPosition
 from raftudp.disk.log_records import entry_records
 from raftudp.encoding import cbor
 from raftudp.errors import DecodeError
@@ -25,10 +25,10 @@ from raftudp.limits import (
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
     LIST_ITEMS_MAXIMUM,
+    MEMBERS_MAXIMUM,
     MESSAGE_BYTES_MAXIMUM,
     PARTS_MAXIMUM,
     PARTS_MISSING_MAXIMUM,
-    SLOTS_MAXIMUM,
     SNAPSHOT_MISSING_MAXIMUM,
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
     SNAPSHOT_PIECES_MAXIMUM,
@@ -60,7 +60,7 @@ ID = b"i" * 16
 PLAIN = {int, bool, bytes, str, NoneType, EntryKind, Outcome, w.RefusalReason}
 HINT = w.LeaderHint("ss-0", "host:1")
 NOOP = Entry(1, EntryKind.NOOP, b"")
-FIRST_SLOT = Slot("ss-0", "host:1", ID)
+FIRST_MEMBER = Member("ss-0", "host:1", ID)
 PIECE = m.InstallSnapshot(1, 1, 1, 1, 0, 0, b"x")
 PIECES_RECEIVED = m.InstallSnapshotResponse(1, 1, 1, 0, 0, ())
 
@@ -228,16 +228,16 @@ def command_entry(data_bytes: int) -> Entry:
     return Entry(1, EntryKind.COMMAND, bytes(data_bytes))
 
 
-def membership(slots: int) -> Membership:
-    return Membership(tuple(Slot(f"ss-{n}", "host:1", ID) for n in range(slots)))
+def membership(members: int) -> Membership:
+    return Membership(tuple(Member(f"ss-{n}", "host:1", ID) for n in range(members)))
 
 
 def dismissing(*names: str) -> m.FirstMembership:
-    return m.FirstMembership(Membership((FIRST_SLOT,), names))
+    return m.FirstMembership(Membership((FIRST_MEMBER,), names))
 
 
-def with_slot(**changes: object) -> m.FirstMembership:
-    return m.FirstMembership(Membership((FIRST_SLOT._replace(**changes),)))
+def with_member(**changes: object) -> m.FirstMembership:
+    return m.FirstMembership(Membership((FIRST_MEMBER._replace(**changes),)))
 
 
 def append(*entries: Entry, previous_log_index: int = 0) -> m.AppendEntries:
@@ -261,10 +261,10 @@ LIMITS = {
     ),
     "entry data": (lambda n: append(command_entry(n)), 768),
     "entries": (lambda n: append(*[NOOP] * n), ENTRIES_PER_MESSAGE_MAXIMUM),
-    "slots": (lambda n: m.FirstMembership(membership(n)), SLOTS_MAXIMUM),
-    "name": (lambda n: with_slot(name="n" * n), 63),
-    "address": (lambda n: with_slot(address="h" * (n - 2) + ":1"), 260),
-    "incarnation": (lambda n: with_slot(incarnation=b"i" * n), 16),
+    "members": (lambda n: m.FirstMembership(membership(n)), MEMBERS_MAXIMUM),
+    "name": (lambda n: with_member(name="n" * n), 63),
+    "address": (lambda n: with_member(address="h" * (n - 2) + ":1"), 260),
+    "incarnation": (lambda n: with_member(instance_id=b"i" * n), 16),
     "dismissed names": (
         lambda n: dismissing(*[f"ss-{each}" for each in range(n)]),
         DISMISSED_MAXIMUM,
@@ -316,11 +316,11 @@ LIMITS = {
         COMMANDS_PER_REQUEST_MAXIMUM,
     ),
     "refused sequences": (
-        lambda n: w.WriteRefused(ID, 1, w.RefusalReason.BLANK, HINT, (1,) * n),
+        lambda n: w.WriteRefused(ID, 1, w.RefusalReason.EMPTY, HINT, (1,) * n),
         COMMANDS_PER_REQUEST_MAXIMUM,
     ),
     "refused requests": (
-        lambda n: w.RequestRefused((1,) * n, w.RefusalReason.BLANK, HINT),
+        lambda n: w.RequestRefused((1,) * n, w.RefusalReason.EMPTY, HINT),
         COMMANDS_PER_REQUEST_MAXIMUM,
     ),
     "value of a get": (read_answer, VALUE_BYTES_MAXIMUM),
@@ -361,17 +361,17 @@ def test_limits_hold_at_the_bound_and_one_past_it(build: Callable, bound: int):
 
 
 INVALID = {
-    "two slots of one name": m.FirstMembership(Membership((FIRST_SLOT, FIRST_SLOT))),
+    "two slots of one name": m.FirstMembership(Membership((FIRST_MEMBER, FIRST_MEMBER))),
     "no slots": m.FirstMembership(Membership(())),
-    "empty name": with_slot(name=""),
-    "name with a space": with_slot(name="a b"),
-    "name with a line's end": with_slot(name="ss-0\n"),
-    "name that is no ASCII": with_slot(name="sß"),
-    "address without port": with_slot(address="host"),
-    "address without host": with_slot(address=":1"),
-    "address with a space": with_slot(address="a b:1"),
-    "address with a control character": with_slot(address="a\x1b:1"),
-    "incarnation of nobody": with_slot(incarnation=bytes(16)),
+    "empty name": with_member(name=""),
+    "name with a space": with_member(name="a b"),
+    "name with a line's end": with_member(name="ss-0\n"),
+    "name that is no ASCII": with_member(name="sß"),
+    "address without port": with_member(address="host"),
+    "address without host": with_member(address=":1"),
+    "address with a space": with_member(address="a b:1"),
+    "address with a control character": with_member(address="a\x1b:1"),
+    "incarnation of nobody": with_member(instance_id=bytes(16)),
     "noop with data": append(Entry(1, EntryKind.NOOP, b"x")),
     "command without bytes": append(Entry(1, EntryKind.COMMAND, membership(1))),
     "membership of bytes": append(Entry(1, EntryKind.MEMBERSHIP, b"x")),

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.consensus.vocabulary import ANY_INCARNATION, Cluster, ServerId
+from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.errors import EnvelopeError, RaftudpError
 from raftudp.limits import REPLAY_WINDOW_BITS, SENDING_PROCESSES_MAXIMUM
 from raftudp.wire import envelope
@@ -92,7 +92,7 @@ def test_encrypted_datagrams_are_decrypted(
 def test_a_client_has_no_name():
     """Clients send to a process without a name or instance ID, and are answered in the same way."""
     encryptor, decryptor = DatagramEncryptor(KEYS, PROCESS), DatagramDecryptor(KEYS)
-    request = encryptor.encrypt(Kind.REQUEST, CLIENT, ServerId("", ANY_INCARNATION), None, b"?")
+    request = encryptor.encrypt(Kind.REQUEST, CLIENT, ServerId("", ANY_INSTANCE), None, b"?")
     answer = encryptor.encrypt(Kind.ANSWER, SENDER, CLIENT, CLUSTER, b"!")
     assert decryptor.decrypt(request).sender == CLIENT
     assert decryptor.decrypt(answer).receiver == CLIENT

@@ -22,11 +22,11 @@ from raftudp.consensus.vocabulary import (
     Cluster,
     Entry,
     EntryKind,
+    Member,
     Membership,
     MembershipPosition,
     ObservedState,
     ServerId,
-    Slot,
 )
 from raftudp.encoding import cbor
 from raftudp.encoding.records import encode_command
@@ -47,11 +47,11 @@ from raftudp.limits import (
     KEY_BYTES_MAXIMUM,
     LIST_BYTES_MAXIMUM,
     LIST_ITEMS_MAXIMUM,
+    MEMBERS_MAXIMUM,
     MESSAGE_BYTES_MAXIMUM,
     NAME_BYTES_MAXIMUM,
     PART_BYTES_OVERHEAD,
     PARTS_MAXIMUM,
-    SLOTS_MAXIMUM,
     SNAPSHOT_MISSING_MAXIMUM,
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
     SNAPSHOT_PIECE_OVERHEAD_BYTES,
@@ -76,7 +76,7 @@ def membership_of(count: int, dismissed: int = 0) -> Membership:
     """A membership with this many of the largest slots and of the longest removed names."""
     return Membership(
         tuple(
-            Slot(f"{number:0{NAME_BYTES_MAXIMUM}}", ADDRESS, ID, vacated=ID)
+            Member(f"{number:0{NAME_BYTES_MAXIMUM}}", ADDRESS, ID, vacated=ID)
             for number in range(count)
         ),
         tuple(f"{number:0{NAME_BYTES_MAXIMUM}}" for number in range(dismissed)),
@@ -156,9 +156,9 @@ def test_the_largest_piece_fits_a_datagram_of_loopback():
         b"x" * ENTRY_DATA_BYTES_MAXIMUM,
         CLUSTER,
         membership_of(1),
-        membership_of(SLOTS_MAXIMUM),
+        membership_of(MEMBERS_MAXIMUM),
         membership_of(1, DISMISSED_MAXIMUM),
-        membership_of(SLOTS_MAXIMUM, DISMISSED_MAXIMUM),
+        membership_of(MEMBERS_MAXIMUM, DISMISSED_MAXIMUM),
     ],
     ids=str,
 )
@@ -204,7 +204,7 @@ def largest_status() -> w.StatusAnswer:
     return w.StatusAnswer(
         request=GREATEST,
         name=NAME,
-        incarnation=ID,
+        instance_id=ID,
         role=word,
         state=word,
         durability=word,
@@ -217,10 +217,10 @@ def largest_status() -> w.StatusAnswer:
         cluster=CLUSTER,
         uptime_s=GREATEST,
         version=word,
-        membership=membership_of(SLOTS_MAXIMUM),
+        membership=membership_of(MEMBERS_MAXIMUM),
         is_dismissed=True,
         is_open=True,
-        followers=(follower,) * SLOTS_MAXIMUM,
+        followers=(follower,) * MEMBERS_MAXIMUM,
     )
 
 
@@ -247,7 +247,7 @@ def test_the_largest_membership_that_can_create_a_cluster():
     assert len(encode_message(FirstMembership(membership_of(2)))) <= BODY_BYTES_MINIMUM
     ordinary = Membership(
         tuple(
-            Slot(f"raftudp-{number}", f"raftudp-{number}.raftudp.a-namespace.svc:6000", ID)
+            Member(f"raftudp-{number}", f"raftudp-{number}.raftudp.a-namespace.svc:6000", ID)
             for number in range(7)
         )
     )

@@ -57,8 +57,8 @@ class Directory:
         self._addresses[answer.name] = server
         if answer.leader.name:
             self._addresses.setdefault(answer.leader.name, self._as_given(answer.leader.address))
-        for slot in answer.membership.slots:
-            self._addresses.setdefault(slot.name, self._as_given(slot.address))
+        for member in answer.membership.members:
+            self._addresses.setdefault(member.name, self._as_given(member.address))
 
     def _as_given(self, address: str) -> str:
         """Return the configured server that this address means, if the two differ only in the

@@ -81,7 +81,7 @@ def _status(answer: StatusAnswer) -> JsonObject:
         "commit_index": answer.commit_index,
         "last_applied": answer.last_applied,
         "last_log_index": answer.last_log_index,
-        "incarnation": answer.incarnation.hex(),
+        "incarnation": answer.instance_id.hex(),
         "cluster_id": cluster.cluster_id.hex() if cluster is not None else None,
         "epoch": cluster.epoch if cluster is not None else None,
         "durability": answer.durability,
@@ -89,12 +89,12 @@ def _status(answer: StatusAnswer) -> JsonObject:
         "uptime_s": answer.uptime_s,
         "membership": [
             {
-                "name": slot.name,
-                "incarnation": slot.incarnation.hex() if slot.incarnation is not None else None,
-                "voter": True,  # only voters have slots
-                "address": slot.address,
+                "name": member.name,
+                "incarnation": member.instance_id.hex() if member.instance_id is not None else None,
+                "voter": True,  # only voters are members
+                "address": member.address,
             }
-            for slot in answer.membership.slots
+            for member in answer.membership.members
         ],
         "version": version,
         "native_module": is_native,

@@ -69,7 +69,7 @@ class MemberDiscovery:
 
     def receive(self, answer: StatusAnswer) -> None:
         """Process a server's status, no matter who requested it."""
-        members = tuple(slot.address for slot in answer.membership.slots)
+        members = tuple(member.address for member in answer.membership.members)
         if members:
             self._end()
             self._roster.members = members

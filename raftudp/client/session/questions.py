@@ -86,7 +86,9 @@ class PendingQuestion(PendingRequest):
     def _take(self, source: Source, answer: Answer, _now_us: int) -> None:
         roster, address = self.requests.roster, self.directed_to
         if isinstance(answer, StatusAnswer) and address is not None:
-            if any(s.address == address and s.name != answer.name for s in answer.membership.slots):
+            if any(
+                s.address == address and s.name != answer.name for s in answer.membership.members
+            ):
                 # Another server answers at this member's address, so DNS was out of date.
                 roster.went_unanswered(roster.server_at(address))
         if isinstance(answer, AskAnswer):  # the same result as that of a command

@@ -25,7 +25,7 @@ NOT_THE_LEADER: Final = frozenset(
         RefusalReason.NOT_LEADER,
         RefusalReason.TRANSFERRING,
         RefusalReason.NOT_OPEN,
-        RefusalReason.BLANK,
+        RefusalReason.EMPTY,
         RefusalReason.PENDING_LOST,
         *DATA_LOST,
     }
@@ -47,7 +47,7 @@ TEXTS: Final = {
     ),
     RefusalReason.TRANSFERRING: "leadership is already being transferred",
     RefusalReason.NO_TARGET: "only a member that answered recently can become the leader",
-    RefusalReason.BLANK: "it is empty: it belongs to no cluster",
+    RefusalReason.EMPTY: "it is empty: it belongs to no cluster",
     RefusalReason.ALREADY_BOUND: "it already belongs to a cluster, or has restarted since",
     RefusalReason.TOO_LARGE: "the request is too large",
     RefusalReason.NOT_READY: "it is not ready yet",

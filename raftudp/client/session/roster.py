@@ -9,7 +9,7 @@ from raftudp.consensus.vocabulary import Cluster, Membership, ServerId
 from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.diagnosis.failed_request import Condition, FailedRequest
 from raftudp.errors import NoAnswer
-from raftudp.limits import SLOTS_MAXIMUM
+from raftudp.limits import MEMBERS_MAXIMUM
 from raftudp.wire.client_messages import HelloAnswer, LeaderHint, RefusalReason
 
 UNANSWERED_MAXIMUM: Final = 8
@@ -35,7 +35,7 @@ PERMANENT_CONDITIONS: Final = frozenset(
 again.
 """
 _CONDITIONS_OF_REFUSALS: Final = {
-    RefusalReason.BLANK: Condition.BLANK,
+    RefusalReason.EMPTY: Condition.EMPTY,
     RefusalReason.NOT_OPEN: Condition.NOT_OPEN,
     RefusalReason.NOT_LEADER: Condition.NO_LEADER,
     RefusalReason.QUORUM_LOST: Condition.QUORUM_LOST,
@@ -170,7 +170,7 @@ class Roster:
             self._by_process[source.process] = server
         server.is_open = answer.is_open
         if source.cluster is None:
-            self._note(server, Condition.BLANK)
+            self._note(server, Condition.EMPTY)
         elif not answer.leader.name:  # after a restart it does not know yet whether it is open
             self._note(server, Condition.NO_LEADER)
         else:
@@ -207,17 +207,17 @@ class Roster:
         if known is not None:
             return known
         for server in self.servers.values():
-            is_there = not server.unanswered_count and server.condition is not Condition.BLANK
+            is_there = not server.unanswered_count and server.condition is not Condition.EMPTY
             if server.name == hint.name and server.configured and is_there:
                 return server
         return self.server_at(hint.address)
 
     def note_names(self, membership: Membership) -> None:
         """Name the servers that have never answered."""
-        for slot in membership.slots:
-            server = self.servers.get(slot.address)
+        for member in membership.members:
+            server = self.servers.get(member.address)
             if server is not None and server.name is None:
-                server.name = slot.name
+                server.name = member.name
 
     def server_at(self, address: str) -> KnownServer:
         """Return the server at an address. It is added if it is unknown."""
@@ -226,7 +226,7 @@ class Roster:
             server = KnownServer(address, configured=False)
             self.servers[address] = server
             further = [known for known in self.servers.values() if not known.configured]
-            if len(further) > SLOTS_MAXIMUM:
+            if len(further) > MEMBERS_MAXIMUM:
                 self._drop(further[0])
         return server
 

@@ -15,8 +15,8 @@ from raftudp.consensus.vocabulary import (
     Cluster,
     Entry,
     EntryKind,
-    Incarnation,
     Index,
+    InstanceId,
     Membership,
     ServerId,
     SnapshotHead,
@@ -24,15 +24,15 @@ from raftudp.consensus.vocabulary import (
 )
 
 
-class SlotChange(NamedTuple):
+class MemberChange(NamedTuple):
     """A difference between two memberships.
 
     An instance of None means a member without a running replica, and empty bytes mean no member.
     """
 
     name: str
-    before: Incarnation | None
-    after: Incarnation | None
+    before: InstanceId | None
+    after: InstanceId | None
 
     @property
     def kind(self) -> str:
@@ -46,12 +46,12 @@ class SlotChange(NamedTuple):
         return "FILL" if self.before is None else "SWAP"
 
 
-def changes(before: Membership, after: Membership) -> list[SlotChange]:
+def changes(before: Membership, after: Membership) -> list[MemberChange]:
     """The members that differ between two memberships, by name. Uses none of the core's code."""
-    old = {slot.name: slot.incarnation for slot in before.slots}
-    new = {slot.name: slot.incarnation for slot in after.slots}
+    old = {member.name: member.instance_id for member in before.members}
+    new = {member.name: member.instance_id for member in after.members}
     names = sorted(old.keys() | new.keys())
-    found = (SlotChange(name, old.get(name, b""), new.get(name, b"")) for name in names)
+    found = (MemberChange(name, old.get(name, b""), new.get(name, b"")) for name in names)
     return [change for change in found if change.before != change.after]
 
 
@@ -93,7 +93,7 @@ class EpochRecord:
             return self.parent.find(index, term)
         return found
 
-    def commit(self, entry: Entry, term: Term) -> list[SlotChange]:
+    def commit(self, entry: Entry, term: Term) -> list[MemberChange]:
         """Record one more committed entry, which the leader of `term` committed.
 
         Returns the changes of the members. The first membership of a cluster or epoch counts as no
@@ -116,7 +116,7 @@ class EpochRecord:
 
     def _commit_membership(
         self, index: Index, term: Term, membership: Membership
-    ) -> list[SlotChange]:
+    ) -> list[MemberChange]:
         before = self.membership
         is_first = not self.memberships or self._begins_an_epoch(index)
         self.memberships.append((index, term, membership))

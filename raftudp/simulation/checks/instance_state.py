@@ -47,7 +47,7 @@ class InstanceState:
     state: State
     level: int = 0
     """The highest feature level that any of its processes supported."""
-    role: Role = Role.BLANK
+    role: Role = Role.EMPTY
     term: Term = 0
     cluster: Cluster | None = None
     commit_index: Index = 0
@@ -128,7 +128,7 @@ class InstanceState:
 
     def restart(self, state: State) -> None:
         """Its process was restarted. Only the durable state is left."""
-        self.state, self.role, self.term = state, Role.BLANK, state.current_term
+        self.state, self.role, self.term = state, Role.EMPTY, state.current_term
         self.cluster, self.commit_index, self.base = state.cluster, 0, NOTHING
         self.delivered_index = state.delivered_index
         self.match_indexes.clear()

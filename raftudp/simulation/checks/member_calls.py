@@ -109,5 +109,5 @@ class MemberCalls:
 
 
 def _is_as_asked(call: MemberCall, membership: Membership) -> bool:
-    is_out = call.name in membership.dismissed and membership.slot(call.name) is None
+    is_out = call.name in membership.dismissed and membership.member(call.name) is None
     return is_out if call.removes else call.name not in membership.dismissed

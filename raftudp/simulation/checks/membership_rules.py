@@ -15,7 +15,7 @@ from collections.abc import Callable
 from raftudp.consensus.quorum import quorum_size
 from raftudp.consensus.state import State
 from raftudp.consensus.vocabulary import Entry, Index, Membership, ServerId
-from raftudp.simulation.checks.epoch_record import EpochRecord, SlotChange, changes
+from raftudp.simulation.checks.epoch_record import EpochRecord, MemberChange, changes
 from raftudp.simulation.checks.violations import Violation
 
 HEARD_US_MAXIMUM = 400_000
@@ -69,7 +69,7 @@ class MembershipChecks:
         if not self._rules:
             return
         if not new.is_filled_by(leader):
-            raise Violation("own slot", f"{leader} leads, and removes itself: {new}")
+            raise Violation("own member", f"{leader} leads, and removes itself: {new}")
         if before_index > state.commit_index:
             raise Violation(
                 "one change at a time", f"{leader} appends {new} before {before_index} is committed"
@@ -95,7 +95,7 @@ class MembershipChecks:
         """
         if newcomer in epoch_record.vacated:
             raise Violation(
-                "incarnation", f"{newcomer} was replaced by a vacant slot, and is a member again"
+                "incarnation", f"{newcomer} was replaced by a vacant member, and is a member again"
             )
         needed = epoch_record.vacated_at.get(newcomer.name, 1)
         if self._durable_index(newcomer) < needed:
@@ -118,30 +118,32 @@ class MembershipChecks:
 
     # ---- when a membership is committed
 
-    def check_committed(self, epoch_record: EpochRecord, found: list[SlotChange]) -> None:
+    def check_committed(self, epoch_record: EpochRecord, found: list[MemberChange]) -> None:
         """Check a committed membership, with its changes from the one before."""
         if len(found) > 1 or any(change.kind == "SWAP" for change in found):
             raise Violation("memberships", f"one step changes {found}")
-        for kind, name, incarnation in ((c.kind, c.name, c.after) for c in found):
+        for kind, name, instance_id in ((c.kind, c.name, c.after) for c in found):
             self.counts[kind] += 1
-            if incarnation and ServerId(name, incarnation) in epoch_record.vacated:
+            if instance_id and ServerId(name, instance_id) in epoch_record.vacated:
                 raise Violation(
-                    "incarnation", f"{name} has its old instance {incarnation.hex()} again"
+                    "incarnation", f"{name} has its old instance {instance_id.hex()} again"
                 )
 
 
-def _check_one_step(before: Membership, new: Membership, found: list[SlotChange]) -> None:
+def _check_one_step(before: Membership, new: Membership, found: list[MemberChange]) -> None:
     """At most one member may differ, including its address."""
-    touched = {slot.name for slot in {*before.slots} ^ {*new.slots}}
+    touched = {member.name for member in {*before.members} ^ {*new.members}}
     if len(touched) > 1 or any(change.kind == "SWAP" for change in found):
         raise Violation("memberships", f"one step from {before} to {new}")
 
 
 def check_vacated(before: Membership, new: Membership) -> None:
     """A member without a running replica keeps the ID of its last instance."""
-    for slot in new.slots:
-        old = before.slot(slot.name)
-        if old is not None and slot.vacated != (
-            old.incarnation if slot.incarnation is None and old.incarnation else old.vacated
+    for member in new.members:
+        old = before.member(member.name)
+        if old is not None and member.vacated != (
+            old.instance_id if member.instance_id is None and old.instance_id else old.vacated
         ):
-            raise Violation("memberships", f"{slot.name} loses its last instance: {before}, {new}")
+            raise Violation(
+                "memberships", f"{member.name} loses its last instance: {before}, {new}"
+            )

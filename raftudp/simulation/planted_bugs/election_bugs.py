@@ -111,7 +111,7 @@ def _count_every_answer(state: State, voter: ServerId, granted: bool) -> bool:
     """A repeated vote is counted twice."""
     state.votes_answered.add(voter)
     while granted and voter in state.votes_granted:
-        voter = ServerId(voter.name, voter.incarnation + b"'")
+        voter = ServerId(voter.name, voter.instance_id + b"'")
     if granted:
         state.votes_granted.add(voter)
     return election.has_won(state)
@@ -157,7 +157,7 @@ def _count_refusals(state: State, voter: ServerId, granted: bool) -> bool:
 @replaces(quorum, "quorum_size")
 def _half(membership: Membership) -> int:
     """Half of the members, rounded down, are a quorum."""
-    return len(membership.slots) // 2
+    return len(membership.members) // 2
 
 
 # ---- comparing logs
@@ -222,7 +222,7 @@ def _known_as(membership: Membership, identity: ServerId) -> ServerId:
 
 
 def _is_filled_by_name(membership: Membership, identity: ServerId) -> bool:
-    return membership.slot(identity.name) is not None
+    return membership.member(identity.name) is not None
 
 
 def _is_quorum_by_name(membership: Membership, identities: Collection[ServerId]) -> bool:
@@ -267,6 +267,6 @@ def _take_by_name(server: Server, addressed: AddressedMessage, now_us: int) -> N
 
 @bug("instance-id-reused", ["identity"], settings=SHORT._replace(faults=("amnesia", "twins")))
 @replaces(process, "ServerId")
-def _identity_of_name(name: str, incarnation: bytes) -> ServerId:
+def _identity_of_name(name: str, instance_id: bytes) -> ServerId:
     """A replica that lost its data returns with the same instance ID."""
     return ServerId(name, name.encode().ljust(16))

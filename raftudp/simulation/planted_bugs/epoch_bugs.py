@@ -15,9 +15,9 @@ from raftudp.consensus.vocabulary import (
     Entry,
     EntryKind,
     Index,
+    Member,
     Membership,
     Role,
-    Slot,
     SnapshotHead,
 )
 from raftudp.diagnosis.judgement import Voters
@@ -52,10 +52,10 @@ _finish = Server._finish
 def _create_alone(state: State, now_us: int) -> None:
     """Empty replicas create a cluster by themselves if all their peers are empty."""
     names = [name for name, _ in state.configuration.peers]
-    if discovery.is_everyone_blank(state, now_us) and state.identity.name == min(names):
-        slot = Slot(state.identity.name, state.address, state.identity.incarnation)
+    if discovery.is_everyone_empty(state, now_us) and state.identity.name == min(names):
+        member = Member(state.identity.name, state.address, state.identity.instance_id)
         cluster = Cluster(state.random.randbytes(16), 1, state.random.randbytes(16))
-        transitions.join_cluster(state, cluster, Membership((slot,)), now_us)
+        transitions.join_cluster(state, cluster, Membership((member,)), now_us)
         return
     _judge(state, now_us)
 
@@ -101,14 +101,14 @@ def _check_cluster_only(self: Server, addressed: AddressedMessage, cluster: Clus
 
 def finish_blindly(self: _Recovery, content: MarkerContent) -> Recovered:
     """A surviving replica continues, whatever the marker file says now."""
-    slot = content.membership.slots[0]
-    while not self._has_adopted(content, slot):
-        self._tell(content, slot)
+    member = content.membership.members[0]
+    while not self._has_adopted(content, member):
+        self._tell(content, member)
         if not self._pause():
             raise RecoveryError("it takes too long")
     self._marker.replace(content, content._replace(state=MarkerState.RECOVERED))
     self._open(content.cluster, "not open")
-    return Recovered(content.cluster, slot.name, is_new=True, notices=())
+    return Recovered(content.cluster, member.name, is_new=True, notices=())
 
 
 @bug(

@@ -32,6 +32,7 @@ from raftudp.simulation.planted_bugs.planting import (
     do_nothing,
     replaces,
 )
+from raftudp.wire import replica_states
 
 RETURNS: Final = SHORT._replace(
     seconds=8, faults=("amnesia", "delay", "holding", "loss", "stopping", "transfers")
@@ -81,11 +82,13 @@ def _swap(
     if predecessor == state.identity or newcomer.proved_us < now_us - PROVED_US:
         return None
     identity = newcomer.identity
-    slots = tuple(
-        slot._replace(incarnation=identity.incarnation) if slot.name == identity.name else slot
-        for slot in state.membership.slots
+    members = tuple(
+        member._replace(instance_id=identity.instance_id)
+        if member.name == identity.name
+        else member
+        for member in state.membership.members
     )
-    return NextMembership(Action.FILL, Membership(slots), identity)
+    return NextMembership(Action.FILL, Membership(members), identity)
 
 
 @bug("change-without-running-quorum", ["guard", STUCK], script="vacate_when_a_member_leaves")
@@ -96,16 +99,16 @@ def _keeps_any_quorum(*_: object, **__: object) -> bool:
     return True
 
 
-@bug("leader-removes-itself", ["own slot"], settings=GROWTH)
+@bug("leader-removes-itself", ["own member"], settings=GROWTH)
 @also(Patch(membership_change, "own_removal", do_nothing))
 @replaces(membership_change, "next_change")
 def _next_change_of_itself(state: State, now_us: int) -> NextMembership | None:
     """A leader removes itself from the membership."""
     me = state.identity.name
     if me in state.removals and membership_change.may_change(state):
-        slots = tuple(slot for slot in state.membership.slots if slot.name != me)
-        if slots:
-            return NextMembership(Action.REMOVE, Membership(slots), state.identity)
+        members = tuple(member for member in state.membership.members if member.name != me)
+        if members:
+            return NextMembership(Action.REMOVE, Membership(members), state.identity)
     return _next_change(state, now_us)
 
 
@@ -143,11 +146,11 @@ def _take_any_response(state: State, sender: ServerId, message: ChallengeRespons
 @replaces(membership, "vacated")
 def _vacated_and_forgotten(present: Membership, identity: ServerId) -> Membership:
     """A replaced instance is neither recorded nor informed, and may become a member again."""
-    slots = tuple(
-        slot._replace(incarnation=None) if slot.name == identity.name else slot
-        for slot in present.slots
+    members = tuple(
+        member._replace(instance_id=None) if member.name == identity.name else member
+        for member in present.members
     )
-    return Membership(slots, present.dismissed)
+    return Membership(members, present.dismissed)
 
 
 # ---- who may join, and who may campaign
@@ -176,7 +179,7 @@ def _no_vote_of_learners(state: State, candidate: ServerId, message: RequestVote
 def _ready_at_once(self: Replica, status: ServerStatus) -> str:
     """A replica reports that it is ready as soon as it knows a leader."""
     known = _state_of(self, status)
-    return "ready" if known == "returning" and status.leader is not None else known
+    return "ready" if known == replica_states.CATCHING_UP and status.leader is not None else known
 
 
 # ---- stopping

@@ -108,7 +108,7 @@ def _check_term_unless_leader(self: Server, term: int, now_us: int, or_lower: bo
 @bug("stale-answer", ["stale read"])
 @replaces(Reads, "receive")
 def _receive_as_stale(
-    self: Reads, origin: Origin, request: Read | List, is_blank: bool, now_us: int
+    self: Reads, origin: Origin, request: Read | List, is_empty: bool, now_us: int
 ) -> None:
     """A replica answers linearizable reads from its own store at once."""
-    _receive(self, origin, request._replace(stale=True), is_blank, now_us)
+    _receive(self, origin, request._replace(stale=True), is_empty, now_us)

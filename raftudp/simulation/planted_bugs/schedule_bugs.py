@@ -57,12 +57,12 @@ def _tells_of_an_epoch_that_is_not_open(
 @replaces(_Creation, "_progress_of_members")
 def _look_for_those_of_the_marker(self: _Creation, content: MarkerContent) -> _MemberProgress:
     """An interrupted `init` continues only if all instances in the marker file still run."""
-    slots = content.membership.slots
-    answers = self._ask([(slot.name, slot.address) for slot in slots])
+    members = content.membership.members
+    answers = self._ask([(member.name, member.address) for member in members])
     gone = [
-        slot.name
-        for slot in slots
-        if slot.name not in answers or answers[slot.name].incarnation != slot.incarnation
+        member.name
+        for member in members
+        if member.name not in answers or answers[member.name].instance_id != member.instance_id
     ]
     if gone:
         raise FoundingError(f"{', '.join(gone)} do not match the marker file")

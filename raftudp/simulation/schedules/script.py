@@ -69,7 +69,7 @@ _FACTS: Final[dict[str, Callable[[Machine], object]]] = {
     "instance": lambda m: transcript.render_identity(m.identity),
     "leads": lambda m: m.state.role is Role.LEADER,
     "may-stop": lambda m: m.state.may_stop,
-    "member": lambda m: m.state.fills_slot,
+    "member": lambda m: m.state.is_member,
     "members": lambda m: transcript.render_membership(m.state.membership).split(),
     "reads": lambda m: [r.read_index if r.refusal is None else "refused" for r in m.reads.values()],
     "refusals": lambda m: [p.refusal.name for p in m.proposals.values() if p.refusal is not None],

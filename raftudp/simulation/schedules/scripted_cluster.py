@@ -39,16 +39,16 @@ from raftudp.consensus.recovered import RecoveredState
 from raftudp.consensus.server import ServerConfiguration
 from raftudp.consensus.trace import Action, TraceEvent
 from raftudp.consensus.vocabulary import (
-    ANY_INCARNATION,
+    ANY_INSTANCE,
     Cluster,
     Entry,
     EntryKind,
     HardState,
     Index,
+    Member,
     Membership,
     Role,
     ServerId,
-    Slot,
 )
 from raftudp.encoding.records import decode_command
 from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES
@@ -166,7 +166,7 @@ class ScriptedCluster:
         self._seed = seed
         # Feature levels have tests of their own.
         self._settings: dict[str, Any] = {"body_bytes": BODY_BYTES, "level": 0, **settings}
-        self._incarnations: dict[str, int] = {}
+        self._instance_ids: dict[str, int] = {}
         self.checks = Checks(lambda: self.now_us, rules=bool(self._settings.pop("rules", 1)))
         for name in self.names:
             self.start(name)
@@ -179,7 +179,7 @@ class ScriptedCluster:
         With `beside`, another instance with this name keeps running. The new machine then has a
         number.
         """
-        life = self._incarnations[name] = self._incarnations.get(name, 0) + 1
+        life = self._instance_ids[name] = self._instance_ids.get(name, 0) + 1
         key = f"{name}'{life}" if beside else name
         assert key not in self.machines
         if name not in self.names:
@@ -228,7 +228,7 @@ class ScriptedCluster:
     def membership(self, names: Sequence[str]) -> Membership:
         """A membership of the instances that are running now with these names."""
         chosen = [self.machines[name].identity for name in names]
-        return Membership(tuple(Slot(i.name, f"{i.name}:6000", i.incarnation) for i in chosen))
+        return Membership(tuple(Member(i.name, f"{i.name}:6000", i.instance_id) for i in chosen))
 
     # ---- steps
 
@@ -339,7 +339,7 @@ class ScriptedCluster:
         for sent in messages:
             sender, receiver = (self.key(sent.sender), self.key(sent.receiver))
             reached = [receiver if receiver in self.machines else sent.receiver.name]
-            if sent.receiver.incarnation == ANY_INCARNATION:
+            if sent.receiver.instance_id == ANY_INSTANCE:
                 name = sent.receiver.name
                 reached = [key for key, m in self.machines.items() if m.identity.name == name]
             for key in reached:

@@ -20,7 +20,7 @@ from raftudp.simulation.schedules.scripted_cluster import ScriptedCluster
 
 def render_identity(identity: ServerId) -> str:
     """The first instance is shown by its name, later ones with their number."""
-    life = identity.incarnation.rstrip(b".").decode().removeprefix(identity.name)
+    life = identity.instance_id.rstrip(b".").decode().removeprefix(identity.name)
     return identity.name + (f"'{life}" if life not in ("1", "\0" * 16) else "")
 
 
@@ -37,14 +37,14 @@ def render_entry(entry: Entry) -> str:
 
 
 def render_membership(membership: Membership) -> str:
-    """The slots, then the removed names."""
-    slots = (
-        f"-{slot.name}"
-        if slot.incarnation is None
-        else render_identity(ServerId(slot.name, slot.incarnation))
-        for slot in membership.slots
+    """The members, then the removed names."""
+    members = (
+        f"-{member.name}"
+        if member.instance_id is None
+        else render_identity(ServerId(member.name, member.instance_id))
+        for member in membership.members
     )
-    return " ".join([*slots, *(f"!{name}" for name in membership.dismissed)])
+    return " ".join([*members, *(f"!{name}" for name in membership.dismissed)])
 
 
 def render_message(message: Message) -> str:
@@ -84,8 +84,8 @@ def render_other(message: Message) -> str:
             return f"DiscoveryResponse: led by {who}{dismissed}{lost}"
         case messages.DiscoveryMessage(membership_position=MembershipPosition(True, term, index)):
             return f"DiscoveryMessage, a member by {index}/{term}"
-        case messages.ChallengeResponse(wants_slot=wants):
-            return f"ChallengeResponse{'' if wants else ', wants no slot'}"
+        case messages.ChallengeResponse(wants_to_join=wants):
+            return f"ChallengeResponse{'' if wants else ', does not want to join'}"
         case messages.Removed():
             return f"Removed by {message.index}/{message.term}"
         case messages.InstallSnapshot():
@@ -147,7 +147,7 @@ def render_members(cluster: ScriptedCluster) -> Iterator[str]:
     """The membership in each log."""
     for _, machine in sorted(cluster.machines.items()):
         status = machine.server.status(cluster.now_us)
-        if status.membership.slots:
+        if status.membership.members:
             state = "" if status.membership_committed else " (not committed)"
             who = render_identity(machine.identity)
             yield f"{who}: {render_membership(status.membership)}{state}"

@@ -11,7 +11,7 @@ from rich.table import Table
 from raftudp.client.inspection.directory import numbers_in_order
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import ServerReport
-from raftudp.consensus.vocabulary import Slot
+from raftudp.consensus.vocabulary import Member
 from raftudp.diagnosis.advice import START_WITH_DISK, WOULD_BE_FEW
 from raftudp.diagnosis.commands import (
     UNKNOWN_ADDRESS,
@@ -45,7 +45,7 @@ class MemberEntry:
     """A member of the cluster, or a learner, which does not vote."""
 
     name: str
-    incarnation: bytes | None
+    instance_id: bytes | None
     """None if it is not known, or if the member's new instance does not vote yet."""
     voter: bool
     address: str | None
@@ -58,33 +58,39 @@ def run(context: CommandContext) -> CommandResult:
     answers = {report.answer.name: report.answer for report in reports if report.answer is not None}
     best = _best_informed(reports)
     twice = Evidence(reports).running_twice
-    slots = best.membership.slots
-    shown = [_of_slot(one, answers.get(one.name), runs_twice=one.name in twice) for one in slots]
+    members = best.membership.members
+    shown = [
+        _of_member(one, answers.get(one.name), runs_twice=one.name in twice) for one in members
+    ]
     for server, _, answer, _ in reports:
         if answer is not None and _is_learner(answer, best):
-            shown.append(MemberEntry(answer.name, answer.incarnation, False, server, answer.state))
+            shown.append(MemberEntry(answer.name, answer.instance_id, False, server, answer.state))
     shown += _learners_of_leader(best, {member.name for member in shown})
     shown.sort(key=lambda member: numbers_in_order(member.name))
     return CommandResult(_text(shown, context.width()), [*map(_fields, shown)])
 
 
-def _of_slot(slot: Slot, answer: StatusAnswer | None, *, runs_twice: bool) -> MemberEntry:
+def _of_member(member: Member, answer: StatusAnswer | None, *, runs_twice: bool) -> MemberEntry:
     if runs_twice:
         state = RUNS_TWICE
-    elif slot.incarnation is None:
+    elif member.instance_id is None:
         state = VACANT
     elif answer is None:
         state = NO_ANSWER
     else:
-        state = answer.state if answer.incarnation == slot.incarnation else GONE
-    return MemberEntry(slot.name, slot.incarnation, voter=True, address=slot.address, state=state)
+        state = answer.state if answer.instance_id == member.instance_id else GONE
+    return MemberEntry(
+        member.name, member.instance_id, voter=True, address=member.address, state=state
+    )
 
 
 def _is_learner(answer: StatusAnswer, best: StatusAnswer) -> bool:
     """A member's new instance, a server that is not added yet, or one above the limit of voters."""
-    slot = best.membership.slot(answer.name)
+    member = best.membership.member(answer.name)
     return (
-        answer.cluster == best.cluster if slot is None else answer.incarnation != slot.incarnation
+        answer.cluster == best.cluster
+        if member is None
+        else answer.instance_id != member.instance_id
     )
 
 
@@ -111,8 +117,8 @@ def remove(context: CommandContext, name: str, *, yes: str = "") -> CommandResul
     """`member remove NAME [--yes]`. It needs the full name, because the server may be unknown."""
     reports = require_answers(context.servers.ask())
     best = _best_informed(reports)
-    left = [slot.name for slot in best.membership.slots if slot.name != name]
-    is_member = len(left) < len(best.membership.slots)
+    left = [member.name for member in best.membership.members if member.name != name]
+    is_member = len(left) < len(best.membership.members)
     if is_member and 0 < len(left) < SAFE_MEMBERS:
         warning = str(WOULD_BE_FEW.found(servers=left, name=name, count=len(left)))
         if not yes and not best.leader.name:
@@ -143,7 +149,7 @@ def add(context: CommandContext, name: str) -> CommandResult:
     try:
         context.client.add_member(name)
     except NotDone as error:
-        if best.membership.slot(name) is None and name not in best.membership.dismissed:
+        if best.membership.member(name) is None and name not in best.membership.dismissed:
             raise NotDone(
                 f"{name} was never removed, and joins by itself when it runs{start}"
             ) from error
@@ -157,7 +163,7 @@ def _start_advice(context: CommandContext, best: StatusAnswer, name: str) -> str
     """How to start a server that is not running."""
     command = _starting(context, best, name)
     has_directory = best.durability == "disk" and command.program == "raftudp"
-    if has_directory and best.membership.slot(name) is not None:
+    if has_directory and best.membership.member(name) is not None:
         return f". {START_WITH_DISK.found(servers=[name])}"
     is_complete = not command.note
     where = "" if is_complete else f", with its address in place of {UNKNOWN_ADDRESS}"
@@ -174,7 +180,7 @@ def _starting(context: CommandContext, best: StatusAnswer, name: str) -> Command
         stateful_set, number, _ = numbers_in_order(name)  # pods are numbered from 0
         words = ("statefulset", stateful_set.rstrip("-"), f"--replicas={number + 1}")
         return kubectl_command(context.places.namespace, "scale", *words)
-    members = {slot.name: slot.address for slot in best.membership.slots}
+    members = {member.name: member.address for member in best.membership.members}
     if name in known:
         members[name] = known[name]
     return serve_command(list(members.items()), name, context.places)
@@ -192,7 +198,7 @@ def _text(members: Sequence[MemberEntry], width: int) -> Table:
     rows += [
         (
             visible(member.name),
-            _incarnation(member),
+            _instance_id(member),
             "yes" if member.voter else "no",
             visible(member.address or "-"),
             visible(member.state),
@@ -210,16 +216,16 @@ def _text(members: Sequence[MemberEntry], width: int) -> Table:
     return table
 
 
-def _incarnation(member: MemberEntry) -> str:
-    if member.incarnation is None:
+def _instance_id(member: MemberEntry) -> str:
+    if member.instance_id is None:
         return "none" if member.voter else "-"
-    return member.incarnation.hex()
+    return member.instance_id.hex()
 
 
 def _fields(member: MemberEntry) -> JsonObject:
     return {
         "name": member.name,
-        "incarnation": None if member.incarnation is None else member.incarnation.hex(),
+        "incarnation": None if member.instance_id is None else member.instance_id.hex(),
         "voter": member.voter,
         "address": member.address,
     }

@@ -103,7 +103,9 @@ def start(context: CommandContext, *letters: str) -> CommandResult:
     names = tuple(dict.fromkeys(context.servers.resolve(each) for each in letters))
     has_disks = context.processes.has_disks
     known = Evidence(context.servers.ask()).best_informed if has_disks else None
-    before = {slot.name: slot.incarnation for slot in known.membership.slots} if known else {}
+    before = (
+        {member.name: member.instance_id for member in known.membership.members} if known else {}
+    )
     earlier = {name: context.processes.failure(name) for name in names}
     for name in names:
         context.processes.start(name)
@@ -146,4 +148,4 @@ def _has_its_data(name: str, reports: Iterable[ServerReport], before: bytes | No
     answers = [report.answer for report in reports if report.answer and report.name == name]
     if not answers:
         return True  # it was asked a moment ago, so this is not known
-    return answers[0].incarnation == before if before else answers[0].cluster is not None
+    return answers[0].instance_id == before if before else answers[0].cluster is not None

@@ -143,7 +143,7 @@ def _detail(
     if use is not None:
         grid.add_row("data", _data_use(use))
     parts: list[TextPart] = [grid]
-    if answer.membership.slots:
+    if answer.membership.members:
         parts += ["", _membership(answer)]
     if answer.followers:
         parts += ["", _followers(answer)]
@@ -169,7 +169,7 @@ def _facts(address: str, answer: StatusAnswer) -> list[tuple[str, str]]:
         ("last applied", last_applied),
         ("last log index", str(answer.last_log_index)),
         ("durability", answer.durability),
-        ("instance", answer.incarnation.hex()),
+        ("instance", answer.instance_id.hex()),
         ("cluster", cluster.cluster_id.hex() if cluster is not None else "none"),
         ("recovery epoch", str(cluster.epoch) if cluster is not None else "none"),
         ("up", duration(answer.uptime_s)),
@@ -180,9 +180,9 @@ def _facts(address: str, answer: StatusAnswer) -> list[tuple[str, str]]:
 
 def _membership(answer: StatusAnswer) -> Table:
     table = new_table("MEMBER", "ADDRESS", "INSTANCE")
-    for slot in answer.membership.slots:
-        filled = slot.incarnation.hex() if slot.incarnation is not None else "none"
-        table.add_row(visible(slot.name), visible(slot.address), filled)
+    for member in answer.membership.members:
+        filled = member.instance_id.hex() if member.instance_id is not None else "none"
+        table.add_row(visible(member.name), visible(member.address), filled)
     return table
 
 
