@@ -3,8 +3,10 @@
     python -m tests.benchmarks.compare                    everything; about 20 minutes
     python -m tests.benchmarks.compare --quick            a short test; its figures mean little
     python -m tests.benchmarks.compare --only peers --only failover
+    python -m tests.benchmarks.compare --only release --seconds 1      two or three minutes
 
-Writes a section for each part into tests/benchmarks/RESULTS.md, or into the file of --results.
+etcd, etcdctl and etcd-benchmark are taken from the PATH. Writes a section for each part
+into tests/benchmarks/RESULTS.md, or into the file of --results.
 """
 
 from __future__ import annotations
@@ -33,16 +35,17 @@ QUICK = {"rounds": 1, "seconds": 0.5, "keys": 10_000}
 
 def parts(options: argparse.Namespace) -> dict[str, tuple[str, Callable[[], str]]]:
     """The title and the function of each section of the results, in their order."""
-    quick, places, runs = options.quick, options.peers, (options.rounds, options.seconds)
+    quick, runs = options.quick, (options.rounds, options.seconds)
     starts = 1 if quick else 5 * options.rounds
     kills = (3, 30) if quick else (50, 180)
     stores = [size for size in STORE_SIZES if size <= options.keys]
     log = (50_000, 10, 2) if quick else (10_000_000, options.log_seconds, 10)
     servers = (3, 5) if quick else (3, 5, 7)
     return {
-        "peers": ("Compared with other systems", lambda: peers.measure_systems(*runs, places)),
-        "programs": ("Used from Python programs", lambda: peers.measure_programs(*runs, places)),
-        "start": ("Start-up time", lambda: start_up.measure(starts, places)),
+        "peers": ("Compared with other systems", lambda: peers.measure_systems(*runs)),
+        "release": ("Compared with the release", lambda: peers.measure_release(*runs)),
+        "programs": ("Used from Python programs", lambda: peers.measure_programs(*runs)),
+        "start": ("Start-up time", lambda: start_up.measure(starts)),
         "failover": ("Fail-over", lambda: failover.measure(*kills)),
         "store": ("As the store grows", lambda: growth.measure_store(stores, *runs)),
         "log": ("As the log grows", lambda: growth.measure_log(*log)),

@@ -13,15 +13,14 @@ import sys
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
-from pathlib import Path
 from typing import NamedTuple
 
 from raftudp import AsyncClient
 from raftudp_shell.signals import ending_by_signals
 from tests.benchmarks.figures import Figure, Spread, ratio, table
-from tests.benchmarks.measuring import in_turn, processor_s, tell
+from tests.benchmarks.measuring import AbsentError, in_turn, processor_s, tell
 from tests.benchmarks.python_program import KEYS, VALUE, Measurement, run_tasks
-from tests.benchmarks.sides import AbsentError, Etcd, Load, Raftudp, comparison_parser
+from tests.benchmarks.sides import Etcd, Load, Raftudp, comparison_parser
 
 SYSTEMS = ("raftudp", "etcd")
 OUTSTANDING = 64
@@ -148,11 +147,11 @@ class EtcdCoordination(Etcd):
         )
 
 
-def measure(rounds: int, seconds: float, places: Path) -> str:
+def measure(rounds: int, seconds: float) -> str:
     """A table with a row for each operation."""
     costs: dict[tuple[str, str], list[Cost | Figure]] = {}
     for _, system in in_turn(rounds, SYSTEMS):
-        side = EtcdCoordination(places) if system == "etcd" else RaftudpCoordination(on_disk=True)
+        side = EtcdCoordination() if system == "etcd" else RaftudpCoordination(on_disk=True)
         with side:
             for name, run in zip(OPERATIONS, side.measures(), strict=True):
                 cost = run(seconds)
@@ -173,7 +172,7 @@ def main() -> None:
     options = comparison_parser(__doc__).parse_args()
     with ending_by_signals():
         try:
-            print(measure(options.rounds, options.seconds, options.peers))
+            print(measure(options.rounds, options.seconds))
         except AbsentError as error:
             sys.exit(f"not measured: {error}")
 

@@ -25,7 +25,7 @@ TIMEOUT_US = 10_000_000
 def run(options: argparse.Namespace) -> Figure:
     """Measure one kind of operation for this time."""
     is_read = options.kind == "read"
-    workload = Workload(16, 64, float(is_read), options.keys)
+    workload = Workload(16, options.value_bytes, float(is_read), options.keys)
     replicas = [int(process) for process in options.processes.split(",")]
     load = Load(
         options.servers.split(","),
@@ -59,6 +59,7 @@ def main() -> None:
     parser.add_argument("--clients", type=int, default=1)
     parser.add_argument("--outstanding", type=int, default=1)
     parser.add_argument("--seconds", type=float, default=2)
+    parser.add_argument("--value-bytes", type=int, default=64)
     parser.add_argument("--keys", type=int, default=10_000)
     print(json.dumps(run(parser.parse_args())._asdict()))
 

@@ -17,6 +17,10 @@ USER_FIELD = 11
 """The place of the time in user mode, behind the process's name. The next one is for the kernel."""
 
 
+class AbsentError(Exception):
+    """A system cannot be measured here. The text has the reason."""
+
+
 def processor_s(processes: Iterable[int]) -> float:
     """The time of all threads of these processes, in user mode and in the kernel."""
     ticks = 0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import tempfile
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -11,9 +12,9 @@ from typing import NamedTuple
 
 from raftudp.errors import RaftudpError
 from tests.benchmarks.figures import Figure, Spread, ratio, table
-from tests.benchmarks.measuring import in_turn, tell
+from tests.benchmarks.measuring import AbsentError, in_turn, tell
+from tests.benchmarks.release import RELEASE, build_release
 from tests.benchmarks.sides import (
-    AbsentError,
     BarePipeline,
     Echo,
     Etcd,
@@ -39,27 +40,27 @@ PURE_PYTHON = "raftudp, on disk, without the native module"
 BARE_MEMORY, BARE_DISK = "bare pipeline, in memory", "bare pipeline, on disk"
 ETCD, SYNC_OBJ, ECHO = "etcd", "PySyncObj", "bare UDP echo"
 
-Sides = Mapping[str, tuple[Callable[[Path], Side], Sequence[Load]]]
+Sides = Mapping[str, tuple[Callable[[], Side], Sequence[Load]]]
 
 SYSTEMS: Sides = {
-    DISK: (lambda _: Raftudp(on_disk=True), (*ALONE, *TOGETHER, *READS)),
+    DISK: (lambda: Raftudp(on_disk=True), (*ALONE, *TOGETHER, *READS)),
     ETCD: (Etcd, (*ALONE, *TOGETHER, *READS)),
     PURE_PYTHON: (
-        lambda _: Raftudp(on_disk=True, is_pure_python=True),
+        lambda: Raftudp(on_disk=True, is_pure_python=True),
         (*ALONE, *TOGETHER, *READS),
     ),
-    BARE_DISK: (lambda _: BarePipeline(on_disk=True), (ALONE[0], *TOGETHER)),
-    MEMORY: (lambda _: Raftudp(on_disk=False), (*ALONE, *TOGETHER)),
-    SYNC_OBJ: (lambda _: PySyncObj(), TOGETHER),
-    BARE_MEMORY: (lambda _: BarePipeline(on_disk=False), (ALONE[0], *TOGETHER)),
-    ECHO: (lambda _: Echo(), (Load("write", 1, 1), Load("write", 1, 64))),
+    BARE_DISK: (lambda: BarePipeline(on_disk=True), (ALONE[0], *TOGETHER)),
+    MEMORY: (lambda: Raftudp(on_disk=False), (*ALONE, *TOGETHER)),
+    SYNC_OBJ: (PySyncObj, TOGETHER),
+    BARE_MEMORY: (lambda: BarePipeline(on_disk=False), (ALONE[0], *TOGETHER)),
+    ECHO: (Echo, (Load("write", 1, 1), Load("write", 1, 64))),
 }
 
 
 STYLES = ("threads", "asyncio")
 PROGRAMS: Sides = {
-    "raftudp, threads": (lambda _: RaftudpFromPython("threads"), FROM_PYTHON),
-    "raftudp, asyncio": (lambda _: RaftudpFromPython("asyncio"), FROM_PYTHON),
+    "raftudp, threads": (lambda: RaftudpFromPython("threads"), FROM_PYTHON),
+    "raftudp, asyncio": (lambda: RaftudpFromPython("asyncio"), FROM_PYTHON),
     "etcd, threads": (partial(EtcdFromPython, style="threads"), FROM_PYTHON),
     "etcd, asyncio": (partial(EtcdFromPython, style="asyncio"), FROM_PYTHON),
 }
@@ -106,28 +107,46 @@ Measured = dict[tuple[str, Load], dict[int, Figure]]
 """The figures by round. One is missing if its measurement failed."""
 
 
-def measure_systems(rounds: int, seconds: float, places: Path) -> str:
+def measure_systems(rounds: int, seconds: float) -> str:
     """Compare all systems, each with its own load generator."""
-    return _measure(SYSTEMS, GOALS, rounds, seconds, places)
+    return _measure(SYSTEMS, GOALS, rounds, seconds)
 
 
-def measure_programs(rounds: int, seconds: float, places: Path) -> str:
+def measure_release(rounds: int, seconds: float) -> str:
+    """Compare this checkout with the latest release and with etcd, each on disk."""
+    small = (*ALONE[:2], TOGETHER[1], *READS)
+    large = (Load("write", 1, 64, 20_000), Load("write", 1, 2, 1_000_000))
+    loads = (*small, *large, Load("read", 1, 2, 1_000_000))
+    released = f"raftudp {RELEASE}, on disk"
+    goals = [Goal(f"the release {RELEASE}", DISK, released, load, 1) for load in loads]
+    goals += [Goal(ETCD, DISK, ETCD, load, 1) for load in small]
+    with tempfile.TemporaryDirectory(prefix="raftudp-benchmark-") as directory:
+        source = build_release(Path(directory))
+        sides: Sides = {
+            DISK: (partial(Raftudp, on_disk=True), loads),
+            released: (partial(Raftudp, on_disk=True, source=source), loads),
+            ETCD: (Etcd, small),
+        }
+        return _measure(sides, goals, rounds, seconds)
+
+
+def measure_programs(rounds: int, seconds: float) -> str:
     """Compare ordinary Python programs that use raftudp and etcd."""
     about = (
         "One Python process with as many threads or asyncio tasks as operations are outstanding."
         " All share one client, or one connection to etcd's leader by grpcio. On disk."
     )
-    return f"{about}\n\n{_measure(PROGRAMS, PROGRAM_GOALS, rounds, seconds, places)}"
+    return f"{about}\n\n{_measure(PROGRAMS, PROGRAM_GOALS, rounds, seconds)}"
 
 
-def _measure(sides: Sides, goals: Sequence[Goal], rounds: int, seconds: float, places: Path) -> str:
+def _measure(sides: Sides, goals: Sequence[Goal], rounds: int, seconds: float) -> str:
     """Measure all sides in turn, several times. The order is reversed each time."""
     measured: Measured = defaultdict(dict)
     absent: dict[str, str] = {}
     failed: list[str] = []
     versions: dict[str, None] = {}
     for name, (make, _) in sides.items():
-        side = make(places)
+        side = make()
         try:
             versions[side.version()] = None
         except AbsentError as error:
@@ -135,7 +154,7 @@ def _measure(sides: Sides, goals: Sequence[Goal], rounds: int, seconds: float, p
         side.stop()
     for number, name in in_turn(rounds, [name for name in sides if name not in absent]):
         make, loads = sides[name]
-        with _noting(failed, f"{name}, round {number + 1}"), make(places) as side:
+        with _noting(failed, f"{name}, round {number + 1}"), make() as side:
             for load in loads:
                 with _noting(failed, f"{name}, {load}, round {number + 1}"):
                     figure = measured[name, load][number] = side.measure(load, seconds)

@@ -9,10 +9,9 @@ from __future__ import annotations
 
 import argparse
 import json
-import lzma
 import re
 import secrets
-import shutil
+import socket
 import subprocess
 import sys
 import tempfile
@@ -23,17 +22,18 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import NamedTuple, Self
 
+from tests.benchmarks.etcd_members import etcd_program, find_leader, member_command, program
 from tests.benchmarks.figures import ROOT, Figure
-from tests.benchmarks.measuring import children_s, parser_for, processor_s
+from tests.benchmarks.measuring import AbsentError, children_s, parser_for, processor_s
 from tests.integration.replicas import RealCluster, clean_environment, free_ports
 
-PEERS = ROOT.parent / "shared" / "peers"
-"""The default folder for the script that starts etcd, and for its load generator."""
 KEYS = 10_000
 TIMEOUT_S = 300.0
 """The time limit for one run of a load generator. Filling a large store takes longest."""
 START_S = 30.0
-ETCD_ENDPOINTS = "127.0.0.1:23790,127.0.0.1:23791,127.0.0.1:23792"
+ETCD_GENERATOR_ADVICE = (
+    "in a clone of etcd, run `go build -o ~/.local/bin/etcd-benchmark ./tools/benchmark`"
+)
 ETCD_PROBE_OPERATIONS = 50
 """The least number of operations for a client.
 
@@ -49,12 +49,6 @@ def comparison_parser(text: str | None) -> argparse.ArgumentParser:
         "--rounds", type=int, default=3, help="three or more show how much the results vary"
     )
     parser.add_argument("--seconds", type=float, default=2.0, help="of each measurement")
-    parser.add_argument(
-        "--peers",
-        type=Path,
-        default=PEERS,
-        help="the folder with etcd-cluster and etcd-benchmark.xz",
-    )
     return parser
 
 
@@ -67,20 +61,23 @@ class Load(NamedTuple):
     """Each has a connection or a socket of its own."""
     outstanding: int
     """Of all clients together."""
+    value_bytes: int = 64
+
+    @property
+    def keys(self) -> int:
+        """How many different keys are used. Their values have at most 10 MB together."""
+        return min(KEYS, 10_000_000 // self.value_bytes) if self.kind == "write" else 1
 
     def options(self, seconds: float) -> list[str]:
         """The options that all load generators here have."""
         return [f"--outstanding={self.outstanding}", f"--seconds={seconds}"]
 
     def __str__(self) -> str:
+        kind = f"{self.kind}s" + (f" of {self.value_bytes:,} bytes" * (self.value_bytes != 64))
         if self.clients == self.outstanding:
             each = "1 client" if self.clients == 1 else f"{self.clients:,} clients, one each"
-            return f"{self.kind}s, {each}"
-        return f"{self.kind}s, {self.clients} client, {self.outstanding:,} outstanding"
-
-
-class AbsentError(Exception):
-    """A system cannot be measured here. The text has the reason."""
+            return f"{kind}, {each}"
+        return f"{kind}, {self.clients} client, {self.outstanding:,} outstanding"
 
 
 class Side(ABC):
@@ -136,16 +133,18 @@ class Side(ABC):
         return process
 
 
-def output_of(words: Sequence[str], **settings: str) -> str:
-    """The output of a load generator. Raises AbsentError with its error message."""
+def output_of(words: Sequence[str], source: Path = ROOT, /, **settings: str) -> str:
+    """The output of a load generator that uses the raftudp in the folder `source`. Raises
+    AbsentError with its error message.
+    """
     try:
         done = subprocess.run(
             words,
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            cwd=ROOT,
-            env={**clean_environment(), "ETCDCTL_API": "3", **settings},
+            cwd=source,
+            env={**clean_environment(), "ETCDCTL_API": "3", "PYTHONPATH": str(ROOT), **settings},
             timeout=TIMEOUT_S,
             start_new_session=True,
             check=False,
@@ -157,9 +156,9 @@ def output_of(words: Sequence[str], **settings: str) -> str:
     return done.stdout
 
 
-def figure_of(module: str, *words: str, **settings: str) -> Figure:
+def figure_of(module: str, *words: str) -> Figure:
     """Run a load generator of this folder, and read the figure that it prints."""
-    told = output_of([sys.executable, "-m", f"tests.benchmarks.{module}", *words], **settings)
+    told = output_of([sys.executable, "-m", f"tests.benchmarks.{module}", *words])
     return Figure(**json.loads(told))
 
 
@@ -171,17 +170,26 @@ def _package_version(name: str) -> str:
 
 
 class Raftudp(Side):
-    """Three replicas of this checkout, with encryption."""
+    """Three replicas with encryption. They and their clients are of this checkout, or of the
+    version in the folder `source`.
+    """
 
     def __init__(
-        self, *, on_disk: bool = False, replicas: int = 3, is_pure_python: bool = False
+        self,
+        *,
+        on_disk: bool = False,
+        replicas: int = 3,
+        is_pure_python: bool = False,
+        source: Path = ROOT,
     ) -> None:
         super().__init__()
+        self._source = source
         names = [f"ss-{place}" for place in range(replicas)]
         disks = {name: self.directory / f"data-{name}" for name in names} if on_disk else None
         self.cluster = RealCluster(self.directory, replicas, disks=disks)
         self._settings = {"RAFTUDP_NATIVE": "0"} if is_pure_python else {}
         self.cluster.environment.update(self._settings)
+        self.cluster.sources = dict.fromkeys(names, source)
 
     def start(self) -> None:
         self.cluster.__enter__()
@@ -199,9 +207,10 @@ class Raftudp(Side):
         return [self.cluster.process(name).pid for name in self.cluster.names]
 
     def measure(self, load: Load, seconds: float) -> Figure:
-        words = [f"--clients={load.clients}", f"--keys={KEYS if load.kind == 'write' else 1}"]
+        words = [sys.executable, "-m", "tests.benchmarks.load_generator", f"--keys={load.keys}"]
+        words += [f"--clients={load.clients}", f"--value-bytes={load.value_bytes}"]
         words += _generator_options(self, load, seconds)
-        return figure_of("load_generator", *words, **self._settings)
+        return Figure(**json.loads(output_of(words, self._source, **self._settings)))
 
     def benchmark(self, *words: str) -> Figure:
         """Run `raftudp benchmark` with one level and one kind of operation."""
@@ -215,58 +224,47 @@ class Raftudp(Side):
 class Etcd(Side):
     """Three members of etcd, with fsync as by default, and without encryption."""
 
-    def __init__(self, places: Path) -> None:
-        """`places` is the folder with its start script and its load generator."""
+    def __init__(self) -> None:
         super().__init__()
-        self._starter, self._packed = places / "etcd-cluster", places / "etcd-benchmark.xz"
-        self._generator = self.directory / "etcd-benchmark"
+        addresses = [f"127.0.0.1:{port}" for port in free_ports(6, socket.SOCK_STREAM)]
+        self._clients, self._peers = addresses[:3], addresses[3:]
+        self._endpoints = f"--endpoints={','.join(self._clients)}"
 
     def version(self) -> str:
-        self.start()  # the script chooses the program
-        return output_of([self.program("etcd"), "--version"]).splitlines()[0]
-
-    def program(self, name: str) -> str:
-        """A program of the version that runs."""
-        return str(Path(f"/proc/{self.processes()[0]}/exe").resolve().with_name(name))
+        return output_of([etcd_program(), "--version"]).splitlines()[0]
 
     def etcdctl(self, *words: str) -> list[str]:
-        return [self.program("etcdctl"), f"--endpoints={ETCD_ENDPOINTS}", *words]
+        return [etcd_program("etcdctl"), self._endpoints, *words]
 
     def start(self) -> None:
-        if not self._starter.exists() or not self._packed.exists():
-            raise AbsentError(f"{self._starter} and {self._packed.name} do not exist: see --peers")
-        with lzma.open(self._packed) as packed, self._generator.open("wb") as file:
-            shutil.copyfileobj(packed, file)
-        self._generator.chmod(0o755)
-        output_of([str(self._starter), "start", str(self.directory / "etcd")])
+        for place in range(len(self._clients)):
+            command = member_command(place, self._clients, self._peers, self.directory)
+            self._processes.append(
+                subprocess.Popen(
+                    command,
+                    stdout=subprocess.DEVNULL,
+                    stderr=subprocess.DEVNULL,
+                    text=True,
+                    start_new_session=True,
+                )
+            )
+        find_leader(self._clients)
         output_of(self.etcdctl("put", "benchmark-000000", "v" * 64))
-
-    def stop(self) -> None:
-        if (self.directory / "etcd").exists():
-            members = self.processes()
-            output_of([str(self._starter), "stop", str(self.directory / "etcd")])
-            deadline = time.monotonic() + START_S
-            while any(Path(f"/proc/{member}").exists() for member in members):
-                if time.monotonic() > deadline:
-                    raise AbsentError(f"etcd did not stop within {START_S:g} s")
-                time.sleep(0.1)
 
     def processes(self) -> list[int]:
         """The process IDs of the members."""
-        return [int(file.read_text()) for file in (self.directory / "etcd").glob("n?.pid")]
+        return [process.pid for process in self._processes]
 
     @property
     def where(self) -> tuple[str, ...]:
         """The option of a load generator that says where the leader is."""
-        for one in json.loads(output_of(self.etcdctl("endpoint", "status", "-w", "json"))):
-            if one["Status"]["leader"] == one["Status"]["header"]["member_id"]:
-                return "--servers", one["Endpoint"]
-        raise AbsentError("etcd has no leader")
+        return "--servers", find_leader(self._clients)
 
     def measure(self, load: Load, seconds: float) -> Figure:
         what = ["range", "benchmark-000000"]
         if load.kind == "write":
-            what = ["put", "--key-size=16", "--val-size=64", f"--key-space-size={KEYS}"]
+            what = ["put", "--key-size=16", f"--val-size={load.value_bytes}"]
+            what.append(f"--key-space-size={load.keys}")
         return self.run_for(seconds, load, [*what, "--total"])
 
     def run_for(self, seconds: float, load: Load, words: Sequence[str], each: int = 1) -> Figure:
@@ -285,9 +283,10 @@ class Etcd(Side):
     def _run(self, load: Load, *words: str) -> tuple[Figure, float, float]:
         """The figure, and the processor times of all members and of the load generator."""
         servers_s, generator_s = processor_s(self.processes()), children_s()
-        where = (f"--endpoints={ETCD_ENDPOINTS}", "--target-leader")
+        where = (self._endpoints, "--target-leader")
         clients = (f"--conns={load.clients}", f"--clients={load.outstanding}")
-        told = output_of([str(self._generator), *where, *clients, *words])
+        generator = program("etcd-benchmark", advice=ETCD_GENERATOR_ADVICE)
+        told = output_of([generator, *where, *clients, *words])
         # `watch` reports the creation of the watches first, then the changes.
         told = told.rpartition("Summary:")[2]
         slowest_s = _number(r"Slowest:\s+(\S+) secs", told)
@@ -329,8 +328,8 @@ class RaftudpFromPython(Raftudp):
 class EtcdFromPython(Etcd):
     """The same with etcd and grpcio."""
 
-    def __init__(self, places: Path, style: str) -> None:
-        super().__init__(places)
+    def __init__(self, style: str) -> None:
+        super().__init__()
         self._program = ("python_program", "--system=etcd", f"--style={style}")
 
     def version(self) -> str:

@@ -16,8 +16,8 @@ from pathlib import Path
 
 from raftudp import LocalCluster
 from tests.benchmarks.figures import Spread, ratio, table
-from tests.benchmarks.measuring import children_s
-from tests.benchmarks.sides import TIMEOUT_S, AbsentError, Etcd, output_of
+from tests.benchmarks.measuring import AbsentError, children_s
+from tests.benchmarks.sides import TIMEOUT_S, Etcd, output_of
 from tests.integration.replicas import clean_environment
 from tests.integration.up_process import free_base_port
 
@@ -34,12 +34,12 @@ with LocalCluster() as cluster:
 """
 
 
-def measure(rounds: int, places: Path) -> str:
-    """The section of the results. `places` is the folder with the other systems."""
-    return f"{_commands(rounds, places)}\n\n{_clusters(rounds)}"
+def measure(rounds: int) -> str:
+    """The section of the results."""
+    return f"{_commands(rounds)}\n\n{_clusters(rounds)}"
 
 
-def _commands(rounds: int, places: Path) -> str:
+def _commands(rounds: int) -> str:
     commands = {
         PYTHON: [sys.executable, "-c", "pass"],
         "`from raftudp import Client`": [sys.executable, "-c", "from raftudp import Client"],
@@ -48,9 +48,10 @@ def _commands(rounds: int, places: Path) -> str:
     }
     with LocalCluster() as cluster, ExitStack() as stack:
         cluster.client().put(KEY, "v" * 64)
-        etcd = stack.push(Etcd(places))
+        etcd = stack.push(Etcd())
         try:
-            peer = etcd.version()  # starts it
+            peer = etcd.version()
+            etcd.start()
             commands["`etcdctl get KEY`"] = etcd.etcdctl("get", KEY)
         except AbsentError as error:
             peer = f"etcd was not measured: {error}"
