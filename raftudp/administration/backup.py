@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import os
 import socket
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -22,6 +23,7 @@ from raftudp.diagnosis.commands import kubectl_command
 from raftudp.errors import BackupError, BackupGone, ClientError, DecodeError, NoAnswer
 from raftudp.kubernetes.api import HOST_VARIABLE, namespace_of_this_pod
 from raftudp.limits import IDENTIFIER_BYTES, MIB
+from raftudp.wire.client_messages import BACKUP_SAVED_NUMBER
 
 PAUSE_S: Final = 0.01
 """Wait before a block is requested again that was not ready."""
@@ -29,6 +31,7 @@ RETRY_S: Final = 0.2
 """Wait before the backup is started again."""
 FETCH_TIMEOUT_S: Final = 5.0
 """For one block."""
+REPORT_TIMEOUT_S: Final = 1.0
 TELL_BYTES: Final = 16 * MIB
 """Size of the data between two lines of progress."""
 
@@ -61,7 +64,7 @@ def back_up(
         try:
             writer = BackupWriter(destination)
             run.fetch(writer, destination)
-            return writer.finish()
+            facts = writer.finish()
         finally:
             destination.abandon()
     except OSError as error:
@@ -69,6 +72,8 @@ def back_up(
             f"The backup was not made: {place} can't be written ({error.strerror})."
             f" {advice or _other_places()}"
         ) from error
+    run.report_saved()
+    return facts
 
 
 def _other_places() -> str:
@@ -91,6 +96,15 @@ class _BackingUp:
         self._settings = settings
         self._deadline_s = settings.clock() + settings.timeout_s
         self._told_bytes = 0
+        self._token = b""
+        self._server: str | None = None
+
+    def report_saved(self) -> None:
+        """Tell the replica, whose metrics have the time of the last backup."""
+        with suppress(ClientError):  # the backup is complete, whatever the answer is
+            self._source.fetch_backup(
+                self._token, BACKUP_SAVED_NUMBER, self._server, timeout=REPORT_TIMEOUT_S
+            )
 
     def fetch(self, writer: BackupWriter, destination: Destination) -> None:
         """Fetch all blocks. Start again if that fails."""
@@ -136,6 +150,7 @@ class _BackingUp:
             number, fetched_bytes = number + 1, fetched_bytes + len(block.data)
             self._deadline_s = self._settings.clock() + self._settings.timeout_s
             self._tell(fetched_bytes, block.size_bytes)
+        self._token, self._server = token, server
 
     def _tell(self, fetched_bytes: int, size_bytes: int) -> None:
         if fetched_bytes - self._told_bytes >= TELL_BYTES:

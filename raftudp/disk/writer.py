@@ -21,6 +21,7 @@ from queue import Empty, SimpleQueue
 from typing import Final, TypeAlias
 
 from raftudp.common.clock import monotonic_us
+from raftudp.common.histogram import Durations, Histogram
 from raftudp.consensus.vocabulary import Index, ServerId
 from raftudp.disk.disk_log import DiskLog
 from raftudp.disk.files import ASIDE_PREFIX, Files
@@ -98,6 +99,8 @@ class LogWorker(Worker):
         """Until this time, the disk is treated as slow."""
         self.latest_write_us = 0
         """How long the latest write to the log took."""
+        self.durations = Durations()
+        """Of all writes. It needs no lock: `write_at_once` runs only while the thread is idle."""
         self.is_reported = False
         super().__init__("log-writer", tell)
 
@@ -125,6 +128,7 @@ class LogWorker(Worker):
             raise
         ended_us = monotonic_us()
         self.latest_write_us = took_us = ended_us - began_us
+        self.durations.note(took_us)
         if took_us > SYNC_QUICK_US:
             self._slow_until_us = ended_us + SYNC_DISTRUST_FACTOR * took_us
         return True
@@ -138,6 +142,7 @@ class LogWorker(Worker):
                 began_us = monotonic_us()
                 self._log.write(batch)
                 self.latest_write_us = monotonic_us() - began_us
+                self.durations.note(self.latest_write_us)
                 self.durable += len(batch)
                 self._done += len(batch)
                 if not self.is_reported:
@@ -296,6 +301,10 @@ class DiskWriter:
     def latest_write_us(self) -> int:
         """How long the latest write to the log took."""
         return self._writer.latest_write_us
+
+    def write_durations(self) -> Histogram:
+        """How long all writes to the log took."""
+        return self._writer.durations.histogram()
 
     def _error_of(self, failure: OSError) -> StorageError:
         return StorageError(

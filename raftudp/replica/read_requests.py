@@ -11,6 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TypeAlias, assert_never
 
+from raftudp.common.histogram import Durations
 from raftudp.common.quick import new_tuple
 from raftudp.consensus.inputs import ReadRequested
 from raftudp.consensus.outputs import ReadGrant, Refusal
@@ -21,11 +22,11 @@ from raftudp.replica.application_rights import visible_page
 from raftudp.replica.backup_requests import Backups
 from raftudp.replica.lease_expiry import LeaseExpiry
 from raftudp.replica.received import Origin, RequestReport
-from raftudp.replica.request_durations import Durations
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.replica.write_requests import SLOW_US
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import (
+    BACKUP_SAVED_NUMBER,
     Ask,
     AskAnswer,
     Backup,
@@ -67,6 +68,7 @@ class Reads:
     ) -> None:
         self._state_machine = state_machine
         self._backups = backups
+        self._has_saved_backup = False
         self._lease_expiry = lease_expiry
         self._responses = responses
         self._batches: dict[int, _Batch] = {}
@@ -111,11 +113,18 @@ class Reads:
             else:
                 self._refuse(origin, request, RefusalReason.NO_BACKUP, 0)
             return
+        if request.number == BACKUP_SAVED_NUMBER:
+            self._has_saved_backup = True
         block = self._backups.answer(request, now_us)
         if block is None:
             self._refuse(origin, request, RefusalReason.NO_BACKUP, 0)
         else:
             self._responses.add(origin, block)
+
+    def take_saved_backup(self) -> bool:
+        """Whether a client has reported since the last call that it saved its backup."""
+        was_saved, self._has_saved_backup = self._has_saved_backup, False
+        return was_saved
 
     def _gather(self, origin: Origin, one: ReadItem, now_us: int) -> None:
         """Let a read wait for a read index."""

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 from unicodedata import ucd_3_2_0
 
+from raftudp.common.histogram import Durations
 from raftudp.common.quick import new_tuple
 from raftudp.consensus.inputs import CommandsProposed
 from raftudp.consensus.outputs import Refusal
@@ -17,7 +18,6 @@ from raftudp.limits import PENDING_WRITES_MAXIMUM, TOKEN_MINIMUM_MAXIMUM, TOKEN_
 from raftudp.replica.data_limit import DataLimit
 from raftudp.replica.lock_queues import LockQueues
 from raftudp.replica.received import Origin, RequestReport
-from raftudp.replica.request_durations import Durations
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.replica.token_audit import TokenAudit
 from raftudp.store.commands import (

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from raftudp.common.histogram import Histogram
 from raftudp.consensus.log import entry_bytes
 from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.vocabulary import Entry, Index, ServerId
@@ -114,6 +115,10 @@ class DiskStorage:
     def latest_write_us(self) -> int:
         """How long the latest write took to become durable."""
         return self._writer.latest_write_us
+
+    def write_durations(self) -> Histogram:
+        """How long all writes took to become durable."""
+        return self._writer.write_durations()
 
     def close(self) -> None:
         """Write everything that is left and close the files. Raises StorageError if that fails."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from raftudp.replica.request_durations import Histogram
+from raftudp.common.histogram import Histogram
 
 LIVE_WITHIN_US: Final = 5_000_000
 """An event loop without an iteration for this long is stuck."""
@@ -33,6 +33,10 @@ class StatusSnapshot(NamedTuple):
     refused: Mapping[str, int]
     """Refused datagrams and requests, by reason."""
     socket_errors: Mapping[str, int]
+    peers: Mapping[str, Mapping[str, float]] = {}
+    """Gauges by metric name without prefix, and then by the name of the peer."""
+    disk_syncs: Histogram | None = None
+    """How long writes to the log took to become durable. None without a disk."""
 
 
 DESCRIPTIONS: Final = {
@@ -54,6 +58,10 @@ DESCRIPTIONS: Final = {
     "epoch": "recovery epoch of the cluster; 0 while the replica is empty",
     "members": "members of the cluster",
     "members_vacant": "members without a running replica",
+    "failures_tolerated": "how many more members can fail; only the leader reports it",
+    "peer_last_contact_seconds": "time since the peer answered; only the leader reports it",
+    "peer_lag_entries": "log entries that the peer lacks; only the leader reports it",
+    "last_backup_timestamp_seconds": "when a client last saved a backup from this process",
     "lives": "instances that this process has started",
     "wakeups": "event-loop iterations with work",
     "datagrams_received": "datagrams received; divided by wakeups, the size of a batch",

@@ -24,9 +24,9 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 
 from raftudp.common.clock import monotonic_us
+from raftudp.common.histogram import BOUNDS_US, Histogram
 from raftudp.network.addresses import HostPort
 from raftudp.network.binding import bind
-from raftudp.replica.request_durations import BOUNDS_US, Histogram
 from raftudp.runtime.health import DESCRIPTIONS, IN_SECONDS, ROLES, STATES, HealthState
 
 REQUEST_TIMEOUT_S: Final = 5.0
@@ -62,7 +62,17 @@ class StatusCollector(Collector):
                 yield GaugeMetricFamily(
                     f"raftudp_{name}", DESCRIPTIONS[microseconds], value=value_s
                 )
+        for name, by_peer in snapshot.peers.items():
+            gauge = GaugeMetricFamily(f"raftudp_{name}", DESCRIPTIONS[name], labels=["peer"])
+            for peer, figure in by_peer.items():
+                gauge.add_metric([peer], figure)
+            yield gauge
         yield _durations(snapshot.durations)
+        if snapshot.disk_syncs is not None:
+            text = "time that a write to the log takes, with its sync"
+            syncs = HistogramMetricFamily("raftudp_disk_sync_duration_seconds", text)
+            _add_histogram(syncs, [], snapshot.disk_syncs)
+            yield syncs
         labelled = (
             ("messages_received", "type", "messages received", snapshot.received),
             ("messages_sent", "type", "messages sent", snapshot.sent),
@@ -83,11 +93,15 @@ def _durations(durations: Mapping[str, Histogram]) -> Metric:
         "time from the arrival of a request to its result, at the replica that answered it",
         labels=["kind"],
     )
-    bounds = [str(bound_us / 1_000_000) for bound_us in BOUNDS_US] + ["+Inf"]
-    for kind, (counts, sum_us) in durations.items():
-        buckets = list(zip(bounds, accumulate(counts), strict=True))
-        family.add_metric([kind], buckets, sum_us / 1_000_000)
+    for kind, histogram in durations.items():
+        _add_histogram(family, [kind], histogram)
     return family
+
+
+def _add_histogram(family: HistogramMetricFamily, labels: list[str], histogram: Histogram) -> None:
+    bounds = [str(bound_us / 1_000_000) for bound_us in BOUNDS_US] + ["+Inf"]
+    buckets = list(zip(bounds, accumulate(histogram.counts), strict=True))
+    family.add_metric(labels, buckets, histogram.sum_us / 1_000_000)
 
 
 class _Server(ThreadingHTTPServer):

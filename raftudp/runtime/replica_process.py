@@ -110,7 +110,7 @@ def run_replica(configuration: Configuration) -> None:
         now_us=now_us,
         health=health,
         advise=_advice(configuration, marker, addresses),
-        measure_disk_write=lambda: 0 if data.disk is None else data.disk.latest_write_us,
+        disk=data.disk,
         report_event=pod_events(configuration.name),
     )
     loop = Loop(

@@ -1,4 +1,4 @@
-"""Tells which members do not answer the leader, for the log."""
+"""Tells which members do not answer the leader, for the log and the metrics."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from typing import Final
 
 from raftudp.consensus.outputs import ServerStatus
 from raftudp.consensus.vocabulary import Role
+from raftudp.diagnosis.judgement import tolerated_failures
 
 SILENT_US: Final = 2_000_000
 """A member that does not answer for so long is reported. Heartbeats are much more frequent."""
@@ -21,6 +22,10 @@ class SilentMembers:
         """The term in which this replica leads; 0 while it does not."""
         self._leading_since_us = 0
         self._silent: frozenset[str] = frozenset()
+        self.last_contact_us: dict[str, int] = {}
+        """How long ago each other member and each learner answered. Empty unless this one leads."""
+        self.failures_tolerated: int | None = None
+        """How many more members can fail. None unless this replica leads."""
 
     def update(self, status: ServerStatus, now_us: int) -> tuple[list[str], list[str]]:
         """Returns the members that have stopped answering, and those that answer again.
@@ -30,17 +35,21 @@ class SilentMembers:
         """
         if status.role is not Role.LEADER:
             self._term, self._silent = 0, frozenset()
+            self.last_contact_us, self.failures_tolerated = {}, None
             return [], []
         if status.term != self._term:
             self._term, self._leading_since_us, self._silent = status.term, now_us, frozenset()
         leading_us = now_us - self._leading_since_us
+        # A peer that never answered this leader is silent since the leader's term began.
+        names = [member.name for member in status.membership.members]
+        contact_us = {name: leading_us for name in names if name != status.identity.name}
+        for follower in status.followers:
+            heard_us = follower.last_heard_us
+            contact_us[follower.name] = leading_us if heard_us is None else heard_us
         members = {identity.name for identity in status.membership.identities()}
-        silent = frozenset(
-            follower.name
-            for follower in status.followers
-            if follower.name in members
-            and (leading_us if follower.last_heard_us is None else follower.last_heard_us)
-            >= self._silent_us
-        )
+        silent = frozenset(name for name in members if contact_us.get(name, 0) >= self._silent_us)
+        failed = len(names) - len(members - silent)
+        self.last_contact_us = contact_us
+        self.failures_tolerated = max(tolerated_failures(len(names)) - failed, 0)
         before, self._silent = self._silent, silent
         return sorted(silent - before), sorted((before - silent) & members)

@@ -6,12 +6,14 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
+from raftudp.common.clock import time_of_day_us
 from raftudp.consensus.outputs import ServerStatus
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.stopped_machine import StoppedMachine
 from raftudp.network.udp import UdpSocket
 from raftudp.replica.replica import ROLE_NAMES, Replica
 from raftudp.runtime.datagram_transport import DatagramTransport
+from raftudp.runtime.disk_storage import DiskStorage
 from raftudp.runtime.graceful_shutdown import GracefulShutdown
 from raftudp.runtime.health import HealthState, StatusSnapshot, message_label
 from raftudp.runtime.longest_iteration import LongestIteration
@@ -42,12 +44,11 @@ class StatusPublisher:
         health: HealthState,
         now_us: int,
         advise: Callable[[str, ServerStatus], Finding],
-        measure_disk_write: Callable[[], int] = lambda: 0,
+        disk: DiskStorage | None = None,
         report_event: Callable[[str, str, int], None] = lambda *_: None,
     ) -> None:
-        """`advise` returns what to do in a state. `measure_disk_write` returns how long the latest
-        write to disk took, in microseconds. `report_event` is called with a reason (one word), a
-        text and the time, repeatedly, while a person may help.
+        """`advise` returns what to do in a state. `report_event` is called with a reason (one
+        word), a text and the time, repeatedly, while a person may help.
         """
         self._socket = udp_socket
         self._replica = replica
@@ -55,7 +56,8 @@ class StatusPublisher:
         self._telemetry = telemetry
         self._health = health
         self._advise = advise
-        self._measure_disk_write = measure_disk_write
+        self._disk = disk
+        self._last_backup_s = 0
         self._report_event = report_event
         self._refused_logged: Counter[str] = Counter()
         self._refusals_logged_us = now_us - REFUSALS_INTERVAL_US
@@ -89,7 +91,7 @@ class StatusPublisher:
             role=ROLE_NAMES[status.role],
             state=state,
             what_to_do=what_to_do,
-            gauges=self._gauges(status),
+            gauges=self._gauges(status) | self._occasional_gauges(),
             counters={
                 "wakeups": self.wakeups,
                 "datagrams_received": self.datagrams_received,
@@ -108,6 +110,8 @@ class StatusPublisher:
             sent=_by_name(self._transport.sent),
             refused=dict(refused),
             socket_errors=dict(self._socket.errors),
+            peers=self._peers(status),
+            disk_syncs=None if self._disk is None else self._disk.write_durations(),
         )
         self._log_refusals(refused, now_us)
         for identity in self._transport.duplicate_processes.take_found():
@@ -128,7 +132,7 @@ class StatusPublisher:
         return {
             "pause_us": max(self.longest_iteration.us, self._longest_delay.us),
             "pause_cpu_us": self.longest_cpu.us,
-            "disk_write_us": self._measure_disk_write(),
+            "disk_write_us": 0 if self._disk is None else self._disk.latest_write_us,
             "reads_served": service.reads.served,
             "writes_served": service.writes.served,
             "keys": replica.keys_count,
@@ -166,6 +170,24 @@ class StatusPublisher:
             "members": len(status.membership.members),
             "members_vacant": len(status.membership.members) - len(status.membership.identities()),
             "lives": replica.instances_started,
+        }
+
+    def _occasional_gauges(self) -> dict[str, int]:
+        """The gauges that are left out while they have no value: a 0 would raise an alert."""
+        if self._replica.service.reads.take_saved_backup():
+            self._last_backup_s = time_of_day_us() // 1_000_000
+        gauges = {
+            "failures_tolerated": self._telemetry.silent_members.failures_tolerated,
+            "last_backup_timestamp_seconds": self._last_backup_s or None,
+        }
+        return {name: value for name, value in gauges.items() if value is not None}
+
+    def _peers(self, status: ServerStatus) -> dict[str, dict[str, float]]:
+        """The gauges with the label `peer`."""
+        contact_us = self._telemetry.silent_members.last_contact_us
+        return {
+            "peer_last_contact_seconds": {name: us / 1_000_000 for name, us in contact_us.items()},
+            "peer_lag_entries": {each.name: each.lag_entries for each in status.followers},
         }
 
     def _explain_wait(

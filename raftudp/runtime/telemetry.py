@@ -219,7 +219,7 @@ class Telemetry:
         """This replica leaves the cluster for good, so the end of its instance is no warning."""
         self._logged_state = ("", "", False)
         self._logged_membership = self._logged_past = NO_MEMBERSHIP
-        self._silent_members = SilentMembers(silent_us)
+        self.silent_members = SilentMembers(silent_us)
         self._data_warnings = DataWarnings()
         self._logged_commit = (0, 0)
         """The commit index that was logged last, and when."""
@@ -320,7 +320,7 @@ class Telemetry:
 
     def handle_followers(self, status: ServerStatus, now_us: int) -> None:
         """Log which members have stopped answering this leader, and which answer again."""
-        stopped, answering = self._silent_members.update(status, now_us)
+        stopped, answering = self.silent_members.update(status, now_us)
         for name in stopped:
             self.log_event(
                 logging.WARNING,

@@ -266,6 +266,12 @@ class ListAnswer(NamedTuple):
     """Whether more keys follow after `items`."""
 
 
+BACKUP_SAVED_NUMBER: Final = 2**31 - 1
+"""A `Backup` with this number tells the replica that the backup is saved, for its metrics. There is
+no such block, so replicas of all versions answer with a refusal.
+"""
+
+
 class Backup(NamedTuple):
     """Request one block of a backup.
 

@@ -10,8 +10,8 @@ from selectors import EVENT_READ, DefaultSelector
 
 import pytest
 
+from raftudp.common.histogram import BOUNDS_US, Histogram
 from raftudp.network.addresses import HostPort
-from raftudp.replica.request_durations import BOUNDS_US, Histogram
 from raftudp.runtime.health import DESCRIPTIONS, LIVE_WITHIN_US, HealthState, StatusSnapshot
 from raftudp.runtime.health_server import REQUESTS_AT_A_TIME_MAXIMUM, serve_health
 

@@ -47,3 +47,32 @@ def test_a_member_that_lost_its_data_does_not_answer_again() -> None:
     vacated = Membership((MEMBERSHIP.members[0], Member("ss-1", "h:1", None)))
     assert members.update(status(0, membership=vacated), 1) == NOTHING
     assert members.update(status(0), 2) == NOTHING
+
+
+def test_silent_and_vacant_members_count_as_failures() -> None:
+    """Of five members two can fail. A learner that answers does not replace one."""
+    five = [Member(f"ss-{n}", f"h:{n}", INSTANCE) for n in range(5)]
+    members = SilentMembers()
+
+    def tolerated(*heard_us: int) -> int | None:
+        followers = [FollowerStatus(f"ss-{n}", 0, 0, None, us) for n, us in enumerate(heard_us, 1)]
+        leader = LEADER._replace(membership=Membership(tuple(five)), followers=tuple(followers))
+        members.update(leader, 0)
+        return members.failures_tolerated
+
+    assert tolerated(0, 0, 0, 0) == 2
+    assert tolerated(0, 0, 0, SILENT_US, 0) == 1
+    assert tolerated(0, 0, SILENT_US, SILENT_US) == tolerated(0, *[SILENT_US] * 3) == 0
+    five[4] = Member("ss-4", "h:4", None)
+    assert tolerated(0, 0, 0, 0) == 1
+    members.update(LEADER._replace(role=Role.FOLLOWER), 0)
+    assert (members.failures_tolerated, members.last_contact_us) == (None, {})
+
+
+def test_a_member_without_a_replica_has_a_last_contact() -> None:
+    """The leader sends nothing to it, but an alert must name it."""
+    vacated = Membership((MEMBERSHIP.members[0], Member("ss-1", "h:1", None)))
+    members = SilentMembers()
+    for now_us in (5, 12):
+        members.update(LEADER._replace(membership=vacated), now_us)
+    assert members.last_contact_us == {"ss-1": 7}

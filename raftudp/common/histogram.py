@@ -1,4 +1,4 @@
-"""Counts how long requests took, in the buckets of a histogram."""
+"""Counts how long requests or writes to a disk took, in the buckets of a histogram."""
 
 from __future__ import annotations
 

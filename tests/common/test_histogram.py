@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftudp.replica.request_durations import BOUNDS_US, Durations
+from raftudp.common.histogram import BOUNDS_US, Durations
 
 
 def test_a_bound_belongs_to_the_bucket_below_it() -> None:

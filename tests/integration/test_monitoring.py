@@ -1,0 +1,72 @@
+"""The metrics of real replicas warn before an outage."""
+
+from __future__ import annotations
+
+import urllib.request
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from raftudp.administration.administrative_command import CommandSettings
+from raftudp.administration.backup import back_up
+from raftudp.administration.backup_places import InMemory
+from raftudp.errors import BackupError
+from tests.integration.replicas import STABLE_LEADER, TIMEOUT_S, RealCluster, wait_until
+
+LAST_BACKUP = "raftudp_last_backup_timestamp_seconds"
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
+    """Three replicas with disks."""
+    directory = tmp_path_factory.mktemp("monitored")
+    disks = {f"ss-{number}": directory / f"data-{number}" for number in range(3)}
+    with RealCluster(directory, 3, options=STABLE_LEADER, disks=disks) as running:
+        yield running
+
+
+def metrics(cluster: RealCluster, name: str) -> dict[str, float]:
+    """All samples of a replica, by their name with labels."""
+    url = f"http://127.0.0.1:{cluster.http[name]}/metrics"
+    with urllib.request.urlopen(url, timeout=TIMEOUT_S) as page:
+        lines = [line.rpartition(" ") for line in page.read().decode().splitlines()]
+    return {sample: float(value) for sample, _, value in lines if not sample.startswith("#")}
+
+
+class FullDisk(InMemory):
+    """Takes all blocks, and fails when they are to become durable."""
+
+    def finish(self) -> None:
+        raise OSError(28, "No space left on device")
+
+
+def test_only_a_backup_that_was_saved_counts(cluster: RealCluster, tmp_path: Path) -> None:
+    """The replica has sent all of both. Each write is a sync of its disk."""
+    syncs = "raftudp_disk_sync_duration_seconds_count"
+    with cluster.client() as client:
+        leader = cluster.leader(client)
+        with pytest.raises(BackupError, match="No space left"):
+            back_up(client, FullDisk("full"), CommandSettings())
+        before = metrics(cluster, leader)[syncs]
+        client.put("after", "the failed backup")
+        wait_until(lambda: metrics(cluster, leader)["raftudp_keys"] == 1)
+        wait_until(lambda: metrics(cluster, leader)[syncs] > before)
+        assert LAST_BACKUP not in metrics(cluster, leader)
+        back_up(client, tmp_path / "backup", CommandSettings())
+    wait_until(lambda: metrics(cluster, leader).get(LAST_BACKUP, 0) > cluster.started_s[leader] - 1)
+
+
+def test_the_leader_reports_a_dead_member(cluster: RealCluster) -> None:
+    """No failure is tolerated any more, and the member's silence and lag have its name."""
+    with cluster.client() as client:
+        leader = cluster.leader(client)
+        dead, other = (name for name in cluster.names if name != leader)
+        wait_until(lambda: metrics(cluster, leader).get("raftudp_failures_tolerated") == 1)
+        assert "raftudp_failures_tolerated" not in metrics(cluster, other)
+        cluster.kill(dead)
+        client.put("missed", "yes")
+    wait_until(lambda: metrics(cluster, leader)["raftudp_failures_tolerated"] == 0)
+    seen = metrics(cluster, leader)
+    assert seen[f'raftudp_peer_last_contact_seconds{{peer="{dead}"}}'] >= 2
+    assert seen[f'raftudp_peer_lag_entries{{peer="{dead}"}}'] >= 1
