@@ -315,6 +315,8 @@ HTTP_JSON_BYTES_MAXIMUM = 4 * MIB
 HTTP_SMALL_BYTES = 64 * KIB
 HTTP_BUFFER_BYTES_MAXIMUM = 64 * MIB
 """All bodies that are not small together; and the same for the contents of starting watches."""
+HTTP_DISCARDED_BYTES_MAXIMUM = 64 * MIB
+"""How much of a refused request is read before its connection is reset."""
 HTTP_CONNECTIONS_MAXIMUM = 4_096
 HTTP_WATCHES_MAXIMUM = 1_024
 HTTP_LOCK_WAITS_MAXIMUM = 1_024
@@ -327,6 +329,13 @@ TOKEN_RECORD_PREFIX = SYSTEM_PREFIX + b"tokens/"
 """The keys of the records of tokens begin with this."""
 CODE_PREFIX = SYSTEM_PREFIX + b"codes/"
 """The keys of sign-in codes begin with this."""
+REQUEST_RECORD_PREFIX = SYSTEM_PREFIX + b"requests/"
+"""The keys of the records of requests with an `Idempotency-Key` begin with this."""
+HTTP_REQUEST_RECORD_S = 600
+"""How long such a record is kept."""
+HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM = 255
+SYSTEM_RESERVE_BYTES = 2 * MIB
+"""How far the keys of the system may exceed the limit of a full store."""
 HTTP_CODES_MAXIMUM = 100
 """Unused sign-in codes of one token."""
 TOKEN_PREFIXES_MAXIMUM = 64

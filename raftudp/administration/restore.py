@@ -33,7 +33,7 @@ from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis import advice
 from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NotDone
-from raftudp.limits import CODE_PREFIX, LIST_ITEMS_MAXIMUM
+from raftudp.limits import CODE_PREFIX, LIST_ITEMS_MAXIMUM, REQUEST_RECORD_PREFIX
 from raftudp.marker.content import Marker
 from raftudp.store.commands import Item
 from raftudp.store.slices import MachineSlice
@@ -203,15 +203,15 @@ class _ClusterCheck(AdministrativeCommand):
 def _count_held(
     path: BackupSource, facts: BackupFacts, target: RestoreTarget, timeout_s: float
 ) -> int | None:
-    """How many keys of the backup the cluster has; None if it has any other data. Locks and
-    sign-in codes are not data.
+    """How many keys of the backup the cluster has; None if it has any other data. Locks,
+    sign-in codes and the gateway's records of requests are not data.
     """
     wanted = backup_file.items(path, facts.leased)
     held = 0
     after: bytes | None = None
     while page := target.list_page(after, LIST_ITEMS_MAXIMUM, timeout=timeout_s):
         for item in page:
-            if item.key.startswith((LOCK_PREFIX, CODE_PREFIX)):
+            if item.key.startswith((LOCK_PREFIX, CODE_PREFIX, REQUEST_RECORD_PREFIX)):
                 continue
             same = next((one for one in wanted if one.key >= item.key), None)
             if same is None or (same.key, same.value) != (item.key, item.value):

@@ -28,6 +28,8 @@ from raftudp.gateway.gateway_settings import (
     TIMEOUT_S,
     GatewaySettings,
     listen_on,
+    parse_networks,
+    parse_token_limits,
     require_extra,
 )
 from raftudp.marker.locations import METAVAR
@@ -61,8 +63,31 @@ _FILE: Final = click.Path(path_type=Path, dir_okay=False)
     "--allow-host",
     default="",
     show_default=False,
-    metavar="NAME,...",
-    help="The names under which callers reach the gateway through a proxy.",
+    metavar="NAME[:PORT],...",
+    help="The names under which callers reach the gateway through a proxy, with the port unless it"
+    " is 80 or 443.",
+)
+@option(
+    "--trusted-proxies",
+    default="",
+    show_default=False,
+    metavar="NETWORK,...",
+    help="The IP addresses or networks of proxies. The log has their X-Forwarded-For as the"
+    " caller's address.",
+)
+@option(
+    "--watches-per-token",
+    default="",
+    show_default=False,
+    metavar="[NAME=]N,...",
+    help="How many watches each token, or the named one, may have.  [default: no limit]",
+)
+@option(
+    "--waiting-locks-per-token",
+    default="",
+    show_default=False,
+    metavar="[NAME=]N,...",
+    help="The same for requests that wait for a lock.  [default: no limit]",
 )
 @option("--marker", metavar=METAVAR, help="The marker file, for better advice after a data loss.")
 @timeout_option(TIMEOUT_S, "How long a request waits for the cluster.")
@@ -87,6 +112,9 @@ def http(
     tls_certificate_file: Path | None,
     tls_key_file: Path | None,
     allow_host: str,
+    trusted_proxies: str,
+    watches_per_token: str,
+    waiting_locks_per_token: str,
     marker: str | None,
     timeout: float,
     log_format: str,
@@ -96,6 +124,7 @@ def http(
 
     A gateway keeps no data, and any number of them can run. Requests need a token: the one in
     --token-file, or one from `raftudp access add`. /v1/openapi.json describes all requests.
+    After SIGHUP, the gateway reads its certificate again.
     """
     if token_file is None:
         raise WrongSettings(f"--token-file is missing. {HOW_TO_CREATE}")
@@ -104,6 +133,8 @@ def http(
     try:
         require_extra()
         with loading():
+            import uvloop  # noqa: PLC0415  # it is in the extra
+
             from raftudp.gateway.http_server import serve  # noqa: PLC0415  # it needs the extra
         _require_cluster_key(key_file)
         address = parse_host_port(listen)
@@ -117,10 +148,13 @@ def http(
             hosts,
             tls_certificate_file,
             tls_key_file,
+            parse_networks("--trusted-proxies", trusted_proxies),
+            parse_token_limits("--watches-per-token", watches_per_token),
+            parse_token_limits("--waiting-locks-per-token", waiting_locks_per_token),
         )
         log = new_logger(log_format, log_level)
         with _listen(address) as listener:
-            asyncio.run(serve(settings, listener, log, _stop_by_signals, more_routes=live_page()))
+            uvloop.run(serve(settings, listener, log, _handle_signals, more_routes=live_page()))
     except ConfigurationError as error:
         raise WrongSettings(str(error)) from error
 
@@ -144,6 +178,8 @@ def _listen(address: HostPort) -> socket.socket:
         ) from None
 
 
-def _stop_by_signals(gateway: Gateway) -> None:
+def _handle_signals(gateway: Gateway) -> None:
+    loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
-        asyncio.get_running_loop().add_signal_handler(number, gateway.stopping.set)
+        loop.add_signal_handler(number, gateway.stopping.set)
+    loop.add_signal_handler(signal.SIGHUP, gateway.reload)

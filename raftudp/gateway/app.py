@@ -6,7 +6,6 @@ import time
 from collections.abc import Iterable
 from typing import Final
 
-from starlette.datastructures import MutableHeaders
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
@@ -28,7 +27,6 @@ from raftudp.gateway.routes import (
 )
 from raftudp.gateway.routing import address_of
 from raftudp.gateway.shared_state import Gateway
-from raftudp.limits import HTTP_HEAD_BYTES_MAXIMUM
 from raftudp.runtime.telemetry import LINES_PER_SECOND
 
 ROUTES: Final = [
@@ -37,10 +35,10 @@ ROUTES: Final = [
     for route in module.ROUTES
 ]
 DEFAULT_HEADERS: Final = {
-    "X-Content-Type-Options": "nosniff",
-    "Content-Security-Policy": "default-src 'none'; frame-ancestors 'none'",
-    "Cross-Origin-Resource-Policy": "same-origin",
-    "Cache-Control": "no-store",
+    b"x-content-type-options": b"nosniff",
+    b"content-security-policy": b"default-src 'none'; frame-ancestors 'none'",
+    b"cross-origin-resource-policy": b"same-origin",
+    b"cache-control": b"no-store",
 }
 """Every answer gets those that it does not set itself."""
 _METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE")
@@ -60,21 +58,26 @@ class Application:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Answer one request."""
         scope["app"] = self  # then the router raises 404 and 405, and does not answer in text
-        scope["state"] = {"gateway": self._gateway, "route": "other", "token_name": None}
+        state = scope["state"] = {
+            "gateway": self._gateway,
+            "headers": dict(scope["headers"]),
+            "route": "other",
+            "token_name": None,
+            "body_bytes": 0,
+        }
         request, began_s, has_started = Request(scope, receive), time.monotonic(), False
 
         async def send_with_headers(message: Message) -> None:
             nonlocal has_started
             if message["type"] == "http.response.start":
                 has_started = True
-                headers = MutableHeaders(scope=message)
-                for name, value in DEFAULT_HEADERS.items():
-                    headers.setdefault(name, value)
+                own = dict(message["headers"])
+                defaults = [each for each in DEFAULT_HEADERS.items() if each[0] not in own]
+                message["headers"] = [*message["headers"], *defaults]
                 self._count(request, message["status"], time.monotonic() - began_s)
             await send(message)
 
         try:
-            _check_head(request)
             refuse_foreign_pages(request, self._gateway.settings.allowed_hosts)
             await self._router(scope, receive, send_with_headers)
         except ClientDisconnect:
@@ -83,12 +86,17 @@ class Application:
             response = self._response_to(request, error)
             if not has_started:
                 await response(scope, receive, send_with_headers)
+        finally:
+            if state["body_bytes"]:
+                self._gateway.body_quota.give_back(state["body_bytes"], state["token_name"])
 
     def _response_to(self, request: Request, error: Exception) -> Response:
         if isinstance(error, HttpError):
+            if error.status == 507:
+                error.naming_top_token(self._gateway.written_bytes)
             if error.status in (401, 403, 429) or error.status >= 500:
                 self._log_refusal(request, error)
-            if error.status in TEMPORARY and request.headers.get("accept") == EVENT_STREAM:
+            if error.status in TEMPORARY and _is_event_source(request):
                 # After an error status, an EventSource would never connect again.
                 return Response(RECONNECT + error.event(), media_type=EVENT_STREAM)
             return error.response()
@@ -131,14 +139,10 @@ class Application:
                 token_name=request.state.token_name,
                 address=address_of(request),
                 error=str(error.__cause__ or error),
+                **error.log_fields,
             )
 
 
-def _check_head(request: Request) -> None:
-    """The server limits only a head that arrives in several parts."""
-    scope = request.scope
-    size = sum(len(name) + len(value) for name, value in scope["headers"])
-    if size + len(scope["raw_path"]) + len(scope["query_string"]) > HTTP_HEAD_BYTES_MAXIMUM:
-        raise HttpError(
-            431, f"URL and headers have more than {HTTP_HEAD_BYTES_MAXIMUM:,} bytes: send less"
-        )
+def _is_event_source(request: Request) -> bool:
+    """Only for a watch. For any other request, the status 200 says that it was executed."""
+    return request.state.route == watch.PATH and request.headers.get("accept") == EVENT_STREAM

@@ -26,9 +26,11 @@ from raftudp.gateway.access.tokens import (
 from raftudp.gateway.responses import HttpError
 
 RECORD_AGE_US_MAXIMUM: Final = 500_000
-"""A record is used for this long, counted from before it was asked for."""
+"""A check uses a record that was asked for at most this long before the check began."""
+CHECK_AGE_US_MAXIMUM: Final = 50_000
+"""A request does not repeat a check that ended so recently. In a slow cluster it needs a read."""
 CHECK_INTERVAL_S: Final = 0.4
-"""How often a waiting request checks its token. With the age of a record, this is under 1 s."""
+"""How often a waiting request checks its token. With both ages, this is under 1 s."""
 _INVALID: Final = (
     "the token is not valid: it is incomplete, was removed, or belongs to another cluster. Ask the"
     " administrator for a new one"
@@ -57,7 +59,7 @@ class Authenticator:
         """Raises ConfigurationError if the token file is not valid."""
         self._client = client
         self._token_file = token_file
-        self._timeout_us = int(timeout_s * 1_000_000)
+        self._timeout_s = timeout_s
         self._latest: dict[str, _Read] = {}
         """By name. It has only records that exist, so invented names take no memory."""
         self._reading: dict[str, asyncio.Task[_Read | ClientError]] = {}
@@ -90,35 +92,35 @@ class Authenticator:
             identity = _matching(self._administrator, matches)
         else:
             began_us = boot_us()
-            read = await self._recent(name, 0)
-            if _matching(read.record, matches) is None and read.asked_us < began_us:
-                read = await self._recent(name, began_us)  # the token may be newer than the read
+            # The limit must not move with the clock: no slow read could ever meet it.
+            read = await self._recent(name, began_us - RECORD_AGE_US_MAXIMUM)
             identity = _matching(read.record, matches)
+            if identity is None and read.asked_us < began_us:  # the token may be newer
+                identity = _matching((await self._recent(name, began_us)).record, matches)
         if identity is None:
             raise HttpError(401, _INVALID)
         return identity
 
     async def _recent(self, name: str, since_us: int) -> _Read:
-        """A read that is recent enough, and began after `since_us`. Requests share reads."""
-        deadline_us = boot_us() + self._timeout_us
+        """A read that began after `since_us`. Requests share reads, so this waits for up to two."""
         read = self._latest.get(name)
-        while read is None or read.asked_us < max(since_us, boot_us() - RECORD_AGE_US_MAXIMUM):
+        while read is None or read.asked_us < since_us:
             if name not in self._reading:
                 self._reading[name] = asyncio.create_task(self._read(name))
             result = await asyncio.shield(self._reading[name])
-            if isinstance(result, ClientError) or boot_us() > deadline_us:
+            if isinstance(result, ClientError):
                 raise HttpError(
                     503,
                     "the token can't be checked, because the cluster does not answer. Try again."
                     " Only the administrator's token works without a quorum",
-                ) from (result if isinstance(result, ClientError) else None)
+                ) from result
             read = result
         return read
 
     async def _read(self, name: str) -> _Read | ClientError:
         asked_us = boot_us()
         try:
-            item = await self._client.get(record_key(name))
+            item = await self._client.get(record_key(name), timeout=self._timeout_s)
         except ClientError as error:
             return error
         finally:

@@ -4,22 +4,30 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
-from typing import Literal, NamedTuple
+from contextlib import contextmanager
+from functools import partial
+from typing import Final, Literal, NamedTuple
+
+from starlette.requests import ClientDisconnect
 
 from raftudp.administration.restore import LOCK as RESTORE_LOCK
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.inspection.json_fields import text_or_base64
+from raftudp.client.locks.held_lock import AsyncLock
 from raftudp.client.locks.lock_progress import LOCK_PREFIX, Holder, holder_of, key_of
 from raftudp.client.watches.watch_progress import Position
-from raftudp.errors import ClientError, LockHeld, OutcomeUnknown
+from raftudp.common.clock import boot_us
+from raftudp.errors import ClientError, LockHeld, NoAnswer, OutcomeUnknown
 from raftudp.gateway.access.rights import KeySet, Right
-from raftudp.gateway.authentication import CHECK_INTERVAL_S, ValidToken
+from raftudp.gateway.authentication import CHECK_AGE_US_MAXIMUM, CHECK_INTERVAL_S, ValidToken
+from raftudp.gateway.connections import Connection
 from raftudp.gateway.responses import DONE, NOT_DONE, UNKNOWN, HttpError, http_error, quoted
 from raftudp.gateway.shared_state import Gateway
 from raftudp.gateway.versioned_keys import Expectation, Versioned
 from raftudp.gateway.watches import INCOMPLETE, LOST, SendEvents, Start, position_event
 from raftudp.limits import HTTP_SMALL_BYTES, KEY_BYTES_MAXIMUM
+
+RENEWAL_ATTEMPTS_MAXIMUM: Final = 16
 
 
 class LockClaim(NamedTuple):
@@ -42,12 +50,25 @@ class ConditionFailed(HttpError):
 class Caller:
     """The cluster as one token sees it. Methods raise HttpError or ClientError."""
 
-    def __init__(self, gateway: Gateway, identity: ValidToken, address: str) -> None:
+    def __init__(
+        self,
+        gateway: Gateway,
+        identity: ValidToken,
+        address: str,
+        connection: Connection | None = None,
+    ) -> None:
+        """The token was checked just now. No change begins after `connection` has ended."""
         self._gateway = gateway
         self._keys = gateway.keys
         self._rights = identity.rights
         self.identity = identity
         self.address = address
+        self._connection = connection
+        self._confirmed_us = boot_us()
+        self.may_have_changed = False
+        """Whether a change was made, or may still be made."""
+        self.finishes_changes = False
+        """Whether a change that has begun goes on after the connection has ended."""
 
     # -- rights -----------------------------------------------------------------------------------
 
@@ -74,7 +95,9 @@ class Caller:
         raise HttpError(503, "this gateway is stopping: send the request again")
 
     async def _confirm(self) -> None:
-        await self._gateway.authenticator.confirm(self.identity)
+        if boot_us() - self._confirmed_us >= CHECK_AGE_US_MAXIMUM:
+            await self._gateway.authenticator.confirm(self.identity)
+            self._confirmed_us = boot_us()
 
     async def _permit(self, read: Sequence[bytes] = (), write: Sequence[bytes] = ()) -> None:
         """Refuse the request unless the token may use all these keys or names of locks."""
@@ -131,16 +154,34 @@ class Caller:
         )
 
     @contextmanager
-    def _audited(self, operation: str, *keys: bytes) -> Iterator[None]:
+    def _audited(self, operation: str, *keys: bytes, size_bytes: int = 0) -> Iterator[None]:
+        """Make a change in this block. `size_bytes`: the keys and values that it writes."""
         outcome = UNKNOWN
         try:
+            self._begin_change()
             yield
             outcome = DONE
-        except (ClientError, HttpError) as error:
-            outcome = UNKNOWN if isinstance(error, OutcomeUnknown) else NOT_DONE
+            self._gateway.written_bytes[self.identity.name] += size_bytes
+        except (ClientError, HttpError, ClientDisconnect) as error:
+            is_unknown = isinstance(error, HttpError) and error.is_unknown
+            outcome = UNKNOWN if is_unknown or isinstance(error, OutcomeUnknown) else NOT_DONE
             raise
         finally:
-            self.audit(operation, outcome, keys=[*map(text_or_base64, keys)])
+            if self._connection is not None:
+                self._connection.task_to_cancel = None
+            self.may_have_changed |= outcome != NOT_DONE
+            self.audit(operation, outcome, keys=[*map(text_or_base64, keys)], bytes=size_bytes)
+
+    def _begin_change(self) -> None:
+        """A caller that has gone may have repeated its request elsewhere, and made later changes.
+        So its change does not begin, and one that has begun is not sent to the cluster again.
+        """
+        if self._connection is None:
+            return
+        if not self._connection.is_connected():
+            raise ClientDisconnect
+        if not self.finishes_changes:
+            self._connection.task_to_cancel = asyncio.current_task()
 
     # -- keys -------------------------------------------------------------------------------------
 
@@ -158,7 +199,7 @@ class Caller:
     async def put(self, key: bytes, value: bytes, ttl_s: float | None) -> Position:
         """Write a key."""
         await self._permit(write=[key])
-        with self._audited("put", key):
+        with self._audited("put", key, size_bytes=len(key) + len(value)):
             return await self._keys.put(key, value, ttl_s)
 
     async def put_if(
@@ -166,7 +207,7 @@ class Caller:
     ) -> Position:
         """Write a key, or raise ConditionFailed."""
         await self._permit(read=[key], write=[key])
-        with self._audited("put", key):
+        with self._audited("put", key, size_bytes=len(key) + len(value)):
             return _met(await self._keys.put_if(key, expected, value, ttl_s))
 
     async def delete(self, key: bytes) -> tuple[int, bool | None]:
@@ -192,7 +233,8 @@ class Caller:
     ) -> Position:
         """Make all changes at once, if the conditions are met and the lock is still held."""
         await self._permit(read=[*expect], write=[*put, *delete, *([lock.name] if lock else [])])
-        with self._audited("transaction", *put, *delete):
+        size_bytes = sum(len(key) + len(value) for key, value in put.items())
+        with self._audited("transaction", *put, *delete, size_bytes=size_bytes):
             if lock is None:
                 return _met(await self._keys.transact(expect, put, delete))
             key, value, _ = (await self._held(lock)).item
@@ -216,7 +258,7 @@ class Caller:
                 await self._confirm()
                 await send(events[start : start + HTTP_SMALL_BYTES])
 
-        with self._gateway.watch_quota.use():
+        with self._gateway.watch_quota.use(1, self.identity.name):
             if after == INCOMPLETE:
                 await send(LOST)
                 after = None
@@ -225,7 +267,7 @@ class Caller:
                 await send(position_event("ready", after))
             elif after is not None:
                 await send(b"")  # the headers do not wait for the first change
-            await self._gateway.watches.stream(keys, after, send_while_valid)
+            await self._gateway.watches.stream(keys, after, send_while_valid, self.identity.name)
 
     # -- locks ------------------------------------------------------------------------------------
 
@@ -247,22 +289,56 @@ class Caller:
     ) -> tuple[int, float]:
         """Take a lock. Returns the fencing token, and for how many seconds it is held at least."""
         await self._permit_lock(name)
-        client = self._gateway.client
-        with self._gateway.lock_quota.use(wait_s > 0), self._audited("lock", name):
-            with suppress(LockHeld):
-                held = await client.lock(_text(name), ttl=ttl_s, timeout=wait_s, owner=owner).take()
+        claims: list[AsyncLock] = []
+        try:
+            with (
+                self._gateway.lock_quota.use(wait_s > 0, self.identity.name),
+                self._audited("lock", name),
+            ):
+                return await self._take_lock(name, owner, ttl_s, wait_s, claims)
+        finally:
+            self.may_have_changed = any(each.may_be_taken for each in claims)
+
+    async def _take_lock(
+        self, name: bytes, owner: str, ttl_s: float, wait_s: float, claims: list[AsyncLock]
+    ) -> tuple[int, float]:
+        """Each attempt is added to `claims`, so that its outcome is known after a cancellation."""
+        new_lock = partial(self._gateway.client.lock, _text(name), ttl=ttl_s, owner=owner)
+        end_us = boot_us() + wait_s * 1_000_000
+        # A short wait could end before a slow cluster answers. So the first attempt does not wait,
+        # and has the gateway's whole timeout.
+        timeout_s = wait_s if wait_s >= self._gateway.settings.timeout_s else 0
+        while True:
+            claims.append(lock := new_lock(timeout=timeout_s))
+            try:
+                held = await lock.take()
+            except ClientError as error:
+                if lock.may_be_taken:
+                    raise lock_outcome_unknown(name) from error
+                is_late = len(claims) > 1 and isinstance(error, NoAnswer)
+                if not (is_late or isinstance(error, LockHeld)):
+                    raise
+            else:
                 return held.token, held.left_s
-            raise HttpError(
-                409, f"the lock {quoted(name)} is taken: try again, or wait with ?wait=SECONDS"
-            )
+            has_waited, timeout_s = timeout_s > 0, (end_us - boot_us()) / 1_000_000
+            if has_waited or timeout_s <= 0:
+                raise HttpError(
+                    409, f"the lock {quoted(name)} is taken: try again, or wait with ?wait=SECONDS"
+                )
 
     async def renew_lock(self, lock: LockClaim, ttl_s: float) -> None:
-        """Start the time to live of a lock again."""
+        """Hold a lock for at least `ttl_s` from now."""
         await self._permit_lock(lock.name)
         with self._audited("renew", lock.name):
-            item, version = await self._held(lock)
-            if not await self._keys.renew(item.key, version, ttl_s):
-                raise _not_held(lock)
+            tried = None
+            for _ in range(RENEWAL_ATTEMPTS_MAXIMUM):
+                found = await self._held(lock)
+                if found == tried:  # no other renewal came in between, so it has no time to live
+                    raise _not_held(lock)
+                if await self._keys.extend(found, ttl_s):
+                    return
+                tried = found
+            raise HttpError(503, "other requests renewed the lock each time: try again")
 
     async def release_lock(self, lock: LockClaim) -> None:
         """Release a lock."""
@@ -309,6 +385,16 @@ def _met(version: Position | None) -> Position:
 
 def _text(name: bytes) -> str:
     return name.decode(errors="surrogateescape")
+
+
+def lock_outcome_unknown(name: bytes) -> HttpError:
+    """The error if a request to take a lock may have been executed."""
+    return HttpError(
+        504,
+        f"the lock {quoted(name)} may have been taken for this request, or not. Don't use it. Try"
+        " again with ?wait=SECONDS: it is free after its ttl at the latest",
+        outcome=UNKNOWN,
+    )
 
 
 def _not_held(lock: LockClaim) -> HttpError:

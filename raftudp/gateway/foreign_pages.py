@@ -3,51 +3,59 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Set
-from ipaddress import IPv4Address, IPv6Address, ip_address
+from functools import lru_cache
 from typing import Final
 
 from starlette.requests import Request
 
+from raftudp.gateway.proxies import ip_address_in
+from raftudp.gateway.request_input import header
 from raftudp.gateway.responses import HttpError
 
 _PORT: Final = re.compile(r":[0-9]*\Z")
 
 
-def refuse_foreign_pages(request: Request, allowed_hosts: Set[str]) -> None:
+def refuse_foreign_pages(request: Request, allowed_hosts: frozenset[str]) -> None:
     """Raise HttpError if `Host`, `Origin` or `Sec-Fetch-Site` show another site."""
-    headers = request.headers
-    host = headers.get("host", "localhost").lower()
-    name = _PORT.sub("", host)
+    host = (header(request, b"host") or "localhost").lower()
+    origin = header(request, b"origin")
     # A site can point its own name to 127.0.0.1 (DNS rebinding). Then only Host shows it.
-    is_known = name == "localhost" or name in allowed_hosts or host in allowed_hosts
-    if not is_known and _address(name) is None and _came_by_loopback(request):
+    if not _is_known(host, allowed_hosts) and _came_by_loopback(request):
         raise HttpError(
             403,
-            f"the host name {name!r} is not allowed: use localhost or an IP address, or start the"
-            " gateway with --allow-host NAME",
+            f"the host name {_PORT.sub('', host)!r} is not allowed: use localhost or an IP address,"
+            f" or start the gateway with --allow-host {_site_of(origin or '') or host}",
         )
-    origin = headers.get("origin")
     if origin is not None:
-        is_foreign = origin.lower().partition("://")[2] not in {host, *allowed_hosts}
+        site = _site_of(origin)
+        with_port = f"{site}:{443 if origin.lower().startswith('https:') else 80}"
+        is_foreign = not {site, with_port} & {host, *allowed_hosts}
     else:  # images and scripts are loaded without Origin. A link to the start page is harmless.
-        site = headers.get("sec-fetch-site", "none")
-        is_foreign = site not in ("none", "same-origin") and request.scope["path"] != "/"
+        relation = header(request, b"sec-fetch-site") or "none"
+        is_foreign = relation not in ("none", "same-origin") and request.scope["path"] != "/"
     if is_foreign:
-        raise HttpError(
-            403,
-            "pages of other sites can't use the gateway. If this is its own page behind a proxy,"
-            " start the gateway with --allow-host NAME",
-        )
+        text = "pages of other sites can't use the gateway"
+        if site := _site_of(origin or ""):
+            text += (
+                ". If this is its own page behind a proxy, start the gateway with --allow-host"
+                f" {site}"
+            )
+        raise HttpError(403, text)
+
+
+@lru_cache(maxsize=64)
+def _is_known(host: str, allowed_hosts: frozenset[str]) -> bool:
+    """The port does not matter here, and some proxies remove it."""
+    name = _PORT.sub("", host)
+    names = {"localhost", *(_PORT.sub("", each) for each in allowed_hosts)}
+    return name in names or ip_address_in(name) is not None
+
+
+def _site_of(origin: str) -> str:
+    """Host and port. Browsers leave out the ports 80 and 443."""
+    return origin.lower().partition("://")[2]
 
 
 def _came_by_loopback(request: Request) -> bool:
-    own = _address((request.scope.get("server") or ("",))[0])
-    return own is None or (getattr(own, "ipv4_mapped", None) or own).is_loopback
-
-
-def _address(name: str) -> IPv4Address | IPv6Address | None:
-    try:
-        return ip_address(name.strip("[]"))
-    except ValueError:
-        return None
+    own = ip_address_in((request.scope.get("server") or ("",))[0])
+    return own is None or own.is_loopback

@@ -3,17 +3,38 @@
 from __future__ import annotations
 
 import socket
+from collections.abc import Mapping
 from dataclasses import dataclass
 from importlib.util import find_spec
+from ipaddress import IPv4Network, IPv6Network, ip_network
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple, TypeAlias
 
+from raftudp.common.user_text import split_list
 from raftudp.errors import ConfigurationError
+from raftudp.gateway.access.tokens import ADMINISTRATOR, NAME
 from raftudp.network.addresses import HostPort
 from raftudp.network.binding import bind
 
 PORT: Final = 8080
 TIMEOUT_S: Final = 10.0
+Network: TypeAlias = IPv4Network | IPv6Network
+_PACKAGES: Final = ("httptools", "starlette", "uvloop")
+
+
+class TokenLimits(NamedTuple):
+    """How much each token may use of something."""
+
+    default: int | None
+    """For all tokens that are not named, except the administrator's. None: no limit."""
+    by_name: Mapping[str, int]
+
+    def of(self, token_name: str) -> int | None:
+        """The limit of one token."""
+        return self.by_name.get(token_name, None if token_name == ADMINISTRATOR else self.default)
+
+
+NO_LIMITS: Final = TokenLimits(None, {})
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,14 +51,44 @@ class GatewaySettings:
     """More names under which callers reach the gateway, in lower case."""
     tls_certificate_file: Path | None = None
     tls_key_file: Path | None = None
+    trusted_proxies: tuple[Network, ...] = ()
+    """Their header `X-Forwarded-For` has the address of the caller."""
+    watches_per_token: TokenLimits = NO_LIMITS
+    waiting_locks_per_token: TokenLimits = NO_LIMITS
+
+
+def parse_token_limits(option: str, text: str) -> TokenLimits:
+    """Read a text such as `100,reports=500`. Raises ConfigurationError."""
+    limits: dict[str, int] = {}
+    for entry in split_list(text):
+        name, _, number = entry.rpartition("=")
+        is_number = number.isascii() and number.isdecimal() and len(number) < 10
+        if not is_number or name in limits or (name and not NAME.fullmatch(name)):
+            raise ConfigurationError(
+                f"{option} {text!r} is not valid: write a number for all tokens, or NAME=NUMBER for"
+                " one, each once. For example: 100,reports=500"
+            )
+        limits[name] = int(number)
+    return TokenLimits(limits.pop("", None), limits)
+
+
+def parse_networks(option: str, text: str) -> tuple[Network, ...]:
+    """Read a text such as `10.0.0.0/8,::1`. Raises ConfigurationError."""
+    try:
+        return tuple(ip_network(entry, strict=False) for entry in split_list(text))
+    except ValueError:
+        raise ConfigurationError(
+            f"{option} {text!r} is not valid: write IP addresses or networks, such as"
+            " 127.0.0.1,10.0.0.0/8"
+        ) from None
 
 
 def require_extra() -> None:
     """Raise ConfigurationError unless the packages of the gateway are installed."""
-    if not all(find_spec(package) for package in ("starlette", "uvicorn")):
+    if missing := [package for package in _PACKAGES if not find_spec(package)]:
         raise ConfigurationError(
-            "the packages starlette and uvicorn are missing. To install them, run this in the"
-            " folder of raftudp's source:\npip install '.[http]'"
+            f"packages are missing ({', '.join(missing)}). To install them, run this in the folder"
+            " of raftudp's source:\npip install '.[http]'"
         )
 
 

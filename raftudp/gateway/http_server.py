@@ -1,58 +1,28 @@
-"""Runs a gateway with uvicorn, from its start to its graceful stop."""
+"""Runs a gateway, from its start to its graceful stop."""
 
 from __future__ import annotations
 
 import asyncio
-import logging
-import math
 import resource
 import socket
 from collections.abc import Callable, Iterable
-from contextlib import nullcontext
+from functools import partial
 from typing import Any, Final, TypeAlias
 
-import uvicorn
 from starlette.routing import BaseRoute
 from structlog.typing import FilteringBoundLogger
 
 from raftudp.client.async_client import AsyncClient
-from raftudp.errors import ConfigurationError
 from raftudp.gateway.app import Application
-from raftudp.gateway.connections import LimitedConnection
+from raftudp.gateway.connections import Connections
 from raftudp.gateway.gateway_settings import GatewaySettings
 from raftudp.gateway.shared_state import Gateway
-from raftudp.limits import HTTP_CONNECTIONS_MAXIMUM, HTTP_HEAD_BYTES_MAXIMUM, HTTP_IDLE_TIMEOUT_S
+from raftudp.limits import HTTP_CONNECTIONS_MAXIMUM
 from raftudp.network.addresses import HostPort
 from raftudp.version import __version__
 
 MoreRoutes: TypeAlias = Callable[[Gateway], Iterable[BaseRoute]]
-_LIBRARIES: Final = ("uvicorn", "asyncio")
-
-
-class _Server(uvicorn.Server):
-    def capture_signals(self) -> Any:
-        """The program handles signals. uvicorn would raise them again after it has stopped."""
-        return nullcontext()
-
-
-class _LibraryLog(logging.Handler):
-    """Writes the errors of uvicorn and asyncio as lines of the gateway's log."""
-
-    def __init__(self, log: FilteringBoundLogger) -> None:
-        super().__init__(logging.ERROR)
-        self._log = log
-
-    def __enter__(self) -> None:
-        for name in _LIBRARIES:
-            logging.getLogger(name).addHandler(self)
-
-    def __exit__(self, *_: object) -> None:
-        for name in _LIBRARIES:
-            logging.getLogger(name).removeHandler(self)
-
-    def emit(self, record: logging.LogRecord) -> None:
-        """Write one line."""
-        self._log.error("http_failed", message=record.getMessage(), exc_info=record.exc_info)
+_BACKLOG: Final = 2_048
 
 
 async def serve(
@@ -68,6 +38,8 @@ async def serve(
     `on_start` is called in the event loop before the first request. Raises ConfigurationError.
     """
     _raise_file_limit()
+    loop = asyncio.get_running_loop()
+    loop.set_exception_handler(partial(_log_failure, log))
     async with AsyncClient(
         settings.servers,
         key_file=settings.key_file,
@@ -76,52 +48,29 @@ async def serve(
     ) as client:
         gateway = Gateway(settings, client, log)
         try:
-            application = Application(gateway, more_routes(gateway) if more_routes else ())
-            server = _Server(_configuration(application, settings))
+            routes = more_routes(gateway) if more_routes else ()
+            connections = Connections(Application(gateway, routes))
             on_start(gateway)
-            gateway.start_task(_stop_when_asked(gateway.stopping, server))
-            scheme = "https" if settings.tls_certificate_file else "http"
-            url = f"{scheme}://{HostPort(*listener.getsockname()[:2])}"
+            tls = gateway.certificate.context if gateway.certificate else None
+            url = f"{'https' if tls else 'http'}://{HostPort(*listener.getsockname()[:2])}"
+            server = await loop.create_server(
+                connections.new, sock=listener, ssl=tls, backlog=_BACKLOG
+            )
             message = f"The gateway listens at {url}."
             log.info("started", message=message, url=url, version=__version__)
-            with _LibraryLog(log):
-                await server.serve([listener])
+            await gateway.stopping.wait()
+            server.close()
+            await connections.close(settings.timeout_s + 1)
         finally:
             await gateway.close()
     log.info("stopped", message="The gateway has stopped.")
 
 
-async def _stop_when_asked(stopping: asyncio.Event, server: uvicorn.Server) -> None:
-    await stopping.wait()
-    server.should_exit = True
-
-
-def _configuration(application: Application, settings: GatewaySettings) -> uvicorn.Config:
-    configuration = uvicorn.Config(
-        application,
-        http=LimitedConnection,
-        ws="none",
-        lifespan="off",
-        workers=1,
-        log_config=None,
-        access_log=False,
-        proxy_headers=False,
-        server_header=False,
-        timeout_keep_alive=HTTP_IDLE_TIMEOUT_S,
-        timeout_graceful_shutdown=math.ceil(settings.timeout_s) + 1,
-        h11_max_incomplete_event_size=HTTP_HEAD_BYTES_MAXIMUM,
-        ssl_certfile=settings.tls_certificate_file,
-        ssl_keyfile=settings.tls_key_file,
-        ssl_ciphers="ECDHE+AESGCM:ECDHE+CHACHA20",
-    )
-    try:
-        configuration.load()
-    except OSError as error:
-        raise ConfigurationError(
-            f"{settings.tls_certificate_file} and {settings.tls_key_file} can't be used for HTTPS"
-            f" ({error.strerror}): give a certificate and its key in PEM format, without a password"
-        ) from None
-    return configuration
+def _log_failure(
+    log: FilteringBoundLogger, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]
+) -> None:
+    """Write an error that the event loop has caught as a line of the gateway's log."""
+    log.error("http_failed", message=context["message"], exc_info=context.get("exception"))
 
 
 def _raise_file_limit() -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Mapping
 from typing import Final
 
@@ -22,8 +23,10 @@ DONE: Final = "done"
 NOT_DONE: Final = "not done"
 UNKNOWN: Final = "unknown"
 EVENT_STREAM: Final = "text/event-stream"
-RECONNECT: Final = b"retry: 1000\n\n"
-"""Tells a browser to connect again one second after the end of a stream."""
+RECONNECT: Final = b"retry: 1000\n"
+"""Tells a browser to connect again one second after the end of a stream. It is a line of the first
+event, because some libraries handle an event without data wrongly.
+"""
 TEMPORARY: Final = frozenset({429, 503})
 """After these statuses, the same request may succeed later."""
 
@@ -35,6 +38,19 @@ class HttpError(RaftudpError):
         super().__init__(message)
         self.status = status
         self.fields = {"error": message, "outcome": NOT_DONE, **fields}
+        self.log_fields: dict[str, object] = {}
+        """For the gateway's log. The caller must not learn them."""
+
+    @property
+    def is_unknown(self) -> bool:
+        """Whether the request may have been executed."""
+        return self.fields["outcome"] == UNKNOWN
+
+    def naming_top_token(self, use: Counter[str]) -> HttpError:
+        """Let the log name the token that uses most of what has run out."""
+        for name, amount in use.most_common(1):
+            self.log_fields = {"top_token_name": name, "top_token_use": amount} if name else {}
+        return self
 
     def response(self) -> Response:
         """The answer to the request."""

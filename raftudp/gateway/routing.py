@@ -10,13 +10,17 @@ from starlette.convertors import PathConvertor, register_url_convertor
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
+from starlette.types import Receive, Scope, Send
 
 from raftudp.errors import ClientError
 from raftudp.gateway.authentication import ValidToken
 from raftudp.gateway.caller import Caller
+from raftudp.gateway.connections import CONNECTION
+from raftudp.gateway.proxies import caller_address
+from raftudp.gateway.request_input import header
 from raftudp.gateway.responses import HttpError
 from raftudp.gateway.shared_state import Gateway
-from raftudp.limits import HTTP_JSON_BYTES_MAXIMUM, HTTP_SMALL_BYTES
+from raftudp.gateway.unsupported_headers import refuse_unsupported_headers
 
 Handler: TypeAlias = Callable[[Request, Caller], Awaitable[Response]]
 
@@ -37,60 +41,76 @@ class _Rest(PathConvertor):
 register_url_convertor("rest", _Rest())
 
 
-def route(path: str, **handlers: Handler | WithoutToken) -> Route:
-    """A path with a handler for each method, as in `route("/v1/why", GET=why)`."""
+def route(path: str, *, has_etag: bool = False, **handlers: Handler | WithoutToken) -> Route:
+    """A path with a handler for each method, as in `route("/v1/why", GET=why)`.
 
-    async def endpoint(request: Request) -> Response:
-        request.state.route = path.replace(":rest", "")
-        handler = handlers["GET" if request.method == "HEAD" else request.method]
+    `has_etag`: the handlers honour `If-Match` and `If-None-Match`. Otherwise these are refused.
+    """
+    return Route(
+        path, _Endpoint(path.replace(":rest", ""), has_etag, handlers), methods=[*handlers]
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class _Endpoint:
+    """The ASGI application of one path."""
+
+    name: str
+    has_etag: bool
+    handlers: dict[str, Handler | WithoutToken]
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        scope["state"]["route"] = self.name
+        request, method = Request(scope, receive), scope["method"]
+        handler = self.handlers["GET" if method == "HEAD" else method]
         if isinstance(handler, WithoutToken):
-            return await handler.handle(request)
-        caller = caller_of(request, await identify(request))
-        try:
-            with gateway_of(request).body_quota.use(_large_body_bytes(request)):
-                return await handler(request, caller)
-        except ClientError as error:
-            raise caller.translate(error) from error
-
-    return Route(path, endpoint, methods=[*handlers])
-
-
-def _large_body_bytes(request: Request) -> int:
-    if "transfer-encoding" in request.headers:
-        return HTTP_JSON_BYTES_MAXIMUM
-    length = min(int(request.headers.get("content-length", "0")), HTTP_JSON_BYTES_MAXIMUM)
-    return length if length > HTTP_SMALL_BYTES else 0
+            refuse_unsupported_headers(request, has_etag=False)
+            response = await handler.handle(request)
+        else:
+            caller = caller_of(request, await identify(request))
+            refuse_unsupported_headers(request, has_etag=self.has_etag)
+            try:
+                response = await handler(request, caller)
+            except ClientError as error:
+                raise caller.translate(error) from error
+        await response(scope, receive, send)
 
 
 def gateway_of(request: Request) -> Gateway:
     """The gateway that got this request."""
-    gateway: Gateway = request.state.gateway
+    gateway: Gateway = request.scope["state"]["gateway"]
     return gateway
 
 
 def caller_of(request: Request, identity: ValidToken) -> Caller:
     """The caller of a request whose token was checked."""
-    request.state.token_name = identity.name
-    return Caller(gateway_of(request), identity, address_of(request))
+    request.scope["state"]["token_name"] = identity.name
+    return Caller(gateway_of(request), identity, address_of(request), request.scope[CONNECTION])
 
 
 def address_of(request: Request) -> str:
     """The IP address from which the request came."""
-    return request.client.host if request.client else ""
+    return caller_address(request, gateway_of(request).settings.trusted_proxies)
 
 
-def cookie_name(request: Request) -> str:
-    """Browsers share cookies between the ports of a host, so the name contains the port."""
-    port = request.headers.get("host", "").rpartition(":")[2]
-    return f"raftudp_{port}" if port.isascii() and port.isdecimal() else "raftudp"
+def cookie_names(request: Request) -> tuple[str, str]:
+    """The name of the cookie, and the one that it had in version 0.4.
+
+    Browsers share cookies between the ports and paths of a host. So the name has the port, and
+    differs between gateways that don't accept each other's cookies.
+    """
+    port = (header(request, b"host") or "").rpartition(":")[2]
+    earlier = f"raftudp_{port}" if port.isascii() and port.isdecimal() else "raftudp"
+    return f"{earlier}_{gateway_of(request).sign_in.cookie_suffix}", earlier
 
 
 async def identify(request: Request) -> ValidToken:
     """Check the token of a request, or else its cookie. Raises HttpError."""
     gateway = gateway_of(request)
-    scheme, _, token = request.headers.get("authorization", "").partition(" ")
+    scheme, _, token = (header(request, b"authorization") or "").partition(" ")
     if scheme.lower() == "bearer":
         return await gateway.authenticator.identify(token.strip())
-    if cookie := request.cookies.get(cookie_name(request)):
-        return await gateway.sign_in.identify(cookie)
+    for name in cookie_names(request):
+        if cookie := request.cookies.get(name):
+            return await gateway.sign_in.identify(cookie)
     raise HttpError(401, "the request has no token: add the header 'Authorization: Bearer TOKEN'")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Coroutine
 from typing import Any, Final
 
@@ -11,7 +12,9 @@ from structlog.typing import FilteringBoundLogger
 from raftudp.client.async_client import AsyncClient
 from raftudp.errors import ConfigurationError
 from raftudp.gateway.authentication import Authenticator
+from raftudp.gateway.certificate import Certificate
 from raftudp.gateway.gateway_settings import GatewaySettings
+from raftudp.gateway.idempotency import RequestRecords
 from raftudp.gateway.quota import Quota
 from raftudp.gateway.sign_in import SignIn
 from raftudp.gateway.versioned_keys import VersionedKeys
@@ -32,22 +35,47 @@ class Gateway:
         self.client = client
         self.log = log
         self.authenticator = Authenticator(client, settings.token_file, settings.timeout_s)
+        self.certificate = None
+        if settings.tls_certificate_file is not None:
+            self.certificate = Certificate(settings.tls_certificate_file, settings.tls_key_file)
+        self.request_records = RequestRecords(client, settings.timeout_s, self.start_task)
         self.sign_in = SignIn(client, self.authenticator)
         self.keys = VersionedKeys(client)
         self.watches = SharedWatches(client)
-        self.watch_quota = Quota(HTTP_WATCHES_MAXIMUM, "watches")
-        self.lock_quota = Quota(HTTP_LOCK_WAITS_MAXIMUM, "requests that wait for a lock")
+        self.watch_quota = Quota(HTTP_WATCHES_MAXIMUM, "watches", settings.watches_per_token)
+        self.lock_quota = Quota(
+            HTTP_LOCK_WAITS_MAXIMUM,
+            "requests that wait for a lock",
+            settings.waiting_locks_per_token,
+        )
         self.body_quota = Quota(HTTP_BUFFER_BYTES_MAXIMUM, "bytes of large bodies")
+        self.written_bytes: Counter[str] = Counter()
+        """By the name of the token, since the start. It shows who has filled the store."""
         self.stopping = asyncio.Event()
         self.is_ready = False
         """Whether any replica answers. Without a quorum, the gateway still says what is wrong."""
         self._token_file_error = ""
-        self._tasks: list[asyncio.Task[None]] = []
+        self._tasks: set[asyncio.Task[None]] = set()
         self.start_task(self._monitor())
 
-    def start_task(self, work: Coroutine[Any, Any, None]) -> None:
-        """Run this in the background until the gateway ends."""
-        self._tasks.append(asyncio.create_task(self._logging_failure(work)))
+    def start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Run this in the background, until the gateway ends at the latest."""
+        task = asyncio.create_task(self._logging_failure(work))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    def reload(self) -> None:
+        """Read the token file and the certificate again. Open connections stay as they are."""
+        self._check_token_file()
+        try:
+            if self.certificate is not None:
+                self.certificate.reload()
+        except ConfigurationError as error:
+            message = "The new certificate is not valid. The last valid one stays in use."
+            self.log.warning("certificate_invalid", message=message, error=str(error))
+        else:
+            self.log.info("reloaded", message="The gateway has read its files again.")
 
     async def _logging_failure(self, work: Coroutine[Any, Any, None]) -> None:
         try:

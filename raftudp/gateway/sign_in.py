@@ -97,6 +97,12 @@ class SignIn:
         """The value of a cookie that all gateways with the same token file accept."""
         return self._sign(identity, _COOKIE, SESSION_S)
 
+    @property
+    def cookie_suffix(self) -> str:
+        """Ends the name of the cookie. It is the same for all gateways with the same token file."""
+        key = self._authenticator.administrator.sha256
+        return hmac.digest(key, b"name of the cookie", "sha256").hex()[:8]
+
     async def identify(self, cookie: str) -> ValidToken:
         """Check the value of a cookie. Raises HttpError."""
         return await self._verify(cookie, _COOKIE, _COOKIE_INVALID)

@@ -7,14 +7,15 @@ changes meanwhile, the version matches nothing, which is safe.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.watches.watch_progress import Position
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.gateway.access.rights import KeySet
-from raftudp.limits import KEY_BYTES_MAXIMUM, LIST_BYTES_MAXIMUM
+from raftudp.limits import KEY_BYTES_MAXIMUM, LEASE_MS_MAXIMUM, LIST_BYTES_MAXIMUM
+from raftudp.replica.lease_expiry import MARGIN_DIVISOR
 from raftudp.store.commands import Item
 
 Expectation: TypeAlias = bytes | int | Position | None
@@ -56,22 +57,30 @@ class VersionedKeys:
         """The next keys of a set from `KeySet.below`, and whether more follow."""
         found: list[Versioned] = []
         size = 0
+        async for items, (cluster, _) in self.pages(keys, after, limit + 1):
+            for item in items:
+                if len(found) == limit or size >= LIST_BYTES_MAXIMUM:
+                    return found, True
+                found.append(Versioned(item, Position(cluster, item.revision)))
+                size += len(item.key) + len(item.value)
+        return found, False
+
+    async def pages(
+        self, keys: KeySet, after: bytes | None = None, limit: int | None = None
+    ) -> AsyncIterator[tuple[list[Item], Position]]:
+        """The keys of a set from `KeySet.below` in order, in pages of up to `limit`. Each page has
+        the position at which it was read.
+        """
         for prefix in keys.prefixes:
             start, more = after, True
             while more:
-                listing = await self._client.read_page(prefix, start, limit=limit - len(found) + 1)
+                listing = await self._client.read_page(prefix, start, limit=limit)
                 assert listing.cluster is not None, "only a member of a cluster answers"
-                more = listing.more or len(found) + len(listing.items) > limit
-                for item in listing.items:
-                    if item.key not in keys:  # skip all excluded keys at once
-                        start = (keys.excluded + _LAST_KEY)[:KEY_BYTES_MAXIMUM]
-                        continue
-                    if len(found) == limit or size >= LIST_BYTES_MAXIMUM:
-                        return found, True
-                    found.append(Versioned(item, Position(listing.cluster, item.revision)))
-                    start = item.key
-                    size += len(item.key) + len(item.value)
-        return found, False
+                items = [item for item in listing.items if item.key in keys]
+                yield items, Position(listing.cluster, listing.applied_index)
+                more = bool(listing.items) and (listing.more or len(listing.items) == limit)
+                if more and (start := listing.items[-1].key) not in keys:
+                    start = (keys.excluded + _LAST_KEY)[:KEY_BYTES_MAXIMUM]  # skip them all
 
     async def put(self, key: bytes, value: bytes, ttl_s: float | None) -> Position:
         """Write a key."""
@@ -88,11 +97,22 @@ class VersionedKeys:
         swapped = await self._client.compare_and_set(key, _plain(expected), value, ttl=ttl_s)
         return Position(cluster, swapped.revision) if swapped else None
 
-    async def renew(self, key: bytes, version: Position, ttl_s: float) -> bool:
-        """Start the time to live again. False if the key has another version."""
-        if await self._cluster_of([version]) is None:
+    async def extend(self, found: Versioned, ttl_s: float) -> bool:
+        """Let a key live for at least `ttl_s` from now, and never shorten its life. False if it was
+        changed since it was read, or has no time to live.
+
+        A renewal of the store sets the time to live, and keeps the revision. If it came late, it
+        could undo a later and longer one. So this writes the key again. Of two extensions that
+        have read the same version, only one succeeds.
+        """
+        key, value, _ = found.item
+        left_s = await self._client.lifetime(key)
+        if left_s is None:
             return False
-        return (await self._client.renew(key, version.revision, ttl_s)).done
+        # The leader adds a margin to each time to live. `left_s` has it already.
+        ttl_s = max(ttl_s, left_s / (1 + 1 / MARGIN_DIVISOR) + 0.001)
+        ttl_s = min(ttl_s, LEASE_MS_MAXIMUM / 1_000)
+        return await self.put_if(key, found.version, value, ttl_s) is not None
 
     async def transact(
         self,

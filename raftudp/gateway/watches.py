@@ -24,6 +24,7 @@ from raftudp.errors import ChangesLost, ClientError
 from raftudp.gateway.access.rights import KeySet
 from raftudp.gateway.quota import Quota
 from raftudp.gateway.responses import encode_event
+from raftudp.gateway.versioned_keys import VersionedKeys
 from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, KIB
 
 FEED_BYTES_PER_WATCHER: Final = 64 * KIB
@@ -38,6 +39,8 @@ HEARTBEAT_S: Final = 10.0
 """A quiet stream gets its position this often. That also keeps proxies from closing it."""
 STARTS_MAXIMUM: Final = 4
 """How many watchers read their contents at the same time."""
+CONTENTS_ATTEMPTS_MAXIMUM: Final = 5
+"""How often the contents are read, if too many changes are made meanwhile."""
 ITEMS_PER_ITERATION: Final = 1_000
 INCOMPLETE: Final = "incomplete"
 """The id of a stream during its contents. A watcher that comes back with it gets `lost`."""
@@ -157,13 +160,15 @@ class SharedWatches:
         """How many shared watches the gateway has at the replicas."""
         return len(self._feeds)
 
-    async def stream(self, keys: KeySet, position: Position | None, send: SendEvents) -> None:
+    async def stream(
+        self, keys: KeySet, position: Position | None, send: SendEvents, token_name: str = ""
+    ) -> None:
         """Send events until this is cancelled or fails. Without a position, begin with the
         contents.
         """
         while True:
             if position is None:
-                position = await self._send_contents(keys, send)
+                position = await self._send_contents(keys, send, token_name)
             try:
                 position = await self._catch_up(keys, position, send)
                 position = await self._follow(keys, position, send)
@@ -171,31 +176,54 @@ class SharedWatches:
                 await send(LOST)
                 position = None
 
-    def _watch(self, keys: KeySet, after: Position | None) -> AsyncWatch:
+    def _watch(self, keys: KeySet, after: Position) -> AsyncWatch:
         """One watch for all prefixes, because changes must keep their order across them."""
-        prefix = _common_start(keys.prefixes)
-        return self._client.watch(prefix, after=None if after is None else str(after))
+        return self._client.watch(_common_start(keys.prefixes), after=str(after))
 
-    async def _send_contents(self, keys: KeySet, send: SendEvents) -> Position:
+    async def _send_contents(self, keys: KeySet, send: SendEvents, token_name: str) -> Position:
         async with self._starts:
-            encoded, position = await self._read_contents(keys)
-        with self._contents.use(len(encoded) if len(encoded) > HTTP_SMALL_BYTES else 0):
+            encoded, position = await self._encode_contents(keys)
+        with self._contents.use(len(encoded) if len(encoded) > HTTP_SMALL_BYTES else 0, token_name):
             await send(encoded)
         return position
 
-    async def _read_contents(self, keys: KeySet) -> tuple[bytes, Position]:
-        watch = self._watch(keys, None)
-        while watch.is_starting:
-            await watch.read()
-        items = [item for item in watch.take_all() if item.key in keys]
-        position = position_from(watch.position)
-        events = [f"id: {INCOMPLETE}\n\n".encode()]
-        for number, item in enumerate(items, 1):
-            fields = change_fields(item._replace(more=number < len(items)))
-            events.append(encode_event(None, fields))
-            if number % ITEMS_PER_ITERATION == 0:
+    async def _encode_contents(self, keys: KeySet) -> tuple[bytes, Position]:
+        for _ in range(CONTENTS_ATTEMPTS_MAXIMUM - 1):
+            with suppress(ChangesLost):
+                contents, position = await self._read_contents(keys)
+                break
+        else:
+            contents, position = await self._read_contents(keys)
+        events: list[bytes] = []
+        for key in sorted(contents):
+            fields = change_fields(contents.pop(key)._replace(more=bool(contents)))
+            events.append(encode_event(None, fields, None if events else INCOMPLETE))
+            if len(events) % ITEMS_PER_ITERATION == 0:
                 await asyncio.sleep(0)
         return b"".join((*events, position_event("ready", position))), position
+
+    async def _read_contents(self, keys: KeySet) -> tuple[dict[bytes, Change], Position]:
+        """The keys at one position. Only the permitted prefixes are read, page by page. Then the
+        changes since the first page are applied.
+        """
+        contents: dict[bytes, Change] = {}
+        positions: list[Position] = []
+        async for items, read_at in VersionedKeys(self._client).pages(keys):
+            contents |= {item.key: Change(*item, more=True) for item in items}
+            positions.append(read_at)
+        position, last = positions[0], positions[-1]
+        if position.cluster != last.cluster:
+            raise ChangesLost("the cluster was recovered or replaced while the keys were read")
+        watch = self._watch(keys, position)
+        while position.revision < last.revision:
+            await watch.read()
+            for change in watch.take_all():
+                if change.value is None:
+                    contents.pop(change.key, None)
+                elif change.key in keys:
+                    contents[change.key] = change
+            position = position_from(watch.position)
+        return contents, position
 
     async def _catch_up(self, keys: KeySet, position: Position, send: SendEvents) -> Position:
         """Read without a feed, until one covers the position or can start there."""

@@ -420,6 +420,8 @@ class AsyncLock(NotCopied):
         self._ask = ask
         self._wanted = wanted
         self._blocks: _Blocks[_AsyncBlock] = _Blocks()
+        self.may_be_taken = False
+        """Whether `take` has taken the lock, or may have. That is possible after an error too."""
 
     @property
     def is_client_closed(self) -> bool:
@@ -444,7 +446,10 @@ class AsyncLock(NotCopied):
     async def take(self) -> AsyncHeld:
         """Get the lock for someone else, who renews and releases it. For the HTTP gateway."""
         block = _AsyncBlock(self._wanted)
-        held = await self._get(block)
+        try:
+            held = await self._get(block)
+        finally:
+            self.may_be_taken = block.attempt.may_have_lock
         self._wanted.own_locks.remove(block)
         return held
 

@@ -49,8 +49,16 @@ class LockAttempt:
         self.progress: Final = progress
         self._wanted = wanted
         self._deadline_us = now_us + timeout_us
+        self._is_writing = False
+        """Whether a write that can take the lock has no result yet."""
+        self._has_unknown_write = False
         if wanted.waits:
             wanted.own_locks.line_up(progress, now_us, timeout_us // 2)
+
+    @property
+    def may_have_lock(self) -> bool:
+        """Whether a write of this attempt has taken the lock, or may still take it."""
+        return self._is_writing or self._has_unknown_write or bool(self.progress.revision)
 
     def _left_s(self) -> float:
         return (self._deadline_us - boot_us()) / 1_000_000
@@ -64,7 +72,8 @@ class LockAttempt:
         if progress.due_us > now_us:
             return min((progress.due_us - now_us) / 1_000_000, left_s), None
         request = progress.next_request(now_us, self._wanted.cluster())
-        if progress.has_waited and isinstance(request, PutLeased):
+        self._is_writing = isinstance(request, PutLeased)
+        if progress.has_waited and self._is_writing:
             left_s = max(left_s, ATTEMPT_S)
         if isinstance(request, ReadChanges):  # the leader must not wait for a client that gave up
             request = request._replace(wait_ms=min(request.wait_ms, int(left_s * 1_000)))
@@ -73,6 +82,8 @@ class LockAttempt:
     def take(self, value: Value | ClientError) -> None:
         """Handle an answer. Raises the error if there is no use in waiting."""
         progress = self.progress
+        self._has_unknown_write |= self._is_writing and isinstance(value, OutcomeUnknown)
+        self._is_writing = False
         if not isinstance(value, ClientError):
             progress.receive(value, boot_us(), self._wanted.cluster())
             if progress.is_waiting and not self._wanted.waits:

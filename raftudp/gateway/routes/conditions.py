@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final, TypeVar
@@ -11,10 +12,12 @@ from starlette.requests import Request
 from raftudp.client.watches.watch_progress import Position, position_from
 from raftudp.errors import InvalidRequest
 from raftudp.gateway.caller import Caller, ConditionFailed
+from raftudp.gateway.request_input import header
 from raftudp.gateway.responses import HttpError
 
 ATTEMPTS_MAXIMUM: Final = 16
 ANY: Final = "*"
+_COMPRESSION: Final = re.compile(r"[-;+]{1,2}(gzip|br|deflate|zstd)\Z")
 ResultT = TypeVar("ResultT")
 
 
@@ -25,10 +28,10 @@ def etag_of(version: Position) -> str:
 
 def version_in(etag: str) -> Position | None:
     """None if no key can have this ETag. A shell may have removed the quotation marks, and a proxy
-    that compresses may have added `W/`.
+    that compresses may have added `W/` (nginx) or an ending such as `-gzip` (Apache, Caddy).
     """
     with suppress(InvalidRequest):
-        version = position_from(etag.removeprefix("W/").strip('"'))
+        version = position_from(_COMPRESSION.sub("", etag.removeprefix("W/").strip('"')))
         return version if version.revision else None
     return None
 
@@ -37,8 +40,8 @@ class Conditions:
     """The conditions of one request."""
 
     def __init__(self, request: Request) -> None:
-        self._match = _etags(request, "if-match")
-        self._none_match = _etags(request, "if-none-match")
+        self._match = _etags(request, b"if-match")
+        self._none_match = _etags(request, b"if-none-match")
 
     def __bool__(self) -> bool:
         return bool(self._match or self._none_match)
@@ -74,8 +77,11 @@ class Conditions:
         raise HttpError(503, "other callers changed the key each time: try again")
 
 
-def _etags(request: Request, header: str) -> list[str]:
-    return [etag.strip() for line in request.headers.getlist(header) for etag in line.split(",")]
+def _etags(request: Request, name: bytes) -> list[str]:
+    if header(request, name) is None:
+        return []
+    lines = request.headers.getlist(name.decode())
+    return [etag.strip() for line in lines for etag in line.split(",")]
 
 
 def _includes(etags: list[str], version: Position | None) -> bool:

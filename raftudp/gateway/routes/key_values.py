@@ -12,7 +12,9 @@ from raftudp.gateway.caller import Caller
 from raftudp.gateway.request_input import Query, path_after, read_body
 from raftudp.gateway.responses import DONE, HttpError, json_response, quoted, value_response
 from raftudp.gateway.routes.conditions import Conditions, etag_of
+from raftudp.gateway.routes.once import once
 from raftudp.gateway.routing import route
+from raftudp.gateway.unsupported_headers import refuse_unsupported_headers
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 
 _PATH: Final = b"/v1/keys/"
@@ -41,6 +43,7 @@ async def _get(request: Request, caller: Caller) -> Response:
 async def _get_or_list(request: Request, caller: Caller) -> Response:
     if path_after(request, _PATH) or "key" in request.query_params:
         return await _get(request, caller)
+    refuse_unsupported_headers(request, has_etag=False)
     query = Query(request, "prefix", "after", "limit")
     found, more = await caller.list_keys(
         query.get("prefix") or b"", query.get("after") or None, query.limit()
@@ -74,7 +77,13 @@ async def _delete(request: Request, caller: Caller) -> Response:
     return json_response({"outcome": DONE, "revision": revision, "found": found})
 
 
+_CHANGES: Final = {
+    "PUT": once(_put, VALUE_BYTES_MAXIMUM),
+    "DELETE": once(_delete, VALUE_BYTES_MAXIMUM),
+}
 ROUTES: Final = [
-    route(path, GET=_get_or_list, PUT=_put, DELETE=_delete)
-    for path in ("/v1/keys", "/v1/keys/{key:rest}")
+    route("/v1/keys/{key:rest}", has_etag=True, GET=_get_or_list, **_CHANGES),
+    route("/v1/keys", has_etag=True, GET=_get_or_list, **_CHANGES),
+    # OpenAPI can't say that a parameter decides whether the answer is a list or a value.
+    route("/v1/key", has_etag=True, GET=_get),
 ]

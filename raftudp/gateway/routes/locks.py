@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import Final
 
 from starlette.requests import Request
@@ -10,9 +11,12 @@ from starlette.responses import Response
 from raftudp.client.calls import LOCK_TTL_S
 from raftudp.client.inspection.json_fields import lock_fields
 from raftudp.client.locks.lock_progress import Holder
-from raftudp.gateway.caller import Caller, LockClaim
+from raftudp.common.clock import boot_us
+from raftudp.gateway.caller import Caller, LockClaim, lock_outcome_unknown
+from raftudp.gateway.idempotency import REPLAYED
 from raftudp.gateway.request_input import Query, path_after, read_body, while_connected
 from raftudp.gateway.responses import DONE, HttpError, json_response
+from raftudp.gateway.routes.once import once
 from raftudp.gateway.routing import route
 from raftudp.limits import HTTP_LOCK_WAIT_S_MAXIMUM, HTTP_SMALL_BYTES, INTEGER_MAXIMUM
 
@@ -32,9 +36,23 @@ async def _take(request: Request, caller: Caller) -> Response:
     owner = query.text("owner") or f"{caller.identity.name}@{caller.address}"
     wait_s = query.seconds("wait", 0, HTTP_LOCK_WAIT_S_MAXIMUM) or 0
     taking = caller.take_lock(name, owner, query.ttl_s() or LOCK_TTL_S, wait_s)
-    token, left_s = await while_connected(request, taking, caller.wait_for_end())
+    try:
+        token, left_s = await while_connected(request, taking, caller.wait_for_end())
+    except HttpError as error:
+        if caller.may_have_changed and not error.is_unknown:  # `wait_for_end` has interrupted it
+            raise lock_outcome_unknown(name) from error
+        raise
     fields = lock_fields(name, Holder(owner, token))
     return json_response({"outcome": DONE, **fields, "left_s": round(left_s, 3)})
+
+
+async def _take_again(request: Request, caller: Caller, earlier: Response) -> Response:
+    """The lock of an earlier attempt may have ended. Renew it, so that `left_s` is true."""
+    fields, began_us = json.loads(bytes(earlier.body)), boot_us()
+    ttl_s = Query(request, "ttl", "wait", "owner").ttl_s() or LOCK_TTL_S
+    await caller.renew_lock(LockClaim(path_after(request, _PATH), fields["token"]), ttl_s)
+    left_s = max(ttl_s - (boot_us() - began_us) / 1_000_000, 0)
+    return json_response({**fields, "left_s": round(left_s, 3)}, headers=REPLAYED)
 
 
 async def _renew(request: Request, caller: Caller) -> Response:
@@ -67,5 +85,10 @@ def _claim(request: Request, query: Query) -> LockClaim:
 
 ROUTES: Final = [
     route("/v1/locks", GET=_list),
-    route("/v1/locks/{name:rest}", POST=_take, PUT=_renew, DELETE=_release),
+    route(
+        "/v1/locks/{name:rest}",
+        POST=once(_take, HTTP_SMALL_BYTES, _take_again),
+        PUT=_renew,  # always executed: its caller counts the time to live from this attempt
+        DELETE=once(_release, HTTP_SMALL_BYTES),
+    ),
 ]

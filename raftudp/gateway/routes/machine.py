@@ -10,6 +10,7 @@ from starlette.responses import Response
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.request_input import Query, read_body
 from raftudp.gateway.responses import value_response
+from raftudp.gateway.routes.once import once
 from raftudp.gateway.routing import route
 from raftudp.limits import CALL_BYTES_MAXIMUM
 
@@ -25,4 +26,7 @@ async def _ask(request: Request, caller: Caller) -> Response:
     return value_response(await caller.ask(query, stale=stale))
 
 
-ROUTES: Final = [route("/v1/call", POST=_call), route("/v1/ask", POST=_ask)]
+ROUTES: Final = [
+    route("/v1/call", POST=once(_call, CALL_BYTES_MAXIMUM)),
+    route("/v1/ask", POST=_ask),
+]

@@ -23,7 +23,7 @@ _ERRORS: Final = {
     409: "Another caller has the lock, or this one has lost it.",
     412: "A condition is not met.",
     413: "The body is too large.",
-    422: "The state machine rejected the request, or failed.",
+    422: "The state machine rejected the request, or the Idempotency-Key is that of another one.",
     429: "The gateway has reached a limit. A retry is safe.",
     431: "URL and headers are too large.",
     503: "The cluster can't serve the request now. A retry is safe.",
@@ -32,7 +32,7 @@ _ERRORS: Final = {
 }
 _ALWAYS: Final = (400, 401, 403, 429, 431, 503)
 _OF_BODIES: Final = (408, 413)
-_OF_CHANGES: Final = (*_OF_BODIES, 504, 507)
+_OF_CHANGES: Final = (*_OF_BODIES, 422, 504, 507)
 
 
 def _named(name: str) -> JsonObject:
@@ -192,6 +192,12 @@ _CONDITIONS: Final = (
     _parameter("If-Match", _TEXT, "Only if the key has this ETag; *: if it exists.", "header"),
     _parameter("If-None-Match", _TEXT, "Not if the key has this ETag; *: if it exists.", "header"),
 )
+_ONCE: Final = _parameter(
+    "Idempotency-Key",
+    {**_TEXT, "minLength": 1, "maxLength": limits.HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM},
+    "A random name for this request. Attempts with the same name are executed at most once.",
+    "header",
+)
 _WAIT: Final = _parameter(
     "wait",
     {**_NUMBER, "minimum": 0, "maximum": limits.HTTP_LOCK_WAIT_S_MAXIMUM},
@@ -211,7 +217,7 @@ def _changes_of_key(key: JsonObject, suffix: str) -> JsonObject:
             f"putKey{suffix}",
             "Store the body as the value of a key",
             _done(revision=_INTEGER),
-            *(key, _TTL, *_CONDITIONS),
+            *(key, _TTL, *_CONDITIONS, _ONCE),
             body=_RAW,
             errors=(412, *_OF_CHANGES),
             has_etag=True,
@@ -220,8 +226,8 @@ def _changes_of_key(key: JsonObject, suffix: str) -> JsonObject:
             f"deleteKey{suffix}",
             "Delete a key",
             _done(revision=_INTEGER, found=_either(_FLAG, _NULL)),
-            *(key, *_CONDITIONS),
-            errors=(412, 504),
+            *(key, *_CONDITIONS, _ONCE),
+            errors=(412, *_OF_CHANGES),
         ),
     }
 
@@ -241,13 +247,21 @@ _PATHS: Final = {
     "/v1/keys": {
         "get": _operation(
             "listKeys",
-            "List keys in order; or with `key`, read one value",
-            {**_json(_object(items=_array(_named("Item")), more=_FLAG)), **_VALUE},
-            *(*_PAGE, _KEY_IN_QUERY),
-            errors=(404, 412),
-            has_etag=True,
+            "List keys in order",
+            _json(_object(items=_array(_named("Item")), more=_FLAG)),
+            *_PAGE,
         ),
         **_changes_of_key(_required(_KEY_IN_QUERY), "ByQuery"),
+    },
+    "/v1/key": {
+        "get": _operation(
+            "getKeyByQuery",
+            "Read the value of a key",
+            _VALUE,
+            *(_required(_KEY_IN_QUERY), _STALE, *_CONDITIONS),
+            errors=(404, 412),
+            has_etag=True,
+        )
     },
     "/v1/watch": {
         "get": _operation(
@@ -265,6 +279,7 @@ _PATHS: Final = {
             "transact",
             "Make all changes at once, or none",
             _done(revision=_INTEGER, etag=_named("ETag")),
+            _ONCE,
             body=_json(_named("Transaction")),
             errors=(409, 412, *_OF_CHANGES),
         )
@@ -283,6 +298,7 @@ _PATHS: Final = {
             "Take a lock",
             _done(**_LOCK, left_s=_NUMBER),
             *(_LOCK_NAME, _TTL, _WAIT, _parameter("owner", _TEXT, "Shown in the list of locks.")),
+            _ONCE,
             errors=(409, *_OF_CHANGES),
         ),
         "put": _operation(
@@ -296,7 +312,7 @@ _PATHS: Final = {
             "releaseLock",
             "Release a lock",
             _done(),
-            *(_LOCK_NAME, _FENCING_TOKEN),
+            *(_LOCK_NAME, _FENCING_TOKEN, _ONCE),
             errors=(409, *_OF_CHANGES),
         ),
     },
@@ -305,8 +321,9 @@ _PATHS: Final = {
             "call",
             "Execute a command of your own state machine",
             _VALUE,
+            _ONCE,
             body=_RAW,
-            errors=(422, *_OF_CHANGES),
+            errors=_OF_CHANGES,
         )
     },
     "/v1/ask": {

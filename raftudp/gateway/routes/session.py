@@ -10,12 +10,13 @@ from starlette.responses import Response
 from raftudp.gateway.access.rights import Right
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.gateway_settings import sign_in_url
+from raftudp.gateway.proxies import is_https, public_path, public_url
 from raftudp.gateway.request_input import Query, json_body, require_known
 from raftudp.gateway.responses import DONE, HttpError, json_response
 from raftudp.gateway.routing import (
     WithoutToken,
     caller_of,
-    cookie_name,
+    cookie_names,
     gateway_of,
     identify,
     route,
@@ -29,7 +30,7 @@ async def _new_code(request: Request, caller: Caller) -> Response:
     _require_token(request)
     code = await gateway_of(request).sign_in.new_code(caller.identity)
     caller.audit("code")
-    url = sign_in_url(str(request.base_url), code)
+    url = sign_in_url(public_url(request), code)
     return json_response({"code": code, "url": url, "left_s": CODE_S})
 
 
@@ -48,11 +49,11 @@ async def _sign_in(request: Request) -> Response:
     caller.audit("sign-in")
     response = await _describe(request, caller)
     response.set_cookie(
-        cookie_name(request),
+        cookie_names(request)[0],
         sign_in.new_cookie(identity),
         max_age=SESSION_S,
-        # Origin shows HTTPS that ends at a proxy.
-        secure=request.headers.get("origin", request.scope["scheme"]).startswith("https"),
+        path=public_path(request) or "/",
+        secure=is_https(request),
         httponly=True,
         samesite="strict",
     )
@@ -74,7 +75,9 @@ async def _describe(request: Request, caller: Caller) -> Response:
 
 async def _sign_out(request: Request) -> Response:
     response = json_response({"outcome": DONE})
-    response.delete_cookie(cookie_name(request), httponly=True, samesite="strict")
+    for name, path in zip(cookie_names(request), (public_path(request) or "/", "/"), strict=True):
+        if name in request.cookies:  # the name depends on the token file, so strangers don't get it
+            response.delete_cookie(name, path, httponly=True, samesite="strict")
     return response
 
 

@@ -12,9 +12,10 @@ from raftudp.gateway.caller import Caller, LockClaim
 from raftudp.gateway.request_input import Query, json_body, require_known
 from raftudp.gateway.responses import DONE, HttpError, json_response, quoted
 from raftudp.gateway.routes.conditions import etag_of, version_in
+from raftudp.gateway.routes.once import once
 from raftudp.gateway.routing import route
 from raftudp.gateway.versioned_keys import Expectation
-from raftudp.limits import TRANSACTION_KEYS_MAXIMUM
+from raftudp.limits import HTTP_JSON_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
 
 
 async def _transact(request: Request, caller: Caller) -> Response:
@@ -85,4 +86,4 @@ def _lock(given: object) -> LockClaim:
             raise HttpError(400, 'write lock as {"name": NAME, "token": FENCING_TOKEN}')
 
 
-ROUTES: Final = [route("/v1/transaction", POST=_transact)]
+ROUTES: Final = [route("/v1/transaction", POST=once(_transact, HTTP_JSON_BYTES_MAXIMUM))]

@@ -16,6 +16,7 @@ from raftudp.gateway.responses import EVENT_STREAM, RECONNECT, HttpError
 from raftudp.gateway.routing import route
 from raftudp.gateway.watches import INCOMPLETE, Start
 
+PATH: Final = "/v1/watch"
 _HEADERS: Final = [(b"content-type", EVENT_STREAM.encode()), (b"x-accel-buffering", b"no")]
 """The second one tells nginx to pass events on at once."""
 
@@ -33,6 +34,8 @@ class _EventStream(Response):
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         async def send_events(events: bytes) -> None:
+            if events:
+                self._is_within_event = not events.endswith(b"\n\n")
             if not self._has_started:
                 await send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
                 self._has_started = True
@@ -41,7 +44,6 @@ class _EventStream(Response):
                 raise ClientDisconnect
             if events:
                 await send({"type": "http.response.body", "body": events, "more_body": True})
-                self._is_within_event = not events.endswith(b"\n\n")
 
         caller, last = self._caller, b""
         watching = caller.watch(self._prefix, self._after, send_events)
@@ -80,4 +82,4 @@ def _start(text: str | None) -> Start:
         ) from None
 
 
-ROUTES: Final = [route("/v1/watch", GET=_watch)]
+ROUTES: Final = [route(PATH, GET=_watch)]

@@ -126,7 +126,7 @@ def test_up_prints_a_link_also_if_the_port_is_taken(tmp_path: Path) -> None:
 def test_up_works_without_the_extra(tmp_path: Path) -> None:
     """It says how to install it."""
     program = (
-        "import sys; sys.modules['starlette'] = sys.modules['uvicorn'] = None;"
+        "import sys; sys.modules['starlette'] = sys.modules['uvloop'] = None;"
         "import raftudp.cli.access, raftudp.cli.http, raftudp.cli.main as main; main.program()"
     )
     done = subprocess.run(

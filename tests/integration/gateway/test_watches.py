@@ -18,7 +18,8 @@ def test_contents_and_then_changes(http: Http, client: Client) -> None:
     client.put("w/a", "1\n\nevent: lost\r")
     with http.watch("prefix=w/") as events:
         item, ready = islice(events, 2)
-        assert (item.name, item.id, item.data["value"]) == (None, None, "1\n\nevent: lost\r")
+        assert (item.name, item.id) == (None, "incomplete")
+        assert item.data["value"] == "1\n\nevent: lost\r"
         assert ready.name == "ready"
         client.transact(put={"w/b": b"\xff", "x": ""}, delete=["w/a"])
         first, second = islice(events, 2)

@@ -1,0 +1,144 @@
+"""Executes requests with the same `Idempotency-Key` at most once among all gateways.
+
+Such a request has a record in the store, with a time to live. Only the attempt that creates the
+record executes the request. It then replaces the record by its answer, which later attempts repeat.
+Nobody takes over a record without an answer, because its gateway may only be paused.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import hashlib
+import json
+import secrets
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from typing import Any, Final, NamedTuple
+
+from starlette.responses import Response
+
+from raftudp.client.async_client import AsyncClient
+from raftudp.errors import ClientError, OutcomeUnknown, StoreFull
+from raftudp.gateway.responses import UNKNOWN, HttpError
+from raftudp.limits import HTTP_REQUEST_RECORD_S, REQUEST_RECORD_PREFIX
+
+POLL_S: Final = 0.1
+"""How often an attempt looks for the answer of another one."""
+SETTLE_S: Final = 2.0
+"""How long an answer waits for the change of its record. That then goes on in the background."""
+BACKGROUND_S: Final = 60.0
+REPLAYED: Final = {"Idempotent-Replayed": "true"}
+_KEPT_HEADERS: Final = ("content-type", "etag")
+
+
+class Attempt(NamedTuple):
+    """One arrival of a request at a gateway."""
+
+    key: bytes
+    """The key of the record."""
+    request: str
+    """A hash of all that the request asks for."""
+    claim: bytes
+    """The record while this attempt runs."""
+
+
+def new_attempt(token_name: str, idempotency_key: bytes, *request: bytes) -> Attempt:
+    """Each token has its own keys. `request` has the method, the URL and so on."""
+    key = REQUEST_RECORD_PREFIX + f"{token_name}/{_digest(idempotency_key)}".encode()
+    digest = _digest(*request)
+    claim = json.dumps({"request": digest, "attempt": secrets.token_hex(16)})
+    return Attempt(key, digest, claim.encode())
+
+
+class RequestRecords:
+    """The records of all requests that have an `Idempotency-Key`."""
+
+    def __init__(
+        self,
+        client: AsyncClient,
+        timeout_s: float,
+        start_task: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
+    ) -> None:
+        self._client = client
+        self._timeout_s = timeout_s
+        self._start_task = start_task
+
+    async def begin(self, attempt: Attempt) -> Response | None:
+        """The answer of an earlier attempt. None: execute the request, and then call `finish` or
+        `withdraw`. Raises HttpError or StoreFull.
+        """
+        try:
+            async with asyncio.timeout(self._timeout_s * 2):
+                while not await self._claim(attempt):
+                    if answer := await self._wait_for_answer(attempt):
+                        return answer
+        except StoreFull:
+            raise  # there is no record, or the write would have added nothing
+        except (ClientError, TimeoutError) as error:
+            # This attempt has done nothing. But its caller asks about all attempts.
+            raise HttpError(
+                504,
+                "it is not known whether a request with this Idempotency-Key was executed: the"
+                " cluster does not answer, or another attempt has not ended. Send it again with the"
+                " same key. If this answer stays, read the data to find out",
+                outcome=UNKNOWN,
+            ) from (error if isinstance(error, ClientError) else None)
+        return None
+
+    async def _claim(self, attempt: Attempt) -> bool:
+        key, _, claim = attempt
+        try:
+            swapped = await self._client.compare_and_set(
+                key, None, claim, ttl=HTTP_REQUEST_RECORD_S
+            )
+        except (OutcomeUnknown, asyncio.CancelledError):
+            self._start_task(self._replace(attempt, None))  # or it would block all retries
+            raise
+        return bool(swapped)
+
+    async def _wait_for_answer(self, attempt: Attempt) -> Response | None:
+        """None if the other attempt was withdrawn."""
+        while item := await self._client.get(attempt.key):
+            record = json.loads(item.value)
+            if record["request"] != attempt.request:
+                raise HttpError(
+                    422, "this Idempotency-Key was used for another request: use a new one for each"
+                )
+            if "status" in record:
+                headers = {**record["headers"], **REPLAYED}
+                return Response(base64.b64decode(record["body"]), record["status"], headers)
+            await asyncio.sleep(POLL_S)
+        return None
+
+    async def finish(self, attempt: Attempt, answer: Response) -> None:
+        """Keep the answer for later attempts. If that fails, they get 504."""
+        record = {
+            "request": attempt.request,
+            "status": answer.status_code,
+            "headers": {
+                name: answer.headers[name] for name in _KEPT_HEADERS if name in answer.headers
+            },
+            "body": base64.b64encode(answer.body).decode(),
+        }
+        replacing = self._start_task(self._replace(attempt, json.dumps(record)))
+        await asyncio.wait([replacing], timeout=SETTLE_S)
+
+    async def withdraw(self, attempt: Attempt) -> None:
+        """The attempt has changed nothing, and never will. Let the next one execute the request."""
+        await asyncio.wait([self._start_task(self._replace(attempt, None))], timeout=SETTLE_S)
+
+    async def _replace(self, attempt: Attempt, record: str | None) -> None:
+        key, _, claim = attempt
+        with suppress(ClientError):  # the claim then stays, which is safe
+            if record is None:
+                await self._client.delete(key, expected=claim, timeout=BACKGROUND_S)
+            else:
+                await self._client.compare_and_set(
+                    key, claim, record, ttl=HTTP_REQUEST_RECORD_S, timeout=BACKGROUND_S
+                )
+
+
+def _digest(*parts: bytes) -> str:
+    hashes = b"".join(hashlib.sha256(part).digest() for part in parts)
+    return hashlib.sha256(hashes).hexdigest()[:32]

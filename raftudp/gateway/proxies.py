@@ -1,0 +1,74 @@
+"""What a proxy says about a request in its headers `X-Forwarded-*`.
+
+Any caller can send these headers. So the caller's address, which is logged, is taken only from a
+trusted proxy. The others change only the link and the cookie in the caller's own answer.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from ipaddress import IPv4Address, IPv6Address, ip_address
+from typing import Final
+
+from starlette.requests import Request
+
+from raftudp.gateway.gateway_settings import Network
+
+_SCHEME: Final = re.compile(r"https?")
+_HOST: Final = re.compile(r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?")
+_PORT: Final = re.compile(r"[0-9]{1,5}")
+_PATH: Final = re.compile(r"(/[A-Za-z0-9._~%@+-]+)*/?")
+_WITH_PORT: Final = re.compile(r"\[(.*)\](?::[0-9]+)?|([0-9.]+):[0-9]+")
+
+
+def caller_address(request: Request, trusted: Sequence[Network]) -> str:
+    """The IP address from which the request came, before it passed trusted proxies."""
+    address: str = (request.scope["client"] or ("",))[0]
+    if not trusted:
+        return address
+    # Each proxy appends the address of its own caller. What is further left may be invented.
+    hops = ",".join(request.headers.getlist("x-forwarded-for")).split(",")
+    nearest = ip_address_in(address)
+    while hops and nearest is not None and any(nearest in network for network in trusted):
+        nearest = ip_address_in(hops.pop().strip())
+        address = address if nearest is None else str(nearest)
+    return address
+
+
+def ip_address_in(text: str) -> IPv4Address | IPv6Address | None:
+    """An IP address, which may have brackets and a port. None if the text is something else."""
+    match = _WITH_PORT.fullmatch(text)
+    try:
+        address = ip_address(text if match is None else match[1] or match[2] or "")
+    except ValueError:
+        return None
+    return getattr(address, "ipv4_mapped", None) or address
+
+
+def public_url(request: Request) -> str:
+    """The URL under which the caller reaches the gateway, without a slash at the end."""
+    scheme = "https" if is_https(request) else "http"
+    host = _forwarded(request, "host", _HOST) or request.url.netloc
+    port = _forwarded(request, "port", _PORT)
+    has_port = host.rpartition(":")[2].isdecimal() and ":" in host
+    if port and not has_port and (scheme, port) not in (("http", "80"), ("https", "443")):
+        host += f":{port}"
+    return f"{scheme}://{host}{public_path(request)}"
+
+
+def public_path(request: Request) -> str:
+    """The path below which a proxy serves the gateway, such as `/store`; otherwise empty."""
+    return _forwarded(request, "prefix", _PATH).rstrip("/")
+
+
+def is_https(request: Request) -> bool:
+    """Whether the caller uses HTTPS, which may end at a proxy."""
+    origin = request.headers.get("origin", "").partition(":")[0]
+    return (origin or _forwarded(request, "proto", _SCHEME) or request.scope["scheme"]) == "https"
+
+
+def _forwarded(request: Request, name: str, valid: re.Pattern[str]) -> str:
+    """What the first proxy has said; empty if that is missing or not valid."""
+    value = request.headers.get(f"x-forwarded-{name}", "").partition(",")[0].strip()
+    return value if valid.fullmatch(value) else ""

@@ -1,0 +1,77 @@
+"""The header `Idempotency-Key` of requests that change something."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Final, TypeAlias
+
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response
+
+from raftudp.errors import ClientError
+from raftudp.gateway.caller import Caller
+from raftudp.gateway.idempotency import new_attempt
+from raftudp.gateway.request_input import header, read_body
+from raftudp.gateway.responses import UNKNOWN, HttpError
+from raftudp.gateway.routing import Handler, gateway_of
+from raftudp.limits import HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM
+
+Refresh: TypeAlias = Callable[[Request, Caller, Response], Awaitable[Response]]
+_DECIDED: Final = (409, 412, 422)
+"""The data has caused these refusals. A late attempt must not succeed after one of them."""
+
+
+def once(handler: Handler, body_bytes_maximum: int, refresh: Refresh | None = None) -> Handler:
+    """Let a handler run at most once for each `Idempotency-Key`. `refresh` gets an earlier answer
+    with the status 200 before it is repeated, if that may no longer be true.
+    """
+
+    async def handle(request: Request, caller: Caller) -> Response:
+        name = header(request, b"idempotency-key")
+        if name is None:
+            return await handler(request, caller)
+        if not 0 < len(name) <= HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM:
+            raise HttpError(
+                400,
+                f"an Idempotency-Key has 1 to {HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM} characters: use"
+                " a random UUID, for example",
+            )
+        body = await read_body(request, body_bytes_maximum)
+        attempt = new_attempt(caller.identity.name, name.encode(), *_meaning(request), body)
+        records = gateway_of(request).request_records
+        if earlier := await records.begin(attempt):
+            if refresh is not None and earlier.status_code == 200:
+                return await refresh(request, caller, earlier)
+            return earlier
+        caller.finishes_changes = True  # the caller's next attempt needs the answer
+        try:
+            answer = await handler(request, caller)
+        except (ClientError, HttpError, ClientDisconnect) as error:
+            if final := _final_answer(error, caller):
+                await records.finish(attempt, final.response())
+            else:
+                await records.withdraw(attempt)
+            raise
+        await records.finish(attempt, answer)
+        return answer
+
+    return handle
+
+
+def _meaning(request: Request) -> list[bytes]:
+    """All that decides what a request does, except for its body."""
+    conditions = [request.headers.getlist(name) for name in ("if-match", "if-none-match")]
+    scope = request.scope
+    return [request.method.encode(), scope["raw_path"], scope["query_string"], b"%a" % conditions]
+
+
+def _final_answer(error: Exception, caller: Caller) -> HttpError | None:
+    """What later attempts must get. None if they may execute the request."""
+    if isinstance(error, ClientError):
+        error = caller.translate(error)
+    if isinstance(error, HttpError) and (error.status in _DECIDED or error.is_unknown):
+        return error
+    if caller.may_have_changed:
+        text = "the first attempt may have made the change, or not: read the data to find out"
+        return HttpError(504, text, outcome=UNKNOWN)
+    return None
