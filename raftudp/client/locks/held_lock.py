@@ -105,9 +105,20 @@ class _Validity(NotCopied):
             raise LockLost(f"the lock {self.name!r} was released: its block has ended")
         if not self.left_s:
             raise LockLost(
-                f"the lock {self.name!r} is lost: it could not be renewed in time, or its key was"
-                " deleted. Another client may hold it now"
+                f"the lock {self.name!r} is lost: {why_lost(self)}. Another client may hold it now"
             )
+
+
+def why_lost(held: _Validity) -> str:
+    """The reason for the end of a lock that was not released."""
+    if not held.progress.has_missed_renewal:
+        return "it could not be renewed in time, or its key was deleted"
+    if isinstance(held, AsyncHeld):
+        return (
+            "the event loop was blocked, or the process paused, until its `ttl` was over. Run"
+            " blocking code with `asyncio.to_thread`, or use a longer `ttl`"
+        )
+    return "the process stood still until its `ttl` was over"
 
 
 class _LostEvent(threading.Event):

@@ -2,19 +2,16 @@
 
 from __future__ import annotations
 
-import _thread
 import asyncio
 import inspect
 import logging
-import signal
-import sys
-import threading
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from typing import Any, Final, TypeVar
 
-from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock, Held, Lock
+from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock, Held, Lock, why_lost
+from raftudp.client.locks.termination import Termination, until_terminated
 from raftudp.errors import (
     ClientError,
     InvalidRequest,
@@ -24,11 +21,14 @@ from raftudp.errors import (
     NotDone,
     OutcomeUnknown,
 )
-from raftudp.wire.forks import fork_count
 
 RETRY_S: Final = 1.0
 """From a failed attempt to the next one."""
-_LOST: Final = "the lock %r was lost; waiting for it again"
+BLOCKED_RUNS_MAXIMUM: Final = 3
+"""How often in a row an asyncio function may lose the lock because the event loop stood still. Once
+can be a pause of the process. More often, the function blocks the loop, and would do so for ever.
+"""
+_LOST: Final = "the lock %r was lost; waiting for it again. The reason: %s"
 _NEEDS_ASYNC: Final = "an `async def` function needs `AsyncClient.run_as_leader`"
 _LOG: Final = logging.getLogger(__name__)
 
@@ -63,48 +63,12 @@ def _pause_after(error: ClientError, lock: Lock | AsyncLock, warn: Callable[[str
     return RETRY_S
 
 
-def _would_sigterm_kill() -> bool:
-    """Whether the program has no handler for SIGTERM, and this thread may set one."""
-    is_main = threading.current_thread() is threading.main_thread()
-    return is_main and signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
-
-
-class _Termination:
-    """Handles SIGTERM during a block: the function is asked to stop, then the program exits."""
-
-    def __init__(self) -> None:
-        self.held: Held | None = None
-        """The lock, while the function runs."""
-        self.is_requested = False
-
-    def __enter__(self) -> _Termination:
-        if _would_sigterm_kill():
-            signal.signal(signal.SIGTERM, self)
-        return self
-
-    def __exit__(self, _: object, error: BaseException | None, *__: object) -> None:
-        if signal.getsignal(signal.SIGTERM) is self:
-            signal.signal(signal.SIGTERM, signal.SIG_DFL)
-        if self.is_requested and error is None:
-            sys.exit()
-
-    def __call__(self, *_: object) -> None:
-        if self.held is not None and self.held.is_forked:  # for example by multiprocessing
-            signal.signal(signal.SIGTERM, signal.SIG_DFL)
-            signal.raise_signal(signal.SIGTERM)
-        if self.held is None or self.is_requested:
-            sys.exit()
-        self.is_requested = True
-        # The interrupted code may be inside `held.lost`, so setting it here could deadlock.
-        _thread.start_new_thread(self.held.ask_to_stop, ())
-
-
 def run_as_leader(lock: Lock, function: Callable[[Held], T]) -> T | None:
     """See `Client.run_as_leader`."""
     _check_function(function)
     if inspect.iscoroutinefunction(function):
         raise InvalidRequest(_NEEDS_ASYNC)
-    with _Termination() as termination:
+    with Termination() as termination:
         while True:
             with ExitStack() as stack:
                 held = termination.held = wait_for(lock, stack, _LOG.warning)
@@ -123,7 +87,8 @@ def run_as_leader(lock: Lock, function: Callable[[Held], T]) -> T | None:
             termination.held = None
             if termination.is_requested or lock.is_client_closed:
                 return None
-            _LOG.warning(_LOST, held.name)
+            _LOG.warning(_LOST, held.name, why_lost(held))
+    return None  # after SIGTERM, if the program's own handler does not end it
 
 
 def _check_function(function: Callable[..., object]) -> None:
@@ -140,56 +105,16 @@ def _check_function(function: Callable[..., object]) -> None:
 # ---- asyncio
 
 
-class _AsyncTermination:
-    """Handles SIGTERM for all calls in the main thread: they are cancelled, and when all have
-    released their locks, the program exits.
-    """
-
-    def __init__(self) -> None:
-        self.tasks: set[asyncio.Task[Any]] = set()
-        self.is_requested = False
-        self._loop = asyncio.get_running_loop()
-        self._fork_count = fork_count()
-
-    def __call__(self, *_: object) -> None:
-        signal.signal(signal.SIGTERM, signal.SIG_DFL)
-        if self._fork_count != fork_count():
-            signal.raise_signal(signal.SIGTERM)
-        self._loop.call_soon_threadsafe(self._stop)
-
-    def _stop(self) -> None:
-        self.is_requested = True
-        for task in self.tasks:
-            task.cancel()
-        asyncio.gather(*self.tasks, return_exceptions=True).add_done_callback(lambda _: sys.exit())
-
-
 async def run_as_leader_async(
     lock: AsyncLock, function: Callable[[AsyncHeld], Awaitable[T]]
 ) -> T | None:
     """See `AsyncClient.run_as_leader`."""
     _check_function(function)
-    if _would_sigterm_kill():
-        signal.signal(signal.SIGTERM, _AsyncTermination())
-    termination = signal.getsignal(signal.SIGTERM)
-    is_main = threading.current_thread() is threading.main_thread()
-    if not (is_main and isinstance(termination, _AsyncTermination)):
-        return await _lead(lock, function)
-    task = asyncio.create_task(_lead(lock, function))
-    termination.tasks.add(task)
-    try:
-        return await task
-    except asyncio.CancelledError:
-        if termination.is_requested:
-            await asyncio.Future()  # the exit cancels this task
-        raise
-    finally:
-        termination.tasks.discard(task)
-        if not termination.tasks and signal.getsignal(signal.SIGTERM) is termination:
-            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    return await until_terminated(lambda: _lead(lock, function))
 
 
 async def _lead(lock: AsyncLock, function: Callable[[AsyncHeld], Awaitable[T]]) -> T | None:
+    blocked_runs = 0
     while not lock.is_client_closed:
         try:
             held = await lock.__aenter__()
@@ -212,8 +137,15 @@ async def _lead(lock: AsyncLock, function: Callable[[AsyncHeld], Awaitable[T]]) 
         finally:
             with suppress(LockLost):
                 await lock.__aexit__(None, None)
-        if not lock.is_client_closed:
-            _LOG.warning(_LOST, held.name)
+        if lock.is_client_closed:
+            break
+        blocked_runs = blocked_runs + 1 if held.progress.has_missed_renewal else 0
+        if blocked_runs == BLOCKED_RUNS_MAXIMUM:
+            raise LockLost(
+                f"the lock {held.name!r} was lost {blocked_runs} times in a row, so the function is"
+                f" not started again: {why_lost(held)}"
+            )
+        _LOG.warning(_LOST, held.name, why_lost(held))
     return None
 
 

@@ -170,6 +170,14 @@ class LockProgress:
         """Whether another client had the lock when this one wanted it."""
         return self._waiting_since_us is not None
 
+    @property
+    def has_missed_renewal(self) -> bool:
+        """For a lock whose time is over: whether the client did not even try to renew it, although
+        a third of the time was left for that.
+        """
+        in_time_us = self.until_us - self._ttl_ms * 1_000 // RENEWALS_PER_TTL
+        return self.is_held and self._sent_us < self.due_us < in_time_us
+
     def wait_behind(self, earlier: LockProgress, pause_us: int) -> None:
         """This client had the lock until now, so clients that wait for it go first. If the leader
         has no queue, they get it in a pause of this length.

@@ -93,9 +93,15 @@ class OwnLocks:
     def are_in_use(self) -> bool:
         """Whether any lock is wanted, held or being released.
 
-        Another thread takes a use through these states, so they are checked in the same order.
+        A use that has lost its lock, and whose block still runs, does not count.
         """
-        return self.are_ending or self.are_held or self.are_ending
+        # Other threads move a use from wanted to held to being released while this runs. Checking
+        # in the same order finds it in one of the three. With only two checks, it could be held
+        # during the first one, and be released during the second.
+        is_wanted = self.are_ending
+        is_held = self.are_held
+        is_being_released = self.are_ending
+        return is_wanted or is_held or is_being_released
 
     def holds(self, key: bytes, now_us: int) -> bool:
         """Whether this client itself holds the lock."""

@@ -1,0 +1,182 @@
+"""SIGTERM during `run_as_leader`: stop the function, release the lock, then end the program.
+
+A program may have a handler already: its own, or one of a tool such as coverage or `ddtrace-run`.
+Such a handler often kills the process, which would keep the lock for its whole time to live. So it
+is called after the release.
+"""
+
+from __future__ import annotations
+
+import _thread
+import asyncio
+import signal
+import sys
+import threading
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from queue import Empty, SimpleQueue
+from types import FrameType
+from typing import Any, Final, TypeVar
+
+from raftudp.client.locks.held_lock import Held
+from raftudp.wire.forks import fork_count
+
+EARLIER_HANDLER_S: Final = 5.0
+"""An earlier handler is called after this time at the latest. The function may be waiting for it,
+for example for a flag that it sets.
+"""
+
+T = TypeVar("T")
+
+
+class _Handler(ABC):
+    """Takes the place of the program's handler for SIGTERM, and calls it later."""
+
+    def __init__(self) -> None:
+        self.is_requested = False
+        """Whether SIGTERM has arrived."""
+        self._earlier = signal.getsignal(signal.SIGTERM)
+        self._was_passed_on = False
+        self._fork_count = fork_count()
+
+    def install(self) -> bool:
+        """Returns False if this thread may not set a handler, or the signal is ignored."""
+        is_main = threading.current_thread() is threading.main_thread()
+        if not is_main or not (self._earlier is signal.SIG_DFL or callable(self._earlier)):
+            return False
+        signal.signal(signal.SIGTERM, self)
+        return True
+
+    def remove(self) -> None:
+        """Put the earlier handler back, unless the program has set another one since."""
+        earlier = self._earlier
+        if signal.getsignal(signal.SIGTERM) is self:
+            signal.signal(signal.SIGTERM, earlier)
+
+    def __call__(self, _number: int, _frame: FrameType | None) -> None:
+        if self._fork_count != fork_count():  # a child, for example of multiprocessing, has no lock
+            self.remove()
+            signal.raise_signal(signal.SIGTERM)
+        else:
+            self._stop()
+
+    @abstractmethod
+    def _stop(self) -> None:
+        """Stop the function. This runs in the signal handler."""
+
+    def pass_on(self) -> None:
+        """Call the earlier handler, once. Without one, exit."""
+        self.remove()
+        if not callable(self._earlier):
+            sys.exit()
+        if not self._was_passed_on:
+            self._was_passed_on = True
+            self._earlier(signal.SIGTERM, None)
+
+
+class _StopWaiting(SystemExit):
+    """Ends the wait for a lock, which gives back a lock that arrives at this moment."""
+
+
+class Termination(_Handler):
+    """Handles SIGTERM during a `with` block of the blocking client."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.held: Held | None = None
+        """The lock, while the function runs."""
+        self._ended: SimpleQueue[None] = SimpleQueue()
+
+    def __enter__(self) -> Termination:
+        self.install()
+        return self
+
+    def __exit__(self, _: object, error: BaseException | None, *__: object) -> bool:
+        self._ended.put(None)
+        self.remove()
+        is_own = isinstance(error, _StopWaiting)
+        # Without an earlier handler, another error ends the program too, and must stay visible.
+        if self.is_requested and (error is None or is_own or callable(self._earlier)):
+            self.pass_on()
+        return is_own
+
+    def _stop(self) -> None:
+        was_requested, self.is_requested = self.is_requested, True
+        if self.held is None:
+            raise _StopWaiting
+        if was_requested:
+            self.pass_on()
+        else:
+            # The interrupted code may be inside `held.lost`, so setting it here could deadlock.
+            _thread.start_new_thread(self._stop_function, (self.held,))
+
+    def _stop_function(self, held: Held) -> None:
+        held.ask_to_stop()
+        if callable(self._earlier):
+            with suppress(Empty):
+                self._ended.get(timeout=EARLIER_HANDLER_S)
+                return
+            if signal.getsignal(signal.SIGTERM) is self:  # handlers run in the main thread only
+                signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
+
+
+class _AsyncTermination(_Handler):
+    """Handles SIGTERM for all calls in the main thread: they are cancelled, and when all have
+    released their locks, the signal is passed on.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.tasks: set[asyncio.Task[Any]] = set()
+        self.passed_on = asyncio.Event()
+        self._loop = asyncio.get_running_loop()
+
+    def install(self) -> bool:
+        """Also False after `loop.add_signal_handler`. The loop calls that handler in any case."""
+        is_of_asyncio = getattr(self._earlier, "__module__", "") == "asyncio.unix_events"
+        is_of_uvloop = getattr(self._earlier, "__self__", None) is self._loop
+        return not (is_of_asyncio or is_of_uvloop) and super().install()
+
+    def _stop(self) -> None:
+        self.remove()  # a second signal does not wait
+        self._loop.call_soon_threadsafe(self._cancel)
+
+    def _cancel(self) -> None:
+        self.is_requested = True
+        for task in self.tasks:
+            task.cancel()
+        asyncio.gather(*self.tasks, return_exceptions=True).add_done_callback(self._end)
+        if callable(self._earlier):
+            self._loop.call_later(EARLIER_HANDLER_S, self.pass_on)
+
+    def _end(self, _: object) -> None:
+        try:
+            self.pass_on()
+        finally:
+            if callable(self._earlier):  # otherwise the exit cancels the callers
+                self.passed_on.set()
+
+
+async def until_terminated(start: Callable[[], Coroutine[Any, Any, T]]) -> T | None:
+    """Run a coroutine that SIGTERM cancels. None if the program goes on after the signal."""
+    termination = signal.getsignal(signal.SIGTERM)
+    is_main = threading.current_thread() is threading.main_thread()
+    if not (is_main and isinstance(termination, _AsyncTermination)):
+        termination = _AsyncTermination()
+        if not termination.install():
+            return await start()
+    task = asyncio.create_task(start())
+    termination.tasks.add(task)
+    try:
+        return await task
+    except asyncio.CancelledError:
+        caller = asyncio.current_task()
+        if not termination.is_requested or (caller is not None and caller.cancelling()):
+            raise
+        await termination.passed_on.wait()
+        return None
+    finally:
+        termination.tasks.discard(task)
+        if not termination.tasks:
+            termination.remove()

@@ -1,0 +1,120 @@
+"""`run_as_leader` and `present` in programs that are stopped, restarted, or block their loop."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import subprocess
+import sys
+import threading
+
+import pytest
+
+from raftudp import AsyncClient, AsyncHeld, Client, LockLost
+from raftudp.client.locks import leader_loop
+from tests.integration.scripted_servers import KEY, ScriptedServers
+
+pytestmark = pytest.mark.timeout(60)
+PROGRAM = """
+import asyncio, os, signal, threading
+from raftudp import AsyncClient, Client
+from raftudp.client.locks import termination
+
+def kill(*_):  # as the handlers of coverage and ddtrace do
+    print("handler", flush=True)
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    os.kill(os.getpid(), signal.SIGTERM)
+
+def tell(*_):
+    print("handler", flush=True)
+    told.append(True)
+
+def work(held):
+    print("leads", flush=True)
+    while not held.lost.wait(0.01):
+        pass
+    print("stopped", flush=True)
+
+def wait_for_handler(held):
+    termination.EARLIER_HANDLER_S = 0.05
+    print("leads", flush=True)
+    while not told:
+        threading.Event().wait(0.01)
+    print("stopped", flush=True)
+
+async def work_async(held):
+    print("leads", flush=True)
+    try:
+        while True:
+            await asyncio.sleep(0.01)
+    finally:
+        print("stopped", flush=True)
+
+async def main():
+    async with AsyncClient({servers!r}, key={key!r}) as client:
+        return await client.run_as_leader("n", work_async, ttl=600)
+
+told = []
+signal.signal(signal.SIGTERM, {handler})
+if {function} is work_async:
+    print(asyncio.run(main()))
+else:
+    with Client({servers!r}, key={key!r}) as client:
+        print(client.run_as_leader("n", {function}, ttl=600))
+"""
+
+
+@pytest.mark.parametrize(
+    ("handler", "function", "status", "lines"),
+    [
+        ("kill", "work", -signal.SIGTERM, "stopped handler"),
+        ("kill", "work_async", -signal.SIGTERM, "stopped handler"),
+        ("tell", "work", 0, "stopped handler None"),
+        ("tell", "work_async", 0, "stopped handler None"),
+        ("tell", "wait_for_handler", 0, "handler stopped None"),
+        ("signal.SIG_DFL", "work", 0, "stopped"),
+        ("signal.SIG_DFL", "work_async", 0, "stopped"),
+    ],
+)
+def test_an_earlier_handler_of_sigterm_is_called_after_the_release(
+    servers: ScriptedServers, handler: str, function: str, status: int, lines: str
+) -> None:
+    """It is called once. A function that waits for the handler does not wait for ever."""
+    code = PROGRAM.format(servers=servers.addresses, key=KEY, handler=handler, function=function)
+    with subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE, text=True) as run:
+        assert run.stdout is not None and run.stdout.readline() == "leads\n"
+        run.terminate()
+        assert (run.stdout.read().split(), run.wait()) == (lines.split(), status)
+    with Client(servers.addresses, key=KEY) as client:
+        assert client.holder("n") is None
+
+
+@pytest.mark.thorough
+def test_a_function_that_blocks_its_event_loop_is_not_repeated_for_ever(
+    servers: ScriptedServers, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Each warning names the cause, and so does the error at the end."""
+    monkeypatch.setattr(leader_loop, "BLOCKED_RUNS_MAXIMUM", 2)
+
+    async def block(held: AsyncHeld) -> None:
+        while held.left_s:
+            threading.Event().wait(0.05)
+
+    async def run() -> None:
+        async with AsyncClient(servers.addresses, key=KEY) as client:
+            await client.run_as_leader("n", block, ttl=1)
+
+    with pytest.raises(LockLost, match=r"2 times in a row.*event loop was blocked.*to_thread"):
+        asyncio.run(run())
+    assert "the event loop was blocked" in caplog.text
+
+
+def test_a_process_that_ends_keeps_the_key_of_its_successor(servers: ScriptedServers) -> None:
+    """Both are present with the same key and value, as in a restart with overlap."""
+    with Client(servers.addresses, key=KEY) as old, Client(servers.addresses, key=KEY) as new:
+        ending = old.present("workers/7", "10.0.0.7", ttl=600)
+        ending.__enter__()
+        with new.present("workers/7", "10.0.0.7", ttl=600):
+            ending.__exit__(None, None, None)
+            assert new.get("workers/7")
+        assert new.get("workers/7") is None
