@@ -8,6 +8,7 @@ command, unless it has a session of its own: then it is a daemon, which shall go
 from __future__ import annotations
 
 import os
+import signal
 from collections import defaultdict
 from contextlib import suppress
 from pathlib import Path
@@ -51,8 +52,17 @@ class CommandProcesses:
             self._is_command_running or self._has_orphans() or _has_child_ended()
         )
 
-    def send(self, number: int) -> list[int]:
-        """Send a signal to all of them. Returns those of other users, for which this is forbidden.
+    def kill(self) -> list[int]:
+        """Send SIGKILL to all of them. Returns the same as `send`."""
+        # The search takes long on a busy machine, so the command stops working before it. It is not
+        # killed yet: its children would become orphans, and might count as daemons.
+        if self._command is not None and self.status is None:
+            with suppress(PermissionError):  # `send` reports it
+                os.kill(self._command, signal.SIGSTOP)
+        return self.send(signal.SIGKILL)
+
+    def send(self, *numbers: int) -> list[int]:
+        """Send signals to all of them. Returns those of other users, for which this is forbidden.
 
         `sudo` runs its command in another session. The signal may end `sudo` first, so from now on
         orphans of these sessions count too.
@@ -61,7 +71,8 @@ class CommandProcesses:
         for process, _, session in self._find():
             self._sessions.add(session)
             try:
-                os.kill(process, number)
+                for number in numbers:
+                    os.kill(process, number)
             except PermissionError:
                 refused.append(process)
             except ProcessLookupError:

@@ -234,14 +234,20 @@ class _Supervision:
         kill_us = left_us - int(self._ttl_us * KILL_SHARE)
         if terminate_us > 0:
             return min(terminate_us / 1_000_000, CHECK_S)
-        if not self.is_stopping:
-            self.is_stopping = True
+        is_first, self.is_stopping = not self.is_stopping, True
+        refused = []
+        # Signals come before the message, and a late supervisor skips SIGTERM. After a pause of all
+        # processes the lock may be over, and each step here is time that the command runs on.
+        if kill_us <= 0:
+            refused = processes.kill()
+        elif is_first:
+            processes.send(signal.SIGTERM, signal.SIGCONT)  # it may be paused by Ctrl-Z
+        if is_first:
             self._say(f"stopping the command: the lock {self._lock_name!r} ends")
-            processes.send(signal.SIGTERM)
-            processes.send(signal.SIGCONT)  # it may be paused by Ctrl-Z
         if kill_us > 0:
-            return min(kill_us / 1_000_000, CHECK_S)
-        refused = processes.send(signal.SIGKILL)
+            # The search for the processes took time, on a busy machine more than a second.
+            kill_us = self._until_us - boot_us() - int(self._ttl_us * KILL_SHARE)
+            return min(max(kill_us, 0) / 1_000_000, CHECK_S)
         if refused and not self._is_refused:
             self._is_refused = True
             numbers = ", ".join(map(str, refused))

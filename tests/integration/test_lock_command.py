@@ -18,6 +18,7 @@ import pexpect
 import pytest
 
 from raftudp import Client
+from raftudp.cli import command_processes
 from raftudp.cli.command_processes import _all_processes
 from tests.integration.replicas import ROOT, TIMEOUT_S, clean_environment, until_timeout
 from tests.integration.scripted_servers import KEY, ScriptedServers
@@ -374,3 +375,20 @@ print(Supervisor(("echo", "ran"), "nightly", 1.0).run(held))
         [sys.executable, "-c", program], capture_output=True, text=True, check=True
     )
     assert done.stdout == "125\n" and "not started" in done.stderr
+
+
+def test_a_command_stops_working_before_the_search_for_its_processes(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """On a busy machine the search takes long, and the lock may be over already."""
+    search, states = command_processes._all_processes, []
+
+    def slow_search() -> object:
+        states.append(os.waitid(os.P_PID, command.pid, os.WSTOPPED | os.WNOWAIT))
+        return [process for process in search() if process.number == command.pid]
+
+    monkeypatch.setattr(command_processes, "_all_processes", slow_search)
+    with subprocess.Popen(["sleep", "600"]) as command:
+        assert command_processes.CommandProcesses(command.pid).kill() == []
+        assert command.wait() == -signal.SIGKILL
+    assert [state and state.si_status for state in states] == [signal.SIGSTOP]
