@@ -36,6 +36,11 @@ class RaftudpError(Exception):
     setting: tuple[str, str] | None = None
     """If the error is about one setting: its name, such as `data_directory`, and the problem."""
 
+    def __reduce__(self) -> tuple[object, ...]:
+        # By default, pickle calls the class with `args`. That fails for errors whose constructor
+        # takes more, and a `multiprocessing.Pool` then waits for ever for the result.
+        return _rebuilt, (type(self), self.args), self.__dict__
+
     @classmethod
     def of_setting(cls, name: str, problem: str) -> Self:
         """An error about one setting. Its text begins with the option."""
@@ -55,6 +60,10 @@ class RaftudpError(Exception):
         """The text for the middle of another sentence."""
         text = str(self) if self.finding is None else self.outcome + self.finding.problem
         return text.removesuffix(".")
+
+
+def _rebuilt(kind: type[RaftudpError], arguments: tuple[object, ...]) -> RaftudpError:
+    return kind.__new__(kind, *arguments)
 
 
 class ConfigurationError(RaftudpError):

@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 from raftudp.client.results import Administered, Reported
+from raftudp.common.clock import monotonic_s
 from raftudp.consensus.vocabulary import Cluster, Membership
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.commands import Prompt, Site
@@ -79,7 +80,7 @@ class CommandSettings(NamedTuple):
     deployment is rolled out, and returns their names.
     """
     random_bytes: Callable[[int], bytes] = os.urandom
-    clock: Callable[[], float] = time.monotonic
+    clock: Callable[[], float] = monotonic_s
     sleep: Callable[[float], None] = time.sleep
 
 

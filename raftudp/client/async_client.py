@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import builtins
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from functools import partial
 from typing import Any, Final, TypeVar
@@ -39,6 +39,7 @@ from raftudp.client.results import (
     Listing,
     Renewed,
     Replied,
+    Reported,
     ServerReport,
     Swapped,
     Transacted,
@@ -61,6 +62,7 @@ from raftudp.wire.client_messages import (
     HistoryAnswer,
     HistoryRequest,
     LifetimeAnswer,
+    Status,
 )
 
 TIMER_S_MINIMUM: Final = 0.001
@@ -92,6 +94,7 @@ class AsyncClient(ClientBase):
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due_us = 0
         self._is_closed = False
+        self._why_closed = calls.CLOSED
         self._is_link_closed = False
         self._loop.add_reader(self._link.socket.fileno(), self._turn)
         return self._link
@@ -293,10 +296,11 @@ class AsyncClient(ClientBase):
         after: bytes | None = None,
         *,
         limit: int | None = None,
+        server: str | None = None,
         timeout: float | None = None,
     ) -> Listing:
         """As many keys after `after` as one answer has, up to `limit`. See `Client.read_page`."""
-        operation = calls.read_page(prefix, after, None)._replace(limit=limit)
+        operation = calls.read_page(prefix, after, server, limit)
         return await self._call(operation, Listing, timeout)
 
     def watch(
@@ -369,11 +373,6 @@ class AsyncClient(ClientBase):
 
     # -- servers ----------------------------------------------------------------------------------
 
-    @property
-    def cluster(self) -> Cluster | None:
-        """The cluster that answered last, with its recovery epoch. None until it is known."""
-        return self._link.cluster
-
     async def status(
         self, *, timeout: float | None = STATUS_TIMEOUT_S
     ) -> builtins.list[ServerReport]:
@@ -409,13 +408,12 @@ class AsyncClient(ClientBase):
         self,
         servers: Iterable[str],
         *,
+        last_index: int = INTEGER_MAXIMUM,
         entries_maximum: int = 0,
         timeout: float = DIAGNOSIS_TIMEOUT_S,
     ) -> Mapping[str, HistoryAnswer]:
         """The latest events and log entries of these servers. See `Client.ask_history`."""
-        questions = calls.to_each(
-            servers, HistoryRequest(0, INTEGER_MAXIMUM, entries_maximum), timeout
-        )
+        questions = calls.to_each(servers, HistoryRequest(0, last_index, entries_maximum), timeout)
         return calls.answers(await self._ask_servers(questions), HistoryAnswer)
 
     async def compare(self, *, timeout: float | None = None) -> Comparison:
@@ -427,6 +425,14 @@ class AsyncClient(ClientBase):
             if comparison := progress.receive(outcomes, monotonic_us()):
                 return comparison
             await asyncio.sleep(COMPARISON_PAUSE_S)
+
+    async def ask_status(
+        self, servers: Sequence[str], *, timeout: float
+    ) -> Mapping[str, Reported | ClientError]:
+        """The status of these servers, or an error for each. See `Client.ask_status`."""
+        outcomes = await self._ask_servers(calls.to_each(servers, Status(0), timeout))
+        self._directory.learn(outcomes)
+        return calls.reported(outcomes)
 
     async def _ask_servers(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
         """Ask servers at the same time."""
@@ -564,7 +570,7 @@ class AsyncClient(ClientBase):
         if self._link.is_forked:
             raise ClientError(calls.FORKED)
         if self._is_closed:
-            raise ClientError(calls.CLOSED)
+            raise ClientError(self._why_closed)
 
     def _wake(self) -> None:
         """Run the session soon. Another thread calls this when it has resolved a name."""
@@ -581,8 +587,21 @@ class AsyncClient(ClientBase):
         if self._next_turn is not None:
             self._next_turn.cancel()
             self._next_turn = None
-        self._complete(self._link.turn())
-        self._set_timer()
+        try:
+            self._complete(self._link.turn())
+            self._set_timer()
+        except Exception as error:
+            self._fail(calls.failure_of(error))
+            raise  # the event loop logs the traceback
+
+    def _fail(self, why: str) -> None:
+        """The session has failed, and no timer is set. Its calls would wait for ever."""
+        self._is_closed = self._is_link_closed = True
+        self._why_closed = why
+        try:
+            self._abandon(why)
+        finally:  # the session may fail again
+            self._end_calls(why)
 
     def _set_timer(self) -> None:
         """Call `_turn` at the next deadline of the session.

@@ -64,6 +64,14 @@ SHUTTING_DOWN: Final = (
 )
 
 
+def failure_of(error: BaseException) -> str:
+    """Why all calls fail after an unexpected exception in the client's own code."""
+    return (
+        f"the client has stopped because of {error!r}. This is probably a bug in raftudp; please"
+        " report it with the traceback. Create a new client to continue"
+    )
+
+
 def ignore(_epoch: int) -> None:
     """The default for `on_recovery`: do nothing."""
 
@@ -255,9 +263,11 @@ def list_keys(
     return ListKeys(in_bytes(prefix), last, limit, stale)
 
 
-def read_page(prefix: str | bytes, after: bytes | None, server: str | None) -> ListKeys:
+def read_page(
+    prefix: str | bytes, after: bytes | None, server: str | None, limit: int | None = None
+) -> ListKeys:
     """Build the request for one page of keys, from the leader or from one server's own store."""
-    return ListKeys(in_bytes(prefix), after, None, server is not None, server, is_one_page=True)
+    return ListKeys(in_bytes(prefix), after, limit, server is not None, server, is_one_page=True)
 
 
 def store(address: str, prefix: str | bytes) -> ListKeys:

@@ -66,6 +66,11 @@ class ClientBase(NotCopied):
         """The cluster that answered last."""
 
     @property
+    def cluster(self) -> Cluster | None:
+        """The cluster that answered last, with its recovery epoch. None until it is known."""
+        return self._cluster()
+
+    @property
     def epoch(self) -> int | None:
         """The recovery epoch of the cluster. None before the first answer.
 

@@ -139,6 +139,11 @@ Operation: TypeAlias = (
 )
 
 
+def changes_nothing(operation: Operation) -> bool:
+    """Whether it is certain that this operation only reads."""
+    return isinstance(operation, Get | ListKeys | Question | AskMachine | ReadChanges)
+
+
 def check_limits(operation: Operation) -> None:
     """Raise `InvalidRequest` for an invalid operation."""
     match operation:

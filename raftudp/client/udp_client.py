@@ -362,8 +362,9 @@ class Client(ClientBase):
         """Wait for the lock `name` without a time limit, and return `function(held)`.
 
         The function must return when `held.lost` is set. If the lock was lost, this waits and calls
-        it again. If the client was closed, this returns None. After SIGTERM it raises SystemExit,
-        if it runs in the main thread of a program without a handler of its own.
+        it again. If the client was closed, this returns None. In the main thread it handles
+        SIGTERM: it stops the function and releases the lock. Then it calls the program's earlier
+        handler and returns None, or raises SystemExit if there was no handler.
         """
         from raftudp.client.locks import leader_loop
 
@@ -412,13 +413,15 @@ class Client(ClientBase):
         prefix: str | bytes,
         after: bytes | None = None,
         *,
+        limit: int | None = None,
         server: str | None = None,
         timeout: float | None = None,
     ) -> Listing:
-        """As many keys after `after` as one answer has, in order, so that a long list needs little
-        memory. The read is linearizable; or with `server`, a `HOST:PORT`, from its own store.
+        """As many keys after `after` as one answer has, in order, and at most `limit`. So a long
+        list needs little memory. The read is linearizable; or with `server`, a `HOST:PORT`, from
+        that server's own store.
         """
-        return self._call(calls.read_page(prefix, after, server), Listing, timeout)
+        return self._call(calls.read_page(prefix, after, server, limit), Listing, timeout)
 
     # -- servers ----------------------------------------------------------------------------------
 
@@ -491,11 +494,8 @@ class Client(ClientBase):
     def _ask_servers(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
         """Ask servers at the same time."""
         self._thread.link.require_cluster_key()
-        asked = {
-            str(question.server): self._begin(question, timeout_s)
-            for question, timeout_s in questions
-        }
-        return {server: outcome.get() for server, outcome in asked.items()}
+        asked = [(one, timeout_s, self._begin(one, timeout_s)) for one, timeout_s in questions]
+        return {str(each[0].server): self._thread.wait(*each) for each in asked}
 
     def store(self, server: str, prefix: str | bytes = "", *, timeout: float | None = None) -> Dump:
         """The keys in one server's own store that begin with `prefix`. The server is given by name
@@ -557,7 +557,7 @@ class Client(ClientBase):
         outcome: ResultQueue = SimpleQueue()
         try:
             self._thread.submit(operation, timeout_s, outcome)
-            return outcome.get()
+            return self._thread.wait(operation, timeout_s, outcome)
         except ClientError:
             raise  # the operation was not accepted
         except BaseException:  # Ctrl-C, or what another signal's handler raises

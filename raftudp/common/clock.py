@@ -1,9 +1,15 @@
-"""The clocks of every process here, in integer microseconds."""
+"""The clocks of every process here, in integer microseconds.
+
+They use `clock_gettime` and not `time.monotonic`, which libraries such as freezegun stop in users'
+tests. With a stopped clock, no call would reach its timeout.
+"""
 
 from __future__ import annotations
 
 import time
 
+_MONOTONIC_CLOCK: int = getattr(time, "CLOCK_UPTIME_RAW", time.CLOCK_MONOTONIC)
+"""The clock of `time.monotonic`. On macOS it has the first name."""
 _BOOT_CLOCK: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 """On macOS, CLOCK_MONOTONIC continues during sleep; `time.monotonic` does not."""
 
@@ -12,7 +18,12 @@ def monotonic_us() -> int:
     """Microseconds since some moment before the process began. It never goes back, and is not the
     time of day.
     """
-    return time.monotonic_ns() // 1_000
+    return time.clock_gettime_ns(_MONOTONIC_CLOCK) // 1_000
+
+
+def monotonic_s() -> float:
+    """The same in seconds, for deadlines that are compared with timeouts."""
+    return time.clock_gettime(_MONOTONIC_CLOCK)
 
 
 def boot_us() -> int:

@@ -14,6 +14,7 @@ from raftudp.administration.cluster_creation import CreatedCluster, create_clust
 from raftudp.client.calls import TIMEOUT_S as CALL_TIMEOUT_S
 from raftudp.client.results import Reported
 from raftudp.client.udp_client import Client
+from raftudp.common.clock import monotonic_s
 from raftudp.common.user_files import why_not_new
 from raftudp.consensus.quorum import quorum_size
 from raftudp.errors import ConfigurationError, FoundingError, RaftudpError
@@ -205,10 +206,10 @@ class LocalCluster:
         self, what: str, find: Callable[[dict[str, StatusAnswer]], ResultT | None], timeout_s: float
     ) -> ResultT:
         """Ask all running replicas until `find` returns a result."""
-        deadline = time.monotonic() + timeout_s
+        deadline = monotonic_s() + timeout_s
         with self._new_client() as client:
             while (result := find(self._ask(client, self.processes.running()))) is None:
-                if time.monotonic() > deadline:
+                if monotonic_s() > deadline:
                     raise RaftudpError(
                         f"waited {timeout_s:g} s for {what}; see the logs in {self.directory}"
                     )
@@ -271,14 +272,12 @@ class LocalCluster:
 
     def wait_until_answering(self, names: Sequence[str]) -> None:
         """Wait until these replicas answer. Raises RaftudpError if one of them ends."""
-        began = time.monotonic()
+        began = monotonic_s()
         with self._new_client() as client:
 
             def silent(asked: Sequence[str]) -> list[str]:
                 # A question to a port that is not open yet is lost, so ask often at first.
-                timeout_s = min(
-                    _POLL_INTERVAL_S * (1 + time.monotonic() - began), _QUESTION_TIMEOUT_S
-                )
+                timeout_s = min(_POLL_INTERVAL_S * (1 + monotonic_s() - began), _QUESTION_TIMEOUT_S)
                 answers = self._ask(client, asked, timeout_s)
                 return [name for name in asked if name not in answers]
 

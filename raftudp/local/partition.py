@@ -18,6 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from raftudp.common.clock import monotonic_s
 from raftudp.common.system import IS_LINUX
 from raftudp.errors import RaftudpError
 
@@ -75,8 +76,8 @@ class Partition:
         """
         if not self._group_of:
             return
-        deadline = time.monotonic() + _BIND_TIMEOUT_S
-        while process.poll() is None and time.monotonic() < deadline:
+        deadline = monotonic_s() + _BIND_TIMEOUT_S
+        while process.poll() is None and monotonic_s() < deadline:
             if self._filter(name, process):
                 return
             time.sleep(_POLL_INTERVAL_S)

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 import raftudp
 from raftudp import native
+from raftudp.common.clock import monotonic_s
 from raftudp.errors import ConfigurationError, RaftudpError
 from raftudp.local import kept_directory
 from raftudp.local.partition import Partition
@@ -238,11 +239,11 @@ class ReplicaProcesses:
         Raises RaftudpError if one of them ends or takes too long.
         """
         timeout_s = RECOVERY_TIMEOUT_S if self.has_disks else ANSWER_TIMEOUT_S
-        deadline = time.monotonic() + timeout_s
+        deadline = monotonic_s() + timeout_s
         silent_names = names
         while silent_names := silent(silent_names):
             self.require_running("at its start", names)
-            if time.monotonic() > deadline:
+            if monotonic_s() > deadline:
                 raise RaftudpError(
                     f"no answer from {', '.join(silent_names)} within {timeout_s:.0f} s; "
                     f"see the logs in {self.directory}"
@@ -294,10 +295,10 @@ class ReplicaProcesses:
             if process.poll() is None:
                 process.send_signal(signal.SIGTERM)
                 process.send_signal(signal.SIGCONT)  # it may be paused
-        deadline = time.monotonic() + END_TIMEOUT_S
+        deadline = monotonic_s() + END_TIMEOUT_S
         for process in self._processes.values():
             try:
-                process.wait(max(0.0, deadline - time.monotonic()))
+                process.wait(max(0.0, deadline - monotonic_s()))
             except subprocess.TimeoutExpired:
                 process.kill()
                 process.wait()

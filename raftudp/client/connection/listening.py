@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import select
 import socket
-import time
 from collections.abc import Iterable
 from contextlib import ExitStack, suppress
 from ipaddress import ip_address
 from typing import Final
+
+from raftudp.common.clock import monotonic_s
 
 WAIT_S: Final = 0.1
 
@@ -33,8 +34,8 @@ def listening(servers: Iterable[str]) -> dict[str, bool]:
                 asked[probe.fileno()] = server, probe
                 if address.is_loopback:
                     found[server] = True  # unless it is refused, which this machine does at once
-        deadline = time.monotonic() + WAIT_S
-        while asked and (remaining_s := deadline - time.monotonic()) > 0:
+        deadline = monotonic_s() + WAIT_S
+        while asked and (remaining_s := deadline - monotonic_s()) > 0:
             for descriptor in select.select([*asked], [], [], remaining_s)[0]:
                 server, probe = asked.pop(descriptor)
                 try:

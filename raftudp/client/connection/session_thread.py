@@ -15,16 +15,16 @@ import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
-from queue import SimpleQueue
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from queue import Empty, SimpleQueue
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, TypeVar
 from weakref import WeakSet
 
 from raftudp.client import calls
 from raftudp.client.locks.own_locks import OwnLocks
-from raftudp.client.requests import Operation, Release, check_limits
+from raftudp.client.requests import Operation, Release, changes_nothing, check_limits
 from raftudp.client.results import Value
 from raftudp.common.clock import monotonic_us
-from raftudp.errors import ClientError, NotDone
+from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
 
 if TYPE_CHECKING:
     from raftudp.client.connection.link import Link
@@ -38,6 +38,19 @@ TURN_END_S: Final = 5.0
 """How long a program that ends waits for the thread's current turn."""
 LOCKS_POLL_S: Final = 0.01
 """How often it is checked whether they have ended."""
+STANDSTILL_CHECK_S: Final = 0.25
+STANDSTILL_CHECKS: Final = 4
+"""After its timeout, a caller gives up if the thread made no turn during so many checks in a row.
+One long wait would not do: after a pause of the whole process, it can end before the thread runs.
+"""
+WAIT_S_MAXIMUM: Final = 3_600.0
+"""Queues refuse to wait for more than some years."""
+STANDS_STILL: Final = (
+    "the client's thread does not run. A debugger may have paused it, or the call was made in"
+    " `on_recovery`, which runs in that thread"
+)
+
+T = TypeVar("T")
 
 ResultQueue: TypeAlias = SimpleQueue[Value | ClientError]
 """The queue that gets the result of a call. A Future is not used: if a waiting thread is
@@ -83,18 +96,25 @@ class SessionThread:
             self._lock = threading.Lock()
             self._in_turn = threading.Lock()
             self._submissions: deque[_Submission] = deque()
+            self._taken: deque[_Submission] = deque()
+            """Submissions that the thread is passing to the session."""
             self._renewals: deque[_Renewal] = deque()
             self._interrupted: deque[ResultQueue] = deque()
             """Calls whose callers were interrupted."""
             self._outcomes: dict[int, ResultQueue] = {}
             self._own_locks = own_locks
             self._is_closed = False
+            self._why_closed = calls.CLOSED
+            self._turns = 0
             self._accepts_releases = True
             self._calls_ended = threading.Event()
             """Set when the client was closed and nothing is left, or only locks of blocks that have
             not ended.
             """
             self._thread = threading.Thread(target=self._run, name="raftudp client", daemon=True)
+            # The debuggers of PyCharm and VS Code pause all threads at a breakpoint, except those
+            # with this attribute. So calls in their console work.
+            vars(self._thread)["pydev_do_not_trace"] = True
             self._thread.start()
             opened.pop_all()  # the thread closes them
         _RUNNING.add(self)
@@ -124,6 +144,35 @@ class SessionThread:
             self._submissions.append(submission)
             return len(self._submissions) == 1
 
+    def wait(
+        self, operation: Operation, timeout_s: float, outcome: ResultQueue
+    ) -> Value | ClientError:
+        """The result of a submitted operation. The thread gives one in time, if it runs."""
+        try:
+            return self._take_while_running(outcome, timeout_s)
+        except Empty:
+            self.interrupt(outcome)
+        if changes_nothing(operation):
+            return NoAnswer(f"no answer: {STANDS_STILL}", "slow")
+        return OutcomeUnknown(f"outcome unknown: {STANDS_STILL}", "")
+
+    def _take_while_running(self, queue: SimpleQueue[T], timeout_s: float) -> T:
+        """Wait for the thread's answer. Raises Empty if it stands still after `timeout_s`.
+
+        A thread that runs may take longer: the timeout of a list is for each of its pages.
+        """
+        end_us = monotonic_us() + int(timeout_s * 1_000_000)
+        wait_s, turns, checks = min(timeout_s, WAIT_S_MAXIMUM), -1, 0
+        while checks < STANDSTILL_CHECKS:
+            try:
+                return queue.get(timeout=wait_s)
+            except Empty:
+                if monotonic_us() >= end_us:
+                    checks = checks + 1 if turns == self._turns else 0
+                    wait_s, turns = STANDSTILL_CHECK_S, self._turns
+                    self.wake()
+        raise Empty
+
     def interrupt(self, outcome: ResultQueue) -> None:
         """The caller was interrupted: end the call."""
         self._interrupted.append(outcome)
@@ -136,12 +185,14 @@ class SessionThread:
             opened.callback(link.close)
             self._require_thread(None)
             with self._lock:
-                if self._is_closed:
-                    raise ClientError(calls.CLOSED)
+                self._require_open(None)
                 self._renewals.append(renewal)
             opened.pop_all()  # the thread closes it
         self.wake()
-        error = renewal.done.get()
+        try:
+            error = self._take_while_running(renewal.done, 0)
+        except Empty:
+            error = ClientError(f"the client will begin anew later: {STANDS_STILL}")
         if error is not None:
             raise error
 
@@ -159,7 +210,7 @@ class SessionThread:
         shuts down, the thread is frozen and never ends.
         """
         if not (sys.is_finalizing() or self.link.is_forked):
-            self._calls_ended.wait()
+            self._calls_ended.wait(LOCKS_END_US / 1_000_000 + TURN_END_S)  # it may stand still
 
     def freeze(self) -> None:
         """Let the thread finish its turn, and begin no other one."""
@@ -187,7 +238,7 @@ class SessionThread:
     def _require_open(self, operation: Operation | None) -> None:
         """Raise ClientError if the client is closed. Locks can still be released."""
         if self._is_closed and not (isinstance(operation, Release) and self._accepts_releases):
-            raise ClientError(calls.CLOSED)
+            raise ClientError(self._why_closed)
 
     def _require_thread(self, operation: Operation | None) -> None:
         """Raise ClientError if the thread can't answer.
@@ -208,11 +259,15 @@ class SessionThread:
             while not self._is_closed:
                 self._turn(self.link.wait_s())
             self._release_locks()
+        except BaseException as error:
+            self._why_closed = calls.failure_of(error)
+            raise  # Python prints the traceback, which a report of the bug needs
         finally:
             self._end()
 
     def _turn(self, wait_s: float | None) -> None:
         self._selector.select(wait_s)
+        self._turns += 1
         with suppress(BlockingIOError):
             self._wakened.recv(WAKE_BYTES)
         with self._in_turn:
@@ -243,23 +298,24 @@ class SessionThread:
         uses the new link.
         """
         with self._lock:
-            submissions = list(self._submissions)
-            self._submissions.clear()
-            renewals = list(self._renewals)
-            self._renewals.clear()
+            # If this method fails, `_end` must still find those that it has not handled.
+            submissions = self._taken = self._submissions
+            self._submissions = deque()
+            renewal_count = len(self._renewals)
             # Each interrupted call was submitted earlier, so it is known already or is one of these
             # submissions.
             interrupted = [self._interrupted.popleft() for _ in range(len(self._interrupted))]
-        for renewal in renewals:
+        for _ in range(renewal_count):
             self._selector.unregister(self.link.socket)
             self._abandon(calls.BEGUN_ANEW)
-            self.link = renewal.link
+            self.link = self._renewals[0].link
             self._selector.register(self.link.socket, selectors.EVENT_READ)
-            renewal.done.put(None)
+            self._renewals.popleft().done.put(None)
         time_us = monotonic_us()
-        for operation, deadline_us, outcome in submissions:
-            handle = self.link.submit(operation, time_us, deadline_us)
-            self._outcomes[handle] = outcome
+        while submissions:
+            operation, deadline_us, outcome = submissions[0]
+            self._outcomes[self.link.submit(operation, time_us, deadline_us)] = outcome
+            submissions.popleft()
         for outcome in interrupted:
             ended = [handle for handle, known in self._outcomes.items() if known is outcome]
             for handle in ended:
@@ -272,16 +328,19 @@ class SessionThread:
             self._accepts_releases = False
             waiting = [submission.outcome for submission in self._submissions]
             renewals = list(self._renewals)
+        why = self._why_closed
         for outcome in waiting:
-            outcome.put(NotDone(calls.CLOSED))
+            outcome.put(NotDone(why))
         for renewal in renewals:
             renewal.link.close()
-            renewal.done.put(ClientError(calls.CLOSED))
-        self._abandon(calls.CLOSED)
-        for outcome in self._outcomes.values():
-            outcome.put(ClientError(calls.CLOSED))
-        self._close_files()
-        self._calls_ended.set()
+            renewal.done.put(ClientError(why))
+        try:
+            self._abandon(why)
+        finally:  # after a failure, the session may fail again
+            for outcome in (*self._outcomes.values(), *(one.outcome for one in self._taken)):
+                outcome.put(ClientError(why))
+            self._close_files()
+            self._calls_ended.set()
 
     def _close_files(self) -> None:
         self._selector.close()

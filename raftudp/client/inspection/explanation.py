@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Final, Protocol
 
 from raftudp.client.connection.listening import listening
+from raftudp.common.clock import monotonic_s
 from raftudp.diagnosis.advice import ELECTION
 from raftudp.diagnosis.commands import Places
 from raftudp.diagnosis.evidence import Evidence, LocalProcesses
@@ -60,9 +61,9 @@ async def explain_async(
     """For `AsyncClient.explain`."""
     import asyncio
 
-    deadline = time.monotonic() + ELECTION_S
+    deadline = monotonic_s() + ELECTION_S
     while True:
-        has_waited, reports = time.monotonic() >= deadline, await status()
+        has_waited, reports = monotonic_s() >= deadline, await status()
         answering = [report.server for report in reports if report.answer is not None]
         told = await ask_diagnosis(answering), await ask_history(answering)
         asked = Evidence(reports, places, *told, used_cluster=used_cluster, has_waited=has_waited)
@@ -74,9 +75,9 @@ async def explain_async(
 
 def investigate(ask: Callable[[], Evidence]) -> tuple[Evidence, Finding]:
     """Ask and judge. Only during an election the servers are asked again."""
-    deadline = time.monotonic() + ELECTION_S
+    deadline = monotonic_s() + ELECTION_S
     while True:
-        has_waited = time.monotonic() >= deadline
+        has_waited = monotonic_s() >= deadline
         evidence = replace(ask(), has_waited=has_waited)
         if (found := judge(evidence)).cause != ELECTION.cause:
             return evidence, found

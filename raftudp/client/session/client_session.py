@@ -407,13 +407,16 @@ class Session:
         run while `is_ending_locks`.
         """
         reason = NoAnswer(why, "closed")
-        if releases_locks:
-            for handle in list(self._deadlines):
-                error = self._leave_to_itself(handle, reason)
-                if error is not None:
-                    self._complete(handle, error)
-        else:
+        if not releases_locks:
+            # `_endings` must still know its writes while they end: they have no caller, so they
+            # must not become completions.
+            self._requests.give_up(reason, lambda _pending: True)
             self._endings = LockEndings()
+            return
+        for handle in list(self._deadlines):
+            error = self._leave_to_itself(handle, reason)
+            if error is not None:
+                self._complete(handle, error)
         self._requests.give_up(reason, lambda pending: pending.handle not in self._endings)
 
     def _leave_to_itself(self, handle: int, why: NoAnswer | None = None) -> ClientError | None:

@@ -119,7 +119,7 @@ class Watch(WatchState):
                 outcome.put(ClientError(calls.CLOSED))
             else:
                 self._thread.submit(operation, self._timeout_s, outcome)
-            value = outcome.get()
+            value = self._thread.wait(operation, self._timeout_s, outcome)
         except ClientError:
             raise  # it was not taken
         except BaseException:  # Ctrl-C, or what another signal's handler raises
