@@ -215,6 +215,8 @@ CBOR_DEPTH_MAXIMUM = 8
 
 # Replicas.
 DATAGRAMS_PER_WAKEUP = 256
+IN_FLIGHT_BYTES_MAXIMUM = 16 * MIB
+"""What was sent to one receiver and is not acknowledged yet: 1 Gbit/s for 134 ms."""
 IN_FLIGHT_BYTES_PER_FOLLOWER = 1 * MIB
 """Entries that were sent to a follower and not acknowledged yet."""
 UNCOMMITTED_BYTES_MAXIMUM = 64 * MIB

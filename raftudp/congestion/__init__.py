@@ -1,0 +1,1 @@
+"""Congestion control and loss detection for all senders. See README.md."""

@@ -1,0 +1,46 @@
+"""Links with a rate, a queue and a delay. Each host has one uplink, which all its packets share."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from random import Random
+from typing import NamedTuple
+
+
+class Link(NamedTuple):
+    """The uplink of each host."""
+
+    rtt_us: int
+    """The round trip between two hosts, while their queues are empty."""
+    bytes_per_second: int
+    queue_us: int = 100_000
+    """A packet that would wait longer for the link is dropped."""
+    loss: float = 0.0
+    """The share of packets that are lost at random, in each direction."""
+
+
+class Links:
+    """The uplinks of all hosts."""
+
+    def __init__(self, link: Link, random: Random, size_of: Callable[[object], int]) -> None:
+        """`size_of` returns the bytes that a packet takes on a link."""
+        self._link = link
+        self._random = random
+        self._size_of = size_of
+        self._free_ns: dict[str, int] = {}
+        """When the queue of each host is empty."""
+        self.sent_bytes: Counter[str] = Counter()
+        """By host, including the packets that were lost."""
+
+    def carry(self, source: str, packet: object, now_us: int) -> int | None:
+        """Put a packet on the uplink of `source`. Returns when it arrives; None if it is lost."""
+        link, size_bytes = self._link, self._size_of(packet)
+        self.sent_bytes[source] += size_bytes
+        begins_ns = max(self._free_ns.get(source, 0), now_us * 1_000)
+        if begins_ns > (now_us + link.queue_us) * 1_000:
+            return None
+        ends_ns = self._free_ns[source] = begins_ns + size_bytes * 10**9 // link.bytes_per_second
+        if link.loss and self._random.random() < link.loss:
+            return None
+        return ends_ns // 1_000 + link.rtt_us // 2

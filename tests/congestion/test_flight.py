@@ -1,0 +1,74 @@
+"""When a datagram counts as lost."""
+
+from __future__ import annotations
+
+from raftudp.congestion.flight import OVERTAKEN_BY, Flight
+from raftudp.congestion.path import BACKOFF_US_MAXIMUM, NEVER, Path
+
+RTT_US = 80_000
+
+
+def flight_of(count: int) -> Flight:
+    """So many datagrams were sent at time 0."""
+    flight = Flight(Path(1_000))
+    flight.path.note_round_trip(RTT_US)
+    for key in range(count):
+        flight.sent(key, 1_000, 0)
+    return flight
+
+
+def test_a_datagram_is_lost_once_enough_later_ones_have_arrived() -> None:
+    """Not earlier, because datagrams overtake one another."""
+    flight = flight_of(9)
+    flight.arrived(range(1, OVERTAKEN_BY), RTT_US)
+    assert flight.take_lost(RTT_US) == []
+    flight.arrived([OVERTAKEN_BY], RTT_US)
+    assert flight.take_lost(RTT_US) == [0]
+    assert flight.path.in_flight_bytes == 1_000 * len(flight) == 5_000
+
+
+def test_a_datagram_that_one_overtook_is_lost_a_little_later() -> None:
+    """The deadline says when."""
+    flight = flight_of(2)
+    flight.arrived([1], RTT_US)
+    due_us = flight.deadline_us()
+    assert due_us == RTT_US * 9 // 8
+    assert flight.take_lost(due_us - 1) == []
+    assert flight.take_lost(due_us) == [0]
+    assert flight.deadline_us() == NEVER
+
+
+def test_after_a_timeout_one_probe_leaves_and_its_answer_shows_the_rest() -> None:
+    """The window is full, and the waits become longer up to a limit."""
+    flight, now_us, waits = flight_of(40), 0, []
+    for _ in range(6):
+        waits.append(flight.deadline_us() - now_us)
+        now_us += waits[-1]
+        assert flight.take_lost(now_us) == [39]
+        assert flight.path.may_send(now_us)
+        flight.sent(39, 1_000, now_us, is_repeated=True)
+        assert not flight.path.may_send(now_us)
+    assert waits[1] == 2 * waits[0] and waits[-1] == BACKOFF_US_MAXIMUM
+    flight.arrived([39], now_us + RTT_US + 5)
+    assert flight.take_lost(now_us + RTT_US + 5) == list(range(39))
+    assert flight.path.rtt_us == RTT_US, "a repetition measures no round trip"
+
+
+def test_a_late_first_copy_does_not_make_others_count_as_lost() -> None:
+    """Its acknowledgement comes too early to be that of the repetition."""
+    flight = flight_of(9)
+    flight.arrived([1, 2, 3], RTT_US)
+    assert flight.take_lost(RTT_US) == [0]
+    flight.sent(0, 1_000, RTT_US, is_repeated=True)
+    flight.arrived([0], RTT_US + 1_000)
+    assert flight.take_lost(RTT_US + 1_000) == []
+
+
+def test_a_transfer_that_ends_early_frees_the_window() -> None:
+    """Its datagrams count neither as arrived nor as lost."""
+    flight = flight_of(5)
+    flight.forget(2)
+    flight.clear()
+    flight.arrived([1], RTT_US)
+    path = flight.path
+    assert (path.in_flight_bytes, path.delivered_bytes, path.loss) == (0, 0, 0)

@@ -1,0 +1,102 @@
+"""Senders with a `Path` on a simulated link: rate, queue, loss and fairness."""
+
+from __future__ import annotations
+
+from statistics import median
+
+import pytest
+
+from raftudp.congestion.path import BURST_DATAGRAMS, FIRST_WINDOW_DATAGRAMS, NEVER, Path
+from raftudp.limits import IN_FLIGHT_BYTES_MAXIMUM
+from raftudp.simulation.links import Link
+from tests.congestion.streams import DATAGRAM_BYTES, MBIT, Bottleneck, RenoStream, Stream
+
+
+def shares(bottleneck: Bottleneck, streams: list[Stream | RenoStream], seconds: int) -> list[float]:
+    """The share of the link that each stream gets from now on."""
+    before = [stream.arrived_bytes for stream in streams]
+    bottleneck.queues_us.clear()
+    bottleneck.run(seconds)
+    capacity = seconds * bottleneck.link.bytes_per_second
+    return [(s.arrived_bytes - b) / capacity for s, b in zip(streams, before, strict=True)]
+
+
+@pytest.mark.parametrize("rtt_ms", [1, 30, 300])
+@pytest.mark.parametrize("loss", [0.0, 0.01, 0.05])
+def test_a_stream_fills_the_link_with_a_short_queue(rtt_ms: int, loss: float) -> None:
+    """Random loss costs little, and a queue of one second is not filled."""
+    bottleneck = Bottleneck(Link(rtt_ms * 1_000, 10 * MBIT, 1_000_000, loss))
+    stream = Stream(bottleneck)
+    bottleneck.run(1 + rtt_ms / 100)
+    assert shares(bottleneck, [stream], 4)[0] > 0.87 - 2 * loss
+    assert median(bottleneck.queues_us) < rtt_ms * 500 + 4_000
+    assert stream.path.loss == pytest.approx(loss, abs=0.025)
+
+
+def test_a_short_queue_does_not_overflow_all_the_time() -> None:
+    """The sender can't see such a queue in the round trip, only in the losses."""
+    bottleneck = Bottleneck(Link(60_000, 20 * MBIT, 3_000))
+    stream = Stream(bottleneck)
+    bottleneck.run(2)
+    before_bytes = stream.sent_bytes
+    (share,) = shares(bottleneck, [stream], 4)
+    assert share > 0.8
+    assert stream.sent_bytes - before_bytes < 1.1 * share * 4 * 20 * MBIT
+
+
+@pytest.mark.parametrize("rtt_ms", [5, 30, 100])
+def test_streams_share_a_link_and_do_not_drive_the_queue_up(rtt_ms: int) -> None:
+    """Later streams take the queue of the earlier ones for a part of the round trip at first."""
+    bottleneck = Bottleneck(Link(rtt_ms * 1_000, 5 * MBIT, 1_000_000))
+    streams: list[Stream | RenoStream] = []
+    for _ in range(3):
+        streams.append(Stream(bottleneck))
+        bottleneck.run(3)
+    assert min(shares(bottleneck, streams, 8)) > 0.2
+    assert median(bottleneck.queues_us) < rtt_ms * 700 + 20_000
+
+
+@pytest.mark.parametrize("rtt_ms", [10, 30, 100])
+def test_a_tcp_stream_gets_a_third_of_the_link_and_leaves_some(rtt_ms: int) -> None:
+    """TCP fills the queue. That must not silence a sender that looks at the delay."""
+    bottleneck = Bottleneck(Link(rtt_ms * 1_000, 10 * MBIT))
+    stream = Stream(bottleneck)
+    bottleneck.run(1)
+    ours, theirs = shares(bottleneck, [stream, RenoStream(bottleneck)], 10)
+    assert theirs > 1 / 3
+    assert ours > 0.05
+
+
+@pytest.mark.parametrize(("before_ms", "after_ms"), [(1, 100), (30, 45), (100, 10)])
+def test_a_stream_follows_a_change_of_the_route(before_ms: int, after_ms: int) -> None:
+    """A longer route looks like a queue. On a shorter one, nearly the whole window is lost."""
+    bottleneck = Bottleneck(Link(before_ms * 1_000, 20 * MBIT))
+    stream = Stream(bottleneck)
+    bottleneck.run(1.5)
+    bottleneck.change(Link(after_ms * 1_000, 20 * MBIT))
+    bottleneck.run(2)
+    assert shares(bottleneck, [stream], 2)[0] > 0.8
+
+
+def test_the_first_window_leaves_at_once_and_later_ones_are_paced() -> None:
+    """Without a round trip there is no pace."""
+    path, sent = Path(DATAGRAM_BYTES), []
+    while path.may_send(0):
+        sent.append(path.sent(DATAGRAM_BYTES, 0))
+    assert (len(sent), path.next_send_us()) == (FIRST_WINDOW_DATAGRAMS, NEVER)
+    path.arrived(len(sent), path.in_flight_bytes, sent[-1], 100_000)
+    while path.may_send(100_000):
+        path.sent(DATAGRAM_BYTES, 100_000)
+    assert path.in_flight_bytes <= (BURST_DATAGRAMS + 2) * DATAGRAM_BYTES < path.window_bytes
+    assert 100_000 < path.next_send_us() < 105_000
+    assert path.may_send(path.next_send_us())
+
+
+def test_the_window_has_a_limit() -> None:
+    """However fast the path is."""
+    path, now_us = Path(60_000), 0
+    for _ in range(20):
+        sent = path.sent(path.window_bytes, now_us)
+        now_us += 100_000
+        path.arrived(1, sent[0], sent, now_us)
+    assert path.window_bytes == IN_FLIGHT_BYTES_MAXIMUM
