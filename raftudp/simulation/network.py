@@ -11,6 +11,7 @@ from random import Random
 from typing import Any, Final, NamedTuple
 
 from raftudp.simulation.event_queue import EventQueue
+from raftudp.simulation.links import Links
 from raftudp.simulation.settings import DrawnFaults
 
 DELAY_US_MINIMUM: Final = 100
@@ -66,18 +67,26 @@ class Network:
         self.handle_loss: Callable[[str, str, object], None] | None = None
         """Called with the source, the destination and the packet."""
         self.is_faulty = True
+        self.links: Links | None = None
+        """Without them, packets arrive within milliseconds, however many there are."""
         self.sent = 0
         self.lost = 0
 
     def send(self, source: str, destination: str, packet: object) -> None:
         """Accept a packet. It may be lost, repeated, delayed or held back."""
         self.sent += 1
-        if not self.is_faulty:
-            self._schedule_arrival(source, destination, packet, SPREAD_US)
+        due_us: int | None = self._schedule.now_us
+        if self.links is not None:
+            due_us = self.links.carry(source, packet, self._schedule.now_us)
+        if due_us is not None and not self.is_faulty:
+            spread_us = SPREAD_US if self.links is None else 0
+            self._schedule_arrival(source, destination, packet, due_us, spread_us)
             return
         draw = self._draw
-        if (self._cut and (source, destination) in self._cut) or (
-            self._loss and draw() < self._loss
+        if (
+            due_us is None
+            or (self._cut and (source, destination) in self._cut)
+            or (self._loss and draw() < self._loss)
         ):
             self.lost += 1
             if self.handle_loss is not None:
@@ -86,16 +95,16 @@ class Network:
         if self._holding and draw() < self._holding:
             self._hold(HeldPacket(source, destination, packet))
             return
-        self._schedule_arrival(source, destination, packet, self._spread_us)
+        self._schedule_arrival(source, destination, packet, due_us, self._spread_us)
         if self._doubling and draw() < self._doubling:
-            self._schedule_arrival(source, destination, packet, self._spread_us)
+            self._schedule_arrival(source, destination, packet, due_us, self._spread_us)
 
     def _schedule_arrival(
-        self, source: str, destination: str, packet: object, spread_us: int
+        self, source: str, destination: str, packet: object, due_us: int, spread_us: int
     ) -> None:
-        """Schedule its arrival. Most packets arrive soon."""
+        """Schedule its arrival. Most packets arrive soon after `due_us`."""
         luck = self._draw()
-        when_us = self._schedule.now_us + DELAY_US_MINIMUM + int(luck * luck * luck * spread_us)
+        when_us = due_us + DELAY_US_MINIMUM + int(luck * luck * luck * spread_us)
         if self._clogged:
             when_us = max(when_us, self._clogged.get((source, destination), 0))
         if self._batch_interval_us == 1:
@@ -165,4 +174,5 @@ class Network:
         """End all faults."""
         self.mend()
         self.release()
+        self.links = None
         self.is_faulty = False

@@ -17,9 +17,14 @@ from raftudp.runtime.datagram_transport import DatagramTransport
 from raftudp.simulation.network import EncryptedPacket
 from raftudp.simulation.process import Process
 from raftudp.wire.client_messages import Answer
+from raftudp.wire.codec import encode_answer, encode_message, encode_request
 from raftudp.wire.envelope import KeyRing
 
 PORT: Final = 6000
+IP_HEADER_BYTES: Final = 28
+"""IPv4 and UDP."""
+ENVELOPE_BYTES: Final = 129
+"""With two names such as `ss-0`."""
 Send = Callable[[str, str, object], None]
 """Called with source, destination and packet."""
 
@@ -54,6 +59,19 @@ class AnswerPacket(NamedTuple):
     receiver: bytes
     """The ID of the client's process."""
     answer: Answer
+
+
+def packet_bytes(packet: object) -> int:
+    """The size that a packet would have on a real link."""
+    if isinstance(packet, EncryptedPacket):
+        return IP_HEADER_BYTES + len(packet.data)
+    if isinstance(packet, AddressedMessage):
+        body = encode_message(packet.message)
+    elif isinstance(packet, RequestPacket):
+        body = encode_request(packet.request.request)
+    else:
+        body = encode_answer(cast("AnswerPacket", packet).answer)
+    return IP_HEADER_BYTES + ENVELOPE_BYTES + len(body)
 
 
 class PlainTransport:

@@ -31,6 +31,7 @@ from raftudp.simulation.checks.linearizability import SearchResult, check
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.clients import CallerEnvironment, Done, SimulatedCaller, SimulatedClient
 from raftudp.simulation.event_queue import EventQueue
+from raftudp.simulation.links import Link, Links
 from raftudp.simulation.lockers import Locker, Resource
 from raftudp.simulation.machine_replay import MachineReplay
 from raftudp.simulation.nemesis import NAMES, Nemesis
@@ -44,7 +45,12 @@ from raftudp.simulation.simulated_clock import MILLION, SimulatedClock
 from raftudp.simulation.simulated_storage import Disk
 from raftudp.simulation.tested_machine import find_tested_machine
 from raftudp.simulation.trace_lines import Event, Incident, lost_message
-from raftudp.simulation.transport import EncryptedTransport, PlainTransport, address_of
+from raftudp.simulation.transport import (
+    EncryptedTransport,
+    PlainTransport,
+    address_of,
+    packet_bytes,
+)
 from raftudp.simulation.watchers import Watcher
 from raftudp.simulation.witness import Model, check_history, check_watch
 from raftudp.wire.envelope import KeyRing
@@ -218,6 +224,11 @@ class World:
             if self.schedule.now_us > deadline_us:
                 raise Stuck("the cluster was not created")
         self.network.is_faulty = True
+
+    def set_links(self, link: Link) -> Links:
+        """Give each host such an uplink from now on."""
+        self.network.links = Links(link, Random(self._random.getrandbits(64)), packet_bytes)
+        return self.network.links
 
     def _start_clients(self) -> None:
         names = NAMES if "scaling" in self.drawn_faults.faults else tuple(self.pods.wanted)
