@@ -59,7 +59,7 @@ class Caller(SimulatedCaller):
 class LinkedCluster(World):
     """Three replicas in memory. Each replica and each client is a host with its own uplink."""
 
-    def __init__(self, compaction: Compaction = Compaction(), seed: int = 1) -> None:  # noqa: B008
+    def __init__(self, compaction: Compaction = Compaction(), seed: int = 1) -> None:  # noqa: B008  # immutable
         super().__init__(Settings(faults=(), is_exhaustive=False), seed)
         self.drawn_faults = self.drawn_faults._replace(compaction=compaction, batch_interval_us=1)
         object.__setattr__(self._environment, "drawn_faults", self.drawn_faults)
