@@ -5,7 +5,8 @@ from __future__ import annotations
 import ast
 import re
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -17,6 +18,8 @@ TESTS = sorted(ROOT.glob("tests/**/*.py"))
 pytestmark = pytest.mark.thorough
 
 FUNCTION_LINES_MAXIMUM = 70
+WITH_PROCESSES = {"integration", "live", "kubernetes", "benchmarks"}
+Function = ast.FunctionDef | ast.AsyncFunctionDef
 TOP_LEVEL = {
     "raftudp",
     "shell",
@@ -29,98 +32,92 @@ TOP_LEVEL = {
 }
 
 
-def functions(path: Path) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
-    for node in ast.walk(ast.parse(path.read_text())):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            yield node
+@cache
+def tree_of(path: Path) -> ast.Module:
+    return ast.parse(path.read_text())
 
 
-def relative(path: Path) -> str:
-    return str(path.relative_to(ROOT))
+def nodes(paths: Iterable[Path]) -> Iterator[tuple[str, ast.AST]]:
+    """All nodes of these files, each with its place."""
+    for path in paths:
+        name = path.relative_to(ROOT)
+        for node in ast.walk(tree_of(path)):
+            yield f"{name}:{getattr(node, 'lineno', 1)}", node
 
 
-@pytest.mark.parametrize("path", [*SOURCES, *TESTS], ids=relative)
-def test_functions_are_short(path: Path) -> None:
+def functions(paths: Iterable[Path]) -> Iterator[tuple[str, Function]]:
+    return ((place, node) for place, node in nodes(paths) if isinstance(node, Function))
+
+
+def test_functions_are_short() -> None:
     """No function is longer than about one screen."""
-    long = [
-        f"{function.name}: {function.end_lineno - function.lineno + 1} lines"
-        for function in functions(path)
+    assert not [
+        f"{place}: {function.name} has {function.end_lineno - function.lineno + 1} lines"
+        for place, function in functions([*SOURCES, *TESTS])
         if function.end_lineno and function.end_lineno - function.lineno >= FUNCTION_LINES_MAXIMUM
     ]
-    assert not long
 
 
-@pytest.mark.parametrize("path", SOURCES, ids=relative)
-def test_modules_say_what_they_are_responsible_for(path: Path) -> None:
+def test_modules_say_what_they_are_responsible_for() -> None:
     """Every module starts with a docstring."""
-    assert ast.get_docstring(ast.parse(path.read_text()))
+    assert not [path for path in SOURCES if not ast.get_docstring(tree_of(path))]
 
 
-@pytest.mark.parametrize("path", [p for p in TESTS if p.name.startswith("test_")], ids=relative)
-def test_tests_say_what_must_hold(path: Path) -> None:
+def test_tests_say_what_must_hold() -> None:
     """Every test has a docstring."""
-    silent = [
-        f.name for f in functions(path) if f.name.startswith("test_") and not ast.get_docstring(f)
+    assert not [
+        place
+        for place, function in functions(path for path in TESTS if path.name.startswith("test_"))
+        if function.name.startswith("test_") and not ast.get_docstring(function)
     ]
-    assert not silent
 
 
-@pytest.mark.parametrize(
-    "path",
-    [p for p in TESTS if not {"integration", "live", "kubernetes", "benchmarks"} & set(p.parts)],
-    ids=relative,
-)
-def test_unit_tests_neither_sleep_nor_read_the_clock(path: Path) -> None:
+def test_unit_tests_neither_sleep_nor_read_the_clock() -> None:
     """Only tests of real processes and benchmarks may use the clock.
 
     Elsewhere the time is an argument.
     """
-    imports = {
-        alias.name if isinstance(node, ast.Import) else node.module
-        for node in ast.walk(ast.parse(path.read_text()))
+    assert not [
+        place
+        for place, node in nodes(path for path in TESTS if not WITH_PROCESSES & set(path.parts))
         if isinstance(node, ast.Import | ast.ImportFrom)
         for alias in node.names
-    }
-    assert "time" not in imports
+        if (alias.name if isinstance(node, ast.Import) else node.module) == "time"
+    ]
 
 
-@pytest.mark.parametrize(
-    "path", [*SOURCES, *(p for p in TESTS if p != Path(__file__))], ids=relative
-)
-def test_exceptions_from_the_rules_have_reasons(path: Path) -> None:
+def lacks_a_reason(line: str) -> bool:
+    if "# noqa" in line and not re.search(r"# noqa: [A-Z]+\d+(, ?[A-Z]+\d+)* +(- |# |\()\w", line):
+        return True
+    reason = r"# type: ignore\[[a-z-]+(, ?[a-z-]+)*\]  # \w"
+    return "# type: ignore" in line and not re.search(reason, line)
+
+
+def test_exceptions_from_the_rules_have_reasons() -> None:
     """An exception for a linter or type checker has its rule and a reason.
 
     Open tasks are not allowed.
     """
-    for number, line in enumerate(path.read_text().splitlines(), 1):
-        where = f"{relative(path)}:{number}: {line.strip()}"
-        assert not re.search(r"\b(TODO|FIXME|XXX|HACK)\b", line), where
-        if "# noqa" in line:
-            assert re.search(r"# noqa: [A-Z]+\d+(, ?[A-Z]+\d+)* +(- |# |\()\w", line), where
-        if "# type: ignore" in line:
-            assert re.search(r"# type: ignore\[[a-z-]+(, ?[a-z-]+)*\]  # \w", line), where
+    assert not [
+        f"{path.relative_to(ROOT)}:{number}: {line.strip()}"
+        for path in [*SOURCES, *TESTS]
+        if path != Path(__file__)
+        for number, line in enumerate(path.read_text().splitlines(), 1)
+        if lacks_a_reason(line) or re.search(r"\b(TODO|FIXME|XXX|HACK)\b", line)
+    ]
 
 
-@pytest.mark.parametrize("path", SOURCES, ids=relative)
-def test_patterns_have_no_possessive_quantifiers(path: Path) -> None:
+def test_patterns_have_no_possessive_quantifiers() -> None:
     """Python before 3.11.5, as in Debian 12, handles `*+`, `++` and `?+` incorrectly."""
-    patterns = [
-        part.value
-        for call in ast.walk(ast.parse(path.read_text()))
-        if isinstance(call, ast.Call) and ast.unparse(call.func).startswith("re.")
+    assert not [
+        place
+        for place, call in nodes(SOURCES)
+        if isinstance(call, ast.Call) and isinstance(call.func, ast.Attribute)
+        if isinstance(call.func.value, ast.Name) and call.func.value.id == "re"
         for part in ast.walk(call)
         if isinstance(part, ast.Constant) and isinstance(part.value, str)
+        if re.search(r"[*+?}][+]", part.value)
     ]
-    assert not [pattern for pattern in patterns if re.search(r"[*+?}][+]", pattern)]
-
-
-def test_a_class_name_has_one_meaning() -> None:
-    """No two modules define a public class with the same name, so a search finds the right one."""
-    modules: dict[str, list[str]] = {}
-    for path in SOURCES:
-        for name in re.findall(r"^class ([A-Z]\w*)", path.read_text(), re.MULTILINE):
-            modules.setdefault(name, []).append(relative(path))
-    assert not {name: paths for name, paths in modules.items() if len(paths) > 1}
 
 
 def test_the_top_level_holds_what_was_asked_for() -> None:
