@@ -17,9 +17,11 @@ if TYPE_CHECKING:
     from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock, Held, Lock
     from raftudp.client.locks.lock_progress import Holder
     from raftudp.client.results import (
+        Administered,
         Change,
         Deleted,
         Dump,
+        Listing,
         Renewed,
         ServerReport,
         Swapped,
@@ -31,6 +33,7 @@ if TYPE_CHECKING:
     from raftudp.client.watches.watch_iterator import AsyncWatch, Watch
     from raftudp.diagnosis.reports import Explanation, ServerExplanation
     from raftudp.errors import (
+        CallRejected,
         ChangesLost,
         ClientError,
         ConfigurationError,
@@ -52,11 +55,13 @@ if TYPE_CHECKING:
     from raftudp.version import __version__
 
 __all__ = [
+    "Administered",
     "AsyncClient",
     "AsyncHeld",
     "AsyncLock",
     "AsyncMirror",
     "AsyncWatch",
+    "CallRejected",
     "Change",
     "ChangesLost",
     "Client",
@@ -71,6 +76,7 @@ __all__ = [
     "Holder",
     "InvalidRequest",
     "Item",
+    "Listing",
     "LocalCluster",
     "Lock",
     "LockHeld",

@@ -92,6 +92,11 @@ if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
 
 T = TypeVar("T")
 
+ADMINISTRATION_STEPS: Final = (
+    *("create_cluster", "found_cluster", "recover_epoch", "open_cluster", "skip_command"),
+    *("fetch_backup", "restore_machine", "raise_token", "list_page", "create_all", "change_all"),
+)
+"""Methods of `Client` that are not for applications. `raftudp.administration` calls them."""
 TRANSACTIONS_TIMEOUT_S: Final = 3.0
 """How long to wait for members whose version is not known."""
 CHANGES_AT_A_TIME: Final = 256

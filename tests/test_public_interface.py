@@ -1,0 +1,33 @@
+"""The public interface is chosen: it is on the reference page, and both clients have it."""
+
+from __future__ import annotations
+
+import inspect
+
+import raftudp
+from raftudp import AsyncClient, Client
+from raftudp.client.udp_client import ADMINISTRATION_STEPS
+from tests import api_reference
+
+
+def public(kind: type) -> set[str]:
+    return {name for name in dir(kind) if not name.startswith("_")}
+
+
+def parameters(member: object) -> list[tuple[str, object, object]]:
+    found = inspect.signature(member).parameters.values() if callable(member) else ()
+    return [(one.name, one.kind, one.default) for one in found]
+
+
+def test_the_reference_page_is_current() -> None:
+    """After a change of a public docstring or signature, run `python -m tests.api_reference`."""
+    text = api_reference.PAGE.read_text()
+    assert text == api_reference.page(), "run: python -m tests.api_reference"
+    assert not [name for name in raftudp.__all__ if name not in text]
+
+
+def test_both_clients_have_the_same_methods() -> None:
+    """With the same arguments and defaults. Only `Client` has the steps of administration."""
+    assert public(Client) - public(AsyncClient) == set(ADMINISTRATION_STEPS)
+    for name in public(AsyncClient):
+        assert parameters(getattr(Client, name)) == parameters(getattr(AsyncClient, name)), name
