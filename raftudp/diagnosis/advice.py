@@ -37,6 +37,12 @@ def other_directory_note(places: Places) -> str:
 # -- the cluster works ----------------------------------------------------------------------------
 
 WORKS = Case("none", "The cluster works: {leader} leads, and all members answer.")
+STORE_FULL = Case(
+    "store-full",
+    "The store is full: it uses {used} of {maximum}, and writes that don't fit are refused.",
+    "Delete keys that are not needed, or restart the replicas with more memory or a higher"
+    " --data-bytes-maximum.",
+)
 MEMBER_DOWN = Case("member-down", "The cluster works, but {silence}: any further failure stops it.")
 SPARE_DOWN = Case("member-down", "The cluster works, but {silence}: it tolerates another failure.")
 ONLY_COPY = Case(

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Final, assert_never, overload
 
 from raftudp.common.sentences import Names
+from raftudp.common.sizes import size_text
 from raftudp.consensus.vocabulary import FIRST_EPOCH, ServerId
 from raftudp.diagnosis import advice, plans
 from raftudp.diagnosis.commands import UNKNOWN_ADDRESS, UNKNOWN_NAME, Prompt, Site, start_command
@@ -240,6 +241,7 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
         version, _ = parse_reported_version(answer.version)
         if answer.state == replica_states.CATCHING_UP and _numbers(version) < _numbers(newer):
             yield advice.TOO_OLD.found(servers=[name], version=version, newer=newer)
+    yield _full_store(evidence, leader.name)
     if missing := [name for name in evidence.silent if name in members]:
         has_spare = len(Voters(evidence).answering) > _majority_of(len(members))
         yield _missing(advice.SPARE_DOWN if has_spare else advice.MEMBER_DOWN, evidence, missing)
@@ -267,6 +269,18 @@ def _not_open(evidence: Evidence, leader: StatusAnswer) -> Finding:
     if marker is not None and marker.cluster == leader.cluster:
         survivor = marker.survivor.name
     return advice.EPOCH_NOT_OPEN.found(evidence.site, survivor=survivor, epoch=epoch)
+
+
+def _full_store(evidence: Evidence, leader: str) -> Finding | None:
+    """Only the leader's limit counts. A new or older leader reports no refusal, but the sizes."""
+    used, maximum, has_refused = (
+        evidence.figure(figure).get(leader, 0)
+        for figure in ("data_memory_bytes", "data_bytes_maximum", "data_full")
+    )
+    # One very large write can be refused although most of the store is free.
+    if not maximum or used * 100 < maximum * (50 if has_refused else 99):
+        return None
+    return advice.STORE_FULL.found(used=size_text(used), maximum=size_text(maximum))
 
 
 def differing_machines(evidence: Evidence) -> Finding | None:

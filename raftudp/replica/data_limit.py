@@ -10,8 +10,16 @@ from __future__ import annotations
 from typing import Final, Protocol
 
 from raftudp.consensus.vocabulary import Index
-from raftudp.limits import KEY_MEMORY_BYTES, PENDING_WRITES_MAXIMUM, UNCOMMITTED_BYTES_MAXIMUM
-from raftudp.store.commands import CommandKey, Operation
+from raftudp.limits import (
+    CODE_PREFIX,
+    KEY_MEMORY_BYTES,
+    PENDING_WRITES_MAXIMUM,
+    REQUEST_RECORD_PREFIX,
+    SYSTEM_RESERVE_BYTES,
+    TOKEN_RECORD_PREFIX,
+    UNCOMMITTED_BYTES_MAXIMUM,
+)
+from raftudp.store.commands import CommandKey, CompareAndSet, Operation, Put, PutLeased
 from raftudp.store.state_machine import ReplicatedState
 
 UNLIMITED: Final = 2**62
@@ -35,7 +43,8 @@ class LogSize(Protocol):
 class DataLimit:
     """Admits writes while the data, with all writes that are not applied yet, is below a limit.
 
-    A write that does not add data is always admitted.
+    A write that does not add data is always admitted. The gateway's own keys have a small reserve
+    above the limit, so that people can sign in to a full store and delete keys.
     """
 
     def __init__(self, bytes_maximum: int, state_machine: ReplicatedState, log: LogSize) -> None:
@@ -74,7 +83,7 @@ class DataLimit:
         size_bytes = state_machine.memory_bytes + self._pending_bytes + growth
         if state_machine.last_applied < self._inherited:
             size_bytes += self._log.log_bytes_after(state_machine.last_applied)
-        if size_bytes > self.bytes_maximum:
+        if size_bytes > self.bytes_maximum + _reserve_for(operation):
             self.refused += 1
             return False
         self.pending[command] = growth
@@ -90,3 +99,11 @@ class DataLimit:
         self._leads = False
         self.pending.clear()
         self._pending_bytes = 0
+
+
+def _reserve_for(operation: Operation) -> int:
+    """Any token can cause records of requests. So they leave half of the reserve to the others."""
+    key = operation.key if isinstance(operation, Put | CompareAndSet | PutLeased) else b""
+    if key.startswith((TOKEN_RECORD_PREFIX, CODE_PREFIX)):
+        return SYSTEM_RESERVE_BYTES
+    return SYSTEM_RESERVE_BYTES // 2 if key.startswith(REQUEST_RECORD_PREFIX) else 0

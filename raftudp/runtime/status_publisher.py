@@ -139,6 +139,7 @@ class StatusPublisher:
             "data_bytes": replica.data_bytes,
             "data_memory_bytes": replica.data_memory_bytes,
             "data_bytes_maximum": service.writes.data_limit.bytes_maximum,
+            "data_full": int(self._telemetry.is_store_full),
             "machine_differs_at": replica.machine_differs_at,
             **({} if stopped is None else stopped.figures()),
         }

@@ -333,6 +333,11 @@ class Telemetry:
                 logging.INFO, "member_answers", message=f"{name} answers again.", other=name
             )
 
+    @property
+    def is_store_full(self) -> bool:
+        """Whether the latest line about the size of the data said so."""
+        return self._data_warnings.fullness is Fullness.FULL
+
     def handle_data(self, memory_bytes: int, limit: DataLimit) -> None:
         """Log when the data approaches or reaches its limit, and when there is room again."""
         if not self._data_warnings.update(memory_bytes, limit.bytes_maximum, limit.refused):

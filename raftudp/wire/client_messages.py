@@ -464,6 +464,7 @@ class DiagnosisAnswer(NamedTuple):
     `pause_us`, `pause_cpu_us`: the longest event-loop iteration of the last 10 to 20 s, and its CPU
     time. `disk_write_us`: the time of the latest write to disk. `keys`, `data_bytes`,
     `data_memory_bytes`, `data_bytes_maximum`: as in the metrics of the same names.
+    `data_full`: 1 if a write was refused for lack of room, and the data has not shrunk since.
     `machine_differs_at`: the log index at which the user's own state machine differed from that of
     the leader. `machine_stopped_at`: that of a command for which it has not enough memory; then
     there is also `class:` with its name. Receivers ignore other names.

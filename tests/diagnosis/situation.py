@@ -21,6 +21,7 @@ NO_IMAGE = "can't start: its image can't be pulled"
 PODS = {"new": (NOT_STARTED, False), "no-image": (NO_IMAGE, False), "outdated": (NO_IMAGE, True)}
 FIGURES = {"unknown_key_ago_us", "disk_write_us", "pause_us", "machine_differs_at", "future"}
 FIGURES |= {"machine_stopped_at", "class:Pad"}
+FIGURES |= {"data_memory_bytes", "data_bytes_maximum", "data_full"}
 
 
 def _words(words: Iterable[str]) -> dict[str, str]:

@@ -8,7 +8,14 @@ from itertools import count
 import pytest
 
 from raftudp.encoding.records import decode_command
-from raftudp.limits import KEY_MEMORY_BYTES, TRANSACTION_KEYS_MAXIMUM
+from raftudp.limits import (
+    CODE_PREFIX,
+    KEY_MEMORY_BYTES,
+    REQUEST_RECORD_PREFIX,
+    SYSTEM_RESERVE_BYTES,
+    TOKEN_RECORD_PREFIX,
+    TRANSACTION_KEYS_MAXIMUM,
+)
 from raftudp.replica.data_limit import DataLimit
 from raftudp.replica.received import ReceivedRequest
 from raftudp.runtime.data_warnings import DataWarnings, Fullness
@@ -74,6 +81,18 @@ def test_a_full_store_takes_only_what_adds_no_data() -> None:
     assert writer.write(Delete(b"0000")) is Outcome.DONE
     assert writer.write(Put(b"new", VALUE)) is Outcome.DONE
     assert writer.write(Put(b"0000", VALUE)) is RefusalReason.STORE_FULL
+
+
+def test_the_keys_of_the_gateway_have_a_reserve() -> None:
+    """Records of requests can't use up the room for tokens and sign-in codes."""
+    writer, value = Writer(), bytes(SYSTEM_RESERVE_BYTES // 5)
+    writer.fill()
+    done, full = Outcome.DONE, RefusalReason.STORE_FULL
+    records = [writer.write(Put(REQUEST_RECORD_PREFIX + b"%d" % n, value)) for n in range(3)]
+    assert records == [done, done, full]
+    assert writer.write(CompareAndSet(TOKEN_RECORD_PREFIX + b"a", None, value)) is done
+    assert [writer.write(Put(CODE_PREFIX + key, value)) for key in (b"a", b"b")] == [done, full]
+    assert writer.write(Put(b"new", b"")) is full
 
 
 def test_a_write_that_was_done_is_not_refused_when_it_is_repeated() -> None:
