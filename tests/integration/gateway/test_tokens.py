@@ -14,13 +14,11 @@ from raftudp.administration.restore import LOCK
 from raftudp.cli.access import access as command
 from raftudp.gateway import sign_in
 from raftudp.gateway.access.tokens import hash_of, record_key
-from raftudp.gateway.app import ROUTES
 from raftudp.gateway.local_gateway import LocalGateway
 from tests.command_runner import CommandRunner
 from tests.integration.gateway.callers import Answer, Http, answer_of, cluster_options, until
 
 Access = Callable[..., str]
-OPEN_TO_ALL = {"GET /v1/openapi.json", "DELETE /v1/session"}
 
 
 @pytest.fixture(scope="module")
@@ -41,58 +39,6 @@ def reports(access: Access, http: Http, client: Client) -> Http:
 
 def cookie_of(answer: Answer) -> dict[str, str]:
     return {"Cookie": answer.headers["Set-Cookie"].partition(";")[0]}
-
-
-def test_every_route_needs_a_valid_token(reports: Http) -> None:
-    """This includes routes that are added later."""
-    requests = {
-        f"{method} {route.path_format.format(key='k', name='n')}"
-        for route in ROUTES
-        for method in route.methods - {"HEAD"}
-    }
-    for token in (None, "", "é", f"raftudp_reports_{'0' * 64}", hash_of(reports.token).hex()):
-        caller = Http(reports.port, token)
-        assert {each for each in requests if caller(each).status != 401} == OPEN_TO_ALL
-
-
-@pytest.mark.parametrize(
-    ("request_line", "body", "right", "key"),
-    [
-        ("GET /v1/keys/secret", None, "read", "secret"),
-        ("GET /v1/keys?key=reports/1", None, "read", "reports/1"),
-        ("GET /v1/keys?prefix=sec", None, "read", "sec"),
-        ("GET /v1/watch?prefix=sec", None, "read", "sec"),
-        ("PUT /v1/keys/settings/1", b"x", "write", "settings/1"),
-        ("DELETE /v1/keys/settings/1", None, "write", "settings/1"),
-        ("POST /v1/transaction", {"expect": {"reports/1": ""}}, "read", "reports/1"),
-        ("POST /v1/transaction", {"put": {"reports/2": "", "b": ""}}, "write", "b"),
-        ("POST /v1/transaction", {"delete": ["secret"]}, "write", "secret"),
-        ("POST /v1/transaction", {"lock": {"name": "job", "token": 1}}, "write", "job"),
-        ("POST /v1/locks/job", None, "write", "job"),
-        ("PUT /v1/locks/job?token=1&ttl=5", None, "write", "job"),
-        ("DELETE /v1/locks/job?token=1", None, "write", "job"),
-        ("POST /v1/call", b"x", "call", None),
-        ("POST /v1/ask", b"x", "ask", None),
-        ("GET /v1/status", None, "status", None),
-        ("GET /v1/why", None, "why", None),
-    ],
-)
-def test_a_refusal_names_token_key_and_right(
-    reports: Http, request_line: str, body: object, right: str, key: str | None
-) -> None:
-    """Both in fields and in the text."""
-    answer = reports(request_line, body)
-    assert answer.status == 403
-    assert (answer["token_name"], answer["right"], answer["key"]) == ("reports", right, key)
-    assert all(repr(word) in answer["error"] for word in ("reports", right, key) if word)
-
-
-def test_the_right_to_write_reveals_nothing(reports: Http) -> None:
-    """Neither a condition nor a delete tells whether a key exists."""
-    for method in ("PUT", "DELETE"):
-        for header in ("If-Match", "If-None-Match"):
-            assert reports(f"{method} /v1/keys/reports/1", None, {header: "*"}).status == 403
-    assert reports("DELETE /v1/keys/reports/1")["found"] is None
 
 
 def test_lists_and_watches_above_a_prefix_show_it(

@@ -1,0 +1,24 @@
+"""A new store and gateway for each test."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from tests.gateway.world import Served, World
+
+
+@pytest.fixture
+def world(tmp_path: Path) -> Iterator[World]:
+    with ExitStack() as stack:
+        world = World(tmp_path, stack)
+        yield world
+    assert not world.lines("http_failed")
+
+
+@pytest.fixture
+def http(world: World) -> Served:
+    return world.gateway()

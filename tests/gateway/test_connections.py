@@ -1,0 +1,124 @@
+"""HTTP/1.1 as real clients speak it."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from raftudp.gateway import connections, shared_state
+from raftudp.limits import HTTP_HEAD_BYTES_MAXIMUM, HTTP_SMALL_BYTES, VALUE_BYTES_MAXIMUM
+from tests.gateway.memory_store import Pause
+from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
+
+CHUNKED = {"Content-Length": None, "Transfer-Encoding": "chunked"}
+HEAD = f"Host: localhost\r\nAuthorization: Bearer {ADMINISTRATOR_TOKEN}\r\n".encode()
+
+
+@pytest.mark.parametrize(
+    ("token", "headers", "status"),
+    [("wrong", {}, 401), ("", {}, 413), ("", {"X-Long": "x" * HTTP_HEAD_BYTES_MAXIMUM}, 431)],
+)
+@pytest.mark.parametrize("connection", ["keep-alive", "close"])
+def test_a_refused_upload_gets_its_answer(
+    http: Served, token: str, headers: dict[str, str], status: int, connection: str
+) -> None:
+    """The caller sends everything before it reads. The connection ends without a reset."""
+    headers = {**headers, "Connection": connection}
+    call = http.begin("PUT /v1/keys/a", bytes(16 * VALUE_BYTES_MAXIMUM), headers, token)
+    assert call.answer().status == status
+    call.until(lambda: call.is_closed)
+
+
+def test_the_discarded_rest_has_a_limit(http: Served, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Then the connection is reset."""
+    monkeypatch.setattr(connections, "HTTP_DISCARDED_BYTES_MAXIMUM", 1)
+    with pytest.raises(ConnectionError):
+        http.begin("PUT /v1/keys/a", bytes(32 * VALUE_BYTES_MAXIMUM))
+
+
+def test_a_body_counts_with_its_real_size(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Small chunked bodies pass while a large one has used up the memory for bodies."""
+    monkeypatch.setattr(shared_state, "HTTP_BUFFER_BYTES_MAXIMUM", 1)
+    http, large = world.gateway(), bytes(HTTP_SMALL_BYTES + 1)
+    pause = http.client.before = Pause(lambda _: True)
+    first = http.begin("PUT /v1/keys/large", large)
+    world.until(lambda: pause.is_reached)
+    calls = [http.begin("PUT /v1/keys/a", b"3\r\nabc\r\n", CHUNKED) for _ in range(40)]
+    for call in calls:
+        call.send(b"0\r\n\r\n")
+    assert {call.answer().status for call in calls} == {200}
+    assert http("PUT /v1/keys/large", large).status == 429
+    pause.resume()
+    assert first.answer().status == http("PUT /v1/keys/large", large).status == 200
+
+
+@pytest.mark.parametrize(("framing", "body"), [({}, b"abc"), (CHUNKED, b"3\r\nabc\r\n0\r\n\r\n")])
+def test_an_offer_of_http_2_is_declined(
+    http: Served, world: World, framing: Any, body: bytes
+) -> None:
+    """Java's client makes it in each request. The body is kept."""
+    offer = {"Connection": "Upgrade, HTTP2-Settings", "Upgrade": "h2c", "HTTP2-Settings": "AA"}
+    assert http("PUT /v1/keys/a", body, {**offer, **framing}).status == 200
+    assert world.store.value(b"a") == b"abc"
+
+
+def test_requests_that_do_not_wait_for_their_answers(http: Served) -> None:
+    """They run in order, however their bytes are divided."""
+    put = b"PUT /v1/keys/a HTTP/1.1\r\n" + HEAD + b"Content-Length: 1\r\n\r\n"
+    get = b"GET http://localhost/v1/keys/a HTTP/1.1\r\n" + HEAD + b"\r\n"
+    data = put + b"1" + get + put + b"2" + get
+    for cut in range(1, len(data), 7):
+        call = http.connect(data[:cut])
+        http("GET /livez")
+        call.send(data[cut:])
+        assert [call.answer().body for _ in range(4)][1::2] == [b"1", b"2"]
+
+
+def test_a_caller_that_waits_for_permission_to_send(http: Served) -> None:
+    """It gets that only with a valid token."""
+    expect = {"Expect": "100-continue", "Content-Length": "1"}
+    assert http("PUT /v1/keys/a", b"", expect, "wrong").status == 401
+    call = http.begin("PUT /v1/keys/a", b"", expect)
+    assert call.answer().status == 100
+    call.send(b"1")
+    assert call.answer().status == 200
+
+
+@pytest.mark.parametrize(
+    ("body", "headers"),
+    [
+        (b"3\r\nabc\r\nx\r\n", CHUNKED),
+        (b"3\r\nabc\r\n0\r\n\r\n", {"Transfer-Encoding": "chunked"}),
+        (b"3\r\nabc\r\n0\r\n\r\n", {**CHUNKED, "Transfer-Encoding": "gzip, chunked"}),
+        (b"abc", {"Content-Length": "-3"}),
+        (b"abc", {"content-length": "2"}),
+    ],
+)
+def test_a_body_whose_end_is_not_clear(
+    http: Served, world: World, body: bytes, headers: Any
+) -> None:
+    """Nothing is stored."""
+    assert http("PUT /v1/keys/a", body, headers).status == 400
+    assert world.store.value(b"a") is None
+
+
+def test_headers_after_the_body_have_no_effect(http: Served) -> None:
+    """A proxy that checks headers does not see them."""
+    trailer = b"1\r\na\r\n0\r\nIf-Match: *\r\n\r\n"
+    assert http("PUT /v1/keys/a", trailer, CHUNKED).status == 200
+
+
+def test_a_head_without_an_end(http: Served) -> None:
+    """It is refused before it takes much memory."""
+    endless = b"GET / HTTP/1.1\r\nX: " + b"x" * 3 * HTTP_HEAD_BYTES_MAXIMUM
+    assert http.connect(endless).answer().status == 431
+
+
+def test_http_1_0(http: Served) -> None:
+    """nginx speaks it by default. A stream has no chunks, and other answers end the connection."""
+    watch = http.connect(b"GET /v1/watch HTTP/1.0\r\n" + HEAD + b"\r\n")
+    assert watch.events(b"ready")[0]["event"] == "ready"
+    call = http.connect(b"GET /livez HTTP/1.0\r\n\r\n")
+    assert call.answer().body == b"live\n"
+    call.until(lambda: call.is_closed)

@@ -1,0 +1,131 @@
+"""A repeated request runs once, and that of a caller that has gone does not run."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from raftudp.errors import NotDone, OutcomeUnknown
+from raftudp.store.commands import Delete, Put
+from tests.gateway.memory_store import Pause, failing, no_fault
+from tests.gateway.world import Served, World
+
+NAMED = {"Idempotency-Key": "first"}
+
+
+def is_put(operation: Any) -> bool:
+    return isinstance(operation, Put)
+
+
+def test_a_late_attempt_does_not_undo_a_newer_write(http: Served, world: World) -> None:
+    """It gets the answer of the attempt that was executed."""
+    paused = world.gateway()
+    pause = paused.client.before = Pause(lambda _: True)
+    late = paused.begin("PUT /v1/keys/a", b"old", NAMED)
+    world.until(lambda: pause.is_reached)
+    first = http("PUT /v1/keys/a", b"old", NAMED)
+    http("PUT /v1/keys/a", b"new")
+    pause.resume()
+    again = late.answer()
+    assert (again.body, again.headers["etag"]) == (first.body, first.headers["etag"])
+    assert again.headers["idempotent-replayed"] == "true"
+    assert world.store.value(b"a") == b"new"
+
+
+def test_an_attempt_does_not_overtake_one_that_is_running(http: Served, world: World) -> None:
+    """Its answer is unknown, because the first one may still write. The first one goes on
+    although its caller has gone.
+    """
+    pause = http.client.before = Pause(is_put)
+    first = http.begin("PUT /v1/keys/a", b"1", NAMED)
+    world.until(lambda: pause.is_reached)
+    first.socket.close()
+    assert world.gateway(timeout_s=0.02)("PUT /v1/keys/a", b"1", NAMED).status == 504
+    assert world.store.value(b"a") is None
+    second = world.gateway().begin("PUT /v1/keys/a", b"1", NAMED)
+    pause.resume()
+    assert second.answer()["revision"] == world.store.state.get(b"a").revision
+    assert len(world.lines("audit")) == 1
+
+
+@pytest.mark.parametrize(
+    ("request_line", "body", "headers", "status"),
+    [
+        ("DELETE /v1/keys/a", b"", {}, 200),
+        ("POST /v1/transaction", {"put": {"a": "1"}}, {}, 200),
+        ("PUT /v1/keys/a?ttl=5", b"1", {"If-Match": "*"}, 412),
+    ],
+)
+def test_each_change_is_decided_once(
+    http: Served, world: World, request_line: str, body: Any, headers: dict[str, str], status: int
+) -> None:
+    """A condition that was not met is not checked again."""
+    first = http(request_line, body, {**NAMED, **headers})
+    http("PUT /v1/keys/a", b"new")
+    again = http(request_line, body, {**NAMED, **headers})
+    assert (first.status, again.status, again.body) == (status, status, first.body)
+    assert world.store.value(b"a") == b"new"
+
+
+def test_only_a_refusal_allows_another_execution(http: Served, world: World) -> None:
+    """After an unknown outcome, the first write may still be on its way."""
+    http.client.before = failing(NotDone("no leader"), is_put)
+    assert http("PUT /v1/keys/a", b"1", NAMED).status == 503
+    http.client.before = failing(OutcomeUnknown("no answer", "request"), is_put)
+    assert http("PUT /v1/keys/a", b"1", NAMED).status == 504
+    http.client.before = no_fault
+    assert http("PUT /v1/keys/a", b"1", NAMED).status == 504
+    assert world.store.value(b"a") is None
+
+
+def test_a_record_that_cannot_be_checked(http: Served) -> None:
+    """An earlier attempt may have been executed. A record without an answer blocks no retry."""
+    http.client.after = failing(OutcomeUnknown("no answer", "request"), lambda _: True)
+    assert http("PUT /v1/keys/a", b"1", NAMED)["outcome"] == "unknown"
+    http.client.after = no_fault
+    assert http("PUT /v1/keys/a", b"1", NAMED).status == 200
+
+
+def test_a_key_belongs_to_one_request_of_one_token(http: Served, world: World) -> None:
+    """Its record expires, and no caller sees it."""
+    http("PUT /v1/keys/a", b"1", NAMED)
+    assert http("PUT /v1/keys/a", b"2", NAMED).status == 422
+    assert http("PUT /v1/keys/b", b"1", NAMED).status == 422
+    assert http("PUT /v1/keys/a", b"1", {"Idempotency-Key": "k" * 256}).status == 400
+    assert http("PUT /v1/keys/a", b"2", NAMED, world.add_token("app", write=["a"])).status == 200
+    assert [item["value"] for item in http("GET /v1/keys")["items"]] == ["2"]
+    records, _ = world.store.state.list(b"raftudp/system/requests/", None, 9)
+    assert [world.store.ttl_s(record.key) for record in records] == [600, 600]
+
+
+def test_a_repeated_answer_promises_no_lock_that_has_ended(http: Served, world: World) -> None:
+    """While the lock is held, a retry gets the same fencing token."""
+    token = http("POST /v1/locks/job", headers=NAMED)["token"]
+    assert http("POST /v1/locks/job", headers=NAMED)["token"] == token
+    renewal = (f"PUT /v1/locks/job?token={token}&ttl=5", b"", {"Idempotency-Key": "renewal"})
+    assert http(*renewal).status == 200
+    world.store.write(Delete(b"raftudp/lock/job"))
+    assert http("POST /v1/locks/job", headers=NAMED).status == http(*renewal).status == 409
+
+
+@pytest.mark.parametrize("request_line", ["PUT /v1/keys/a", "DELETE /v1/keys/a"])
+def test_the_request_of_a_caller_that_has_gone(
+    http: Served, world: World, request_line: str
+) -> None:
+    """The gateway stands still while the request arrives and the connection is closed."""
+    http("PUT /v1/keys/a", b"new")
+    http.begin(request_line).socket.close()
+    world.until(lambda: len(world.lines("audit")) == 2)
+    assert (world.lines("audit")[1]["outcome"], world.store.value(b"a")) == ("not done", b"new")
+
+
+def test_a_write_is_given_up_when_its_caller_goes(http: Served, world: World) -> None:
+    """The gateway was cut off from the cluster, and does not send the write afterwards."""
+    pause = http.client.before = Pause(is_put)
+    call = http.begin("PUT /v1/keys/a", b"old")
+    world.until(lambda: pause.is_reached)
+    call.socket.close()
+    world.until(lambda: world.lines("audit"))
+    pause.resume()
+    assert http("GET /v1/keys/a").status == 404

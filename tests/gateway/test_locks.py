@@ -1,0 +1,99 @@
+"""A lock never has two holders, and an answer never denies that it was taken."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from raftudp.client.requests import Get, Release
+from raftudp.errors import NoAnswer, NotDone, OutcomeUnknown
+from raftudp.store.commands import PutLeased, RenewLease
+from tests.gateway.memory_store import Pause, failing
+from tests.gateway.world import Served, World
+
+KEY = b"raftudp/lock/job"
+LOST = OutcomeUnknown("no answer", "request")
+
+
+def sets_a_ttl(operation: Any) -> bool:
+    return isinstance(operation, PutLeased | RenewLease)
+
+
+def test_take_renew_and_release(http: Served, world: World) -> None:
+    """Only the fencing token of the holder works."""
+    token = http("POST /v1/locks/job?ttl=5&owner=me")["token"]
+    assert http("POST /v1/locks/job").status == http("POST /v1/locks/job?wait=0.05").status == 409
+    assert http(f"PUT /v1/locks/job?token={token + 1}&ttl=60").status == 409
+    assert http(f"PUT /v1/locks/job?token={token}&ttl=60").status == 200
+    assert world.store.ttl_s(KEY) == 60
+    assert http("GET /v1/locks")["locks"] == [{"name": "job", "owner": "me", "token": token}]
+    guarded = {"put": {"a": "1"}, "lock": {"name": "job", "token": token}}
+    assert http("POST /v1/transaction", guarded).status == 200
+    assert http(f"DELETE /v1/locks/job?token={token}").status == 200
+    assert http("POST /v1/transaction", guarded).status == 409
+
+
+@pytest.mark.parametrize("is_held_back", [lambda _: True, sets_a_ttl], ids=["read", "write"])
+def test_a_late_renewal_does_not_shorten_a_lock(
+    http: Served, world: World, is_held_back: Any
+) -> None:
+    """Its gateway is paused before it reads the lock, or just before it writes."""
+    token, paused = http("POST /v1/locks/job?ttl=2")["token"], world.gateway()
+    pause = paused.client.before = Pause(is_held_back)
+    late = paused.begin(f"PUT /v1/locks/job?token={token}&ttl=2")
+    world.until(lambda: pause.is_reached)
+    assert http(f"PUT /v1/locks/job?token={token}&ttl=600").status == 200
+    pause.resume()
+    assert late.answer().status == 200
+    assert 600 <= world.store.ttl_s(KEY) < 601
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        failing(LOST, sets_a_ttl),
+        failing(NoAnswer("no answer", "silent"), lambda operation: isinstance(operation, Get)),
+    ],
+    ids=["write", "read of the token"],
+)
+def test_a_lost_answer_is_unknown(world: World, fault: Any) -> None:
+    """The release in the background may never arrive."""
+    http = world.gateway(timeout_s=0.5)
+    http.client.before = failing(LOST, lambda operation: isinstance(operation, Release))
+    http.client.after = fault
+    answer = http("POST /v1/locks/job")
+    assert world.store.value(KEY) is not None
+    assert (answer.status, answer["outcome"]) == (504, "unknown")
+    assert world.lines("audit")[-1]["outcome"] == "unknown"
+
+
+def test_a_lock_that_this_request_may_hold_is_not_called_taken(http: Served) -> None:
+    """The first write succeeds without an answer, and the second one finds its key."""
+    writes = iter([True])
+    http.client.after = failing(LOST, lambda each: sets_a_ttl(each) and next(writes, False))
+    assert http("POST /v1/locks/job").status == 504
+
+
+def test_a_refused_write_is_not_done(http: Served) -> None:
+    """An EventSource's `Accept` does not turn the status into 200."""
+    http.client.before = failing(NotDone("no leader"), lambda _: True)
+    for request in ("POST /v1/locks/job", "PUT /v1/keys/a", "GET /v1/keys/a"):
+        answer = http(request, headers={"Accept": "text/event-stream"})
+        assert (answer.status, answer["outcome"]) == (503, "not done")
+
+
+def test_a_stop_during_the_write_is_unknown(http: Served, world: World) -> None:
+    """The write may still be executed."""
+    pause = http.client.after = Pause(sets_a_ttl)
+    taking = http.begin("POST /v1/locks/job?wait=100")
+    world.until(lambda: pause.is_reached)
+    http.gateway.stopping.set()
+    assert taking.answer().status == 504
+
+
+def test_a_short_wait_does_not_limit_a_slow_cluster(http: Served) -> None:
+    """A free lock is taken, although the answers need longer than `wait`."""
+    http.client.before = lambda _: asyncio.sleep(0.01)
+    assert http("POST /v1/locks/job?wait=0.001").status == 200

@@ -1,0 +1,130 @@
+"""What a token allows, and how much it may use."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from raftudp.errors import ConfigurationError
+from raftudp.gateway import authentication, caller, shared_state
+from raftudp.gateway.access.tokens import hash_of, record_key
+from raftudp.gateway.app import ROUTES
+from raftudp.gateway.gateway_settings import parse_token_limits
+from raftudp.store.commands import Delete
+from tests.gateway.world import Served, World
+
+
+@pytest.fixture
+def token(world: World) -> str:
+    return world.add_token("reports", read=["settings/"], write=["reports/"])
+
+
+def test_every_route_needs_a_valid_token(http: Served, token: str) -> None:
+    """This includes routes that are added later."""
+    requests = {
+        f"{method} {route.path_format.format(key='k', name='n')}"
+        for route in ROUTES
+        for method in route.methods - {"HEAD"}
+    }
+    for wrong in ("é", f"raftudp_reports_{'0' * 64}", hash_of(token).hex()):
+        allowed = {each for each in requests if http(each, token=wrong).status != 401}
+        assert allowed == {"GET /v1/openapi.json", "DELETE /v1/session"}
+
+
+@pytest.mark.parametrize(
+    ("request_line", "body", "right", "key"),
+    [
+        ("GET /v1/keys/secret", b"", "read", "secret"),
+        ("GET /v1/key?key=secret", b"", "read", "secret"),
+        ("GET /v1/keys?key=reports/1", b"", "read", "reports/1"),
+        ("GET /v1/keys?prefix=sec", b"", "read", "sec"),
+        ("GET /v1/watch?prefix=sec", b"", "read", "sec"),
+        ("PUT /v1/keys/settings/1", b"x", "write", "settings/1"),
+        ("DELETE /v1/keys/settings/1", b"", "write", "settings/1"),
+        ("POST /v1/transaction", {"expect": {"reports/1": ""}}, "read", "reports/1"),
+        ("POST /v1/transaction", {"put": {"reports/2": "", "b": ""}}, "write", "b"),
+        ("POST /v1/transaction", {"delete": ["secret"]}, "write", "secret"),
+        ("POST /v1/transaction", {"lock": {"name": "job", "token": 1}}, "write", "job"),
+        ("POST /v1/locks/job", b"", "write", "job"),
+        ("PUT /v1/locks/job?token=1&ttl=5", b"", "write", "job"),
+        ("DELETE /v1/locks/job?token=1", b"", "write", "job"),
+        ("POST /v1/call", b"x", "call", None),
+        ("POST /v1/ask", b"x", "ask", None),
+        ("GET /v1/status", b"", "status", None),
+        ("GET /v1/why", b"", "why", None),
+    ],
+)
+def test_a_refusal_names_token_key_and_right(
+    http: Served, token: str, request_line: str, body: object, right: str, key: str | None
+) -> None:
+    """Both in fields and in the text."""
+    answer = http(request_line, body, token=token)
+    assert answer.status == 403
+    assert (answer["token_name"], answer["right"], answer["key"]) == ("reports", right, key)
+    assert all(repr(word) in answer["error"] for word in ("reports", right, key) if word)
+
+
+def test_the_right_to_write_reveals_nothing(http: Served, token: str) -> None:
+    """Neither a condition nor a delete tells whether a key exists."""
+    for method in ("PUT", "DELETE"):
+        for header in ("If-Match", "If-None-Match"):
+            assert http(f"{method} /v1/keys/reports/1", b"", {header: "*"}, token).status == 403
+    assert http("DELETE /v1/keys/reports/1", token=token)["found"] is None
+
+
+def test_a_slow_cluster_and_a_removed_token(
+    http: Served, world: World, token: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each read takes 0.8 s. A request needs one for its token. A later one sees the removal."""
+    reads = []
+    for module in (authentication, caller):
+        monkeypatch.setattr(module, "boot_us", lambda: 800_000 * (1 + len(reads)))
+
+    async def take_time(operation: Any) -> None:
+        reads.append(operation.key)
+
+    http.client.after = take_time
+    assert http("PUT /v1/keys/reports/1", token=token).status == 200
+    assert reads == [record_key("reports"), b"reports/1"]
+    world.store.write(Delete(record_key("reports")))
+    assert http("PUT /v1/keys/reports/1", token=token).status == 401
+
+
+def test_limits_for_each_token(world: World, token: str) -> None:
+    """They don't apply to other tokens, and a watch that ends makes room."""
+    limits = parse_token_limits("", "1,other=2")
+    http = world.gateway(watches_per_token=limits, waiting_locks_per_token=limits)
+    other = world.add_token("other", read=[""])
+    watches = [http.begin("GET /v1/watch", token=each) for each in (token, other, other, "", "")]
+    for watch in watches:
+        watch.events(b"ready")
+    for each, name in ((token, "reports"), (other, "other")):
+        refused = http("GET /v1/watch", token=each)
+        assert refused.status == 429 and repr(name) in refused["error"]
+    watches[0].socket.close()
+    world.until(lambda: http.gateway.watch_quota.used == 4)
+    http.begin("GET /v1/watch", token=token).events(b"ready")
+    http("POST /v1/locks/reports/1")
+    http.begin("POST /v1/locks/reports/1?wait=100", token=token)
+    world.until(lambda: http.gateway.lock_quota.used)
+    assert http("POST /v1/locks/reports/1?wait=100", token=token).status == 429
+
+
+def test_the_log_names_who_has_all_watches(
+    world: World, token: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """That is not the token that is refused."""
+    monkeypatch.setattr(shared_state, "HTTP_WATCHES_MAXIMUM", 1)
+    http = world.gateway()
+    http.begin("GET /v1/watch", token=token).events(b"ready")
+    assert http("GET /v1/watch").status == 429
+    (line,) = world.lines("http_refused")
+    assert (line["token_name"], line["top_token_name"]) == ("administrator", "reports")
+
+
+@pytest.mark.parametrize("text", ["many", "1,2", "a=1,a=2", "a=", "-1", "a/b=1", "²"])
+def test_a_wrong_limit(text: str) -> None:
+    """The error has an example."""
+    with pytest.raises(ConfigurationError, match="100,reports=500"):
+        parse_token_limits("--watches-per-token", text)

@@ -1,0 +1,63 @@
+"""The contents of a watch, and the form of its stream."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from raftudp.client.requests import ListKeys
+from raftudp.errors import NoAnswer
+from tests.gateway.memory_store import Pause, failing
+from tests.gateway.world import Served, World
+
+
+def contents_of(events: list[dict[str, str]]) -> dict[str, str]:
+    changes = [json.loads(event["data"]) for event in events if "event" not in event]
+    return {change["key"]: change["value"] for change in changes}
+
+
+def test_only_permitted_prefixes_are_read(http: Served, world: World) -> None:
+    """The keys between them never reach the gateway."""
+    http("POST /v1/transaction", {"put": dict.fromkeys(["app/1", "other/1", "settings/1"], "")})
+    token = world.add_token("app", read=["app/", "settings/"])
+    events = http.begin("GET /v1/watch", token=token).events(b"ready")
+    assert [*contents_of(events)] == ["app/1", "settings/1"]
+    assert world.store.listed == [b"app/1", b"settings/1"]
+
+
+def test_the_contents_are_those_of_one_moment(http: Served, world: World) -> None:
+    """A transaction between the reads of two prefixes is there as a whole."""
+    http("POST /v1/transaction", {"put": {"a/1": "old", "a/2": "old", "c/1": "old"}})
+    pause = http.client.before = Pause(
+        lambda each: isinstance(each, ListKeys) and each.prefix == b"c/"
+    )
+    watch = http.begin("GET /v1/watch", token=world.add_token("app", read=["a/", "c/"]))
+    world.until(lambda: pause.is_reached)
+    changes = {"put": {"a/1": "new", "b": "new", "c/1": "new"}, "delete": ["a/2"]}
+    revision = http("POST /v1/transaction", changes)["revision"]
+    pause.resume()
+    events = watch.events(b"ready")
+    assert contents_of(events) == {"a/1": "new", "c/1": "new"}
+    assert [json.loads(event["data"]).get("more") for event in events] == [True, False, None]
+    assert json.loads(events[-1]["data"]) == {"revision": revision}
+
+
+@pytest.mark.parametrize("after", ["", "now", "incomplete", "position"])
+def test_each_block_has_data(http: Served, after: str) -> None:
+    """Libraries ignore the `id` of a block without data, or return it as an empty event."""
+    position = http("PUT /v1/keys/a", b"1").headers["etag"].strip('"')
+    watch = http.begin(f"GET /v1/watch?after={after.replace('position', position)}")
+    watch.events(b"retry" if after == "position" else b"ready")
+    http("PUT /v1/keys/a", b"last")
+    events = watch.events(b"last")
+    assert all("data" in event for event in events) and events[0]["retry"] == "1000"
+    assert (events[0]["id"] == "incomplete") == (after in ("", "incomplete"))
+
+
+def test_a_browser_gets_an_event_instead_of_503(http: Served) -> None:
+    """It would never connect again after an error status."""
+    http.client.before = failing(NoAnswer("no answer", "silent"), lambda _: True)
+    assert http("GET /v1/watch").status == 503
+    watch = http.begin("GET /v1/watch", headers={"Accept": "text/event-stream"})
+    assert [event["event"] for event in watch.events(b"data")] == ["unavailable"]

@@ -1,0 +1,196 @@
+"""Gateways and their callers in one thread. The gateways run only while a test waits."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import socket
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Any
+
+import httptools
+
+from raftudp.gateway.access.management import rights_from
+from raftudp.gateway.access.rights import Right
+from raftudp.gateway.access.tokens import (
+    TokenHash,
+    TokenRecord,
+    encode_record,
+    hash_of,
+    new_token,
+    record_key,
+)
+from raftudp.gateway.app import Application
+from raftudp.gateway.connections import Connections
+from raftudp.gateway.gateway_settings import GatewaySettings
+from raftudp.gateway.shared_state import Gateway
+from raftudp.runtime.telemetry import new_logger
+from raftudp.store.commands import Put
+from tests.gateway.memory_store import MemoryClient, MemoryStore
+
+ADMINISTRATOR_TOKEN = "a" * 16
+STEPS_MAXIMUM = 60_000
+
+
+class World:
+    """One store, and any number of gateways."""
+
+    def __init__(self, directory: Path, stack: ExitStack) -> None:
+        self.directory = directory
+        self.stack = stack
+        self.loop = stack.enter_context(asyncio.Runner()).get_loop()
+        self.store = MemoryStore()
+        self.log_file = directory / "log"
+        self.log = new_logger("json", "info", stack.enter_context(self.log_file.open("w")).fileno())
+        self.loop.set_exception_handler(lambda _, told: self.log.error("http_failed", told=told))
+
+    def run(self, work: Coroutine[Any, Any, Any]) -> Any:
+        return self.loop.run_until_complete(work)
+
+    def until(self, condition: Callable[[], object]) -> None:
+        for step in range(STEPS_MAXIMUM):
+            if condition():
+                return
+            self.run(asyncio.sleep(0 if step < 100 else 0.001))
+        raise AssertionError("the condition was never met")
+
+    def lines(self, event: str) -> list[dict[str, Any]]:
+        lines = map(json.loads, self.log_file.read_text().splitlines())
+        return [line for line in lines if line["event"] == event]
+
+    def add_token(
+        self,
+        name: str,
+        read: Sequence[str] = (),
+        write: Sequence[str] = (),
+        others: Sequence[Right] = (),
+    ) -> str:
+        token = new_token(name)
+        record = TokenRecord(name, rights_from(read, write, others), (TokenHash(hash_of(token)),))
+        self.store.write(Put(record_key(name), encode_record(record)))
+        return token
+
+    def gateway(self, token: str = ADMINISTRATOR_TOKEN, **settings: Any) -> Served:
+        token_file = self.directory / f"token-{token}"
+        token_file.write_text(token)
+        served = Served(self, token)
+        self.run(served.start(GatewaySettings((), None, token_file, **settings)))
+        self.stack.callback(lambda: self.run(served.stop()))
+        return served
+
+
+class Served:
+    """A running gateway. Calling it sends a request, by default as the administrator."""
+
+    def __init__(self, world: World, token: str) -> None:
+        self._world = world
+        self._token = token
+
+    async def start(self, settings: GatewaySettings) -> None:
+        self.client = MemoryClient(self._world.store, settings.timeout_s)
+        self.gateway = Gateway(settings, self.client, self._world.log)
+        self.connections = Connections(Application(self.gateway, ()))
+        self._server = await self._world.loop.create_server(self.connections.new, "127.0.0.1", 0)
+
+    async def stop(self) -> None:
+        self._server.close()
+        await self.connections.close(0)
+        await self.gateway.close()
+        await self.client.close()
+
+    def connect(self, data: bytes) -> Call:
+        connection = socket.create_connection(self._server.sockets[0].getsockname())
+        call = Call(self._world, self._world.stack.enter_context(connection))
+        call.send(data)
+        return call
+
+    def begin(
+        self,
+        request: str,
+        body: Any = b"",
+        headers: Mapping[str, str] | None = None,
+        token: str = "",
+    ) -> Call:
+        """Send a request, and don't wait for its answer."""
+        data = json.dumps(body).encode() if isinstance(body, dict) else body
+        fields = {"Host": "localhost", "Authorization": f"Bearer {token or self._token}"}
+        fields |= {"Content-Length": str(len(data)), **(headers or {})}
+        lines = [f"{name}: {value}\r\n" for name, value in fields.items() if value is not None]
+        return self.connect(f"{request} HTTP/1.1\r\n{''.join(lines)}\r\n".encode() + data)
+
+    def __call__(self, *arguments: Any, **options: Any) -> Answer:
+        return self.begin(*arguments, **options).answer()
+
+
+class Answer:
+    """An answer, as far as it has arrived."""
+
+    def __init__(self) -> None:
+        self.status = 0
+        self.headers: dict[str, str] = {}
+        self.body = b""
+        self.is_complete = False
+
+    def __getitem__(self, field: str) -> Any:
+        return json.loads(self.body)[field]
+
+
+class Call:
+    """One connection of a caller. A reset raises ConnectionError."""
+
+    def __init__(self, world: World, connection: socket.socket) -> None:
+        self._world = world
+        self.socket = connection
+        connection.setblocking(False)
+        self._parser = httptools.HttpResponseParser(self)
+        self._answers: list[Answer] = []
+        self.is_closed = False
+
+    def send(self, data: bytes) -> None:
+        rest = memoryview(data)
+
+        def is_sent() -> bool:
+            nonlocal rest
+            with suppress(BlockingIOError):
+                rest = rest[self.socket.send(rest) :]
+            return not rest
+
+        self._world.until(is_sent)
+
+    def until(self, condition: Callable[[], object]) -> None:
+        def is_met() -> object:
+            with suppress(BlockingIOError):
+                data = self.socket.recv(1 << 20)
+                self.is_closed = not data
+                self._parser.feed_data(data)
+            assert condition() or not self.is_closed, "the gateway has closed the connection"
+            return condition()
+
+        self._world.until(is_met)
+
+    def answer(self) -> Answer:
+        self.until(lambda: self._answers and self._answers[0].is_complete)
+        return self._answers.pop(0)
+
+    def events(self, last: bytes) -> list[dict[str, str]]:
+        """The blocks of a stream, when it has these bytes."""
+        self.until(lambda: self._answers and last in self._answers[0].body)
+        blocks = self._answers[0].body.decode().split("\n\n")[:-1]
+        return [dict(line.split(": ", 1) for line in block.split("\n")) for block in blocks]
+
+    def on_message_begin(self) -> None:
+        self._answers.append(Answer())
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        self._answers[-1].headers[name.decode()] = value.decode()
+
+    def on_headers_complete(self) -> None:
+        self._answers[-1].status = self._parser.get_status_code()
+
+    def on_body(self, part: bytes) -> None:
+        self._answers[-1].body += part
+
+    def on_message_complete(self) -> None:
+        self._answers[-1].is_complete = True
