@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable
-from typing import Final
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final
 
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
@@ -47,10 +47,12 @@ _METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE")
 class Application:
     """Checks where a request comes from, runs its route, and turns errors into answers."""
 
+    own_routes: Sequence[BaseRoute] = ROUTES
+
     def __init__(self, gateway: Gateway, more_routes: Iterable[BaseRoute]) -> None:
         self._gateway = gateway
         self._health = GatewayHealth(gateway)
-        routes = [*ROUTES, *self._health.routes(), *more_routes]
+        routes = [*self.own_routes, *self._health.routes(), *more_routes]
         self._router = Router(routes, redirect_slashes=False)
         self._second = 0
         self._lines_in_second = 0
@@ -74,7 +76,7 @@ class Application:
                 own = dict(message["headers"])
                 defaults = [each for each in DEFAULT_HEADERS.items() if each[0] not in own]
                 message["headers"] = [*message["headers"], *defaults]
-                self._count(request, message["status"], time.monotonic() - began_s)
+                self.count(state, scope["method"], message["status"], began_s)
             await send(message)
 
         try:
@@ -83,19 +85,20 @@ class Application:
         except ClientDisconnect:
             return
         except Exception as error:
-            response = self._response_to(request, error)
+            response = self.response_to(request, error)
             if not has_started:
                 await response(scope, receive, send_with_headers)
         finally:
             if state["body_bytes"]:
                 self._gateway.body_quota.give_back(state["body_bytes"], state["token_name"])
 
-    def _response_to(self, request: Request, error: Exception) -> Response:
+    def response_to(self, request: Request, error: Exception) -> Response:
+        """The answer to a request that has failed."""
         if isinstance(error, HttpError):
             if error.status == 507:
                 error.naming_top_token(self._gateway.written_bytes)
             if error.status in (401, 403, 429) or error.status >= 500:
-                self._log_refusal(request, error)
+                self.log_refusal(request.scope["state"], address_of(request), error)
             if error.status in TEMPORARY and _is_event_source(request):
                 # After an error status, an EventSource would never connect again.
                 return Response(RECONNECT + error.event(), media_type=EVENT_STREAM)
@@ -113,19 +116,22 @@ class Application:
         text = "the request failed because of a bug in raftudp: report it with the gateway's log"
         return HttpError(500, text, outcome=UNKNOWN).response()
 
-    def _count(self, request: Request, status_code: int, duration_s: float) -> None:
-        route = request.state.route
-        method = request.method if request.method in _METHODS else "other"
+    def count(
+        self, state: Mapping[str, Any], method: str, status_code: int, began_s: float
+    ) -> None:
+        """Count an answer. `state` has the `route` and the `token_name` of its request."""
+        route, duration_s = state["route"], time.monotonic() - began_s
+        method = method if method in _METHODS else "other"
         self._health.requests.labels(route, method, status_code).inc()
         self._health.durations.labels(route).observe(duration_s)
         self._gateway.log.debug(
             "http_request",
             message=f"{method} {route}: {status_code}.",
-            token_name=request.state.token_name,
+            token_name=state["token_name"],
             duration_ms=round(duration_s * 1_000, 3),
         )
 
-    def _log_refusal(self, request: Request, error: HttpError) -> None:
+    def log_refusal(self, state: Mapping[str, Any], address: str, error: HttpError) -> None:
         """Anybody can cause these lines, so their rate is limited. The metrics count them all."""
         second = int(time.monotonic())
         self._lines_in_second = self._lines_in_second + 1 if second == self._second else 1
@@ -134,10 +140,10 @@ class Application:
             self._gateway.log.warning(
                 "http_refused",
                 message=f"A request ended with status {error.status}.",
-                route=request.state.route,
+                route=state["route"],
                 status=error.status,
-                token_name=request.state.token_name,
-                address=address_of(request),
+                token_name=state["token_name"],
+                address=address,
                 error=str(error.__cause__ or error),
                 **error.log_fields,
             )

@@ -154,7 +154,7 @@ class Caller:
         )
 
     @contextmanager
-    def _audited(self, operation: str, *keys: bytes, size_bytes: int = 0) -> Iterator[None]:
+    def audited(self, operation: str, *keys: bytes, size_bytes: int = 0) -> Iterator[None]:
         """Make a change in this block. `size_bytes`: the keys and values that it writes."""
         outcome = UNKNOWN
         try:
@@ -199,7 +199,7 @@ class Caller:
     async def put(self, key: bytes, value: bytes, ttl_s: float | None) -> Position:
         """Write a key."""
         await self._permit(write=[key])
-        with self._audited("put", key, size_bytes=len(key) + len(value)):
+        with self.audited("put", key, size_bytes=len(key) + len(value)):
             return await self._keys.put(key, value, ttl_s)
 
     async def put_if(
@@ -207,20 +207,20 @@ class Caller:
     ) -> Position:
         """Write a key, or raise ConditionFailed."""
         await self._permit(read=[key], write=[key])
-        with self._audited("put", key, size_bytes=len(key) + len(value)):
+        with self.audited("put", key, size_bytes=len(key) + len(value)):
             return _met(await self._keys.put_if(key, expected, value, ttl_s))
 
     async def delete(self, key: bytes) -> tuple[int, bool | None]:
         """Delete a key. Returns the revision, and if the token may read it, whether it existed."""
         await self._permit(write=[key])
-        with self._audited("delete", key):
+        with self.audited("delete", key):
             deleted = await self._gateway.client.delete(key)
         return deleted.revision, deleted.found if key in self._rights.read else None
 
     async def delete_if(self, key: bytes, expected: Expectation) -> tuple[int, bool]:
         """As `delete`, or raise ConditionFailed."""
         await self._permit(read=[key], write=[key])
-        with self._audited("delete", key):
+        with self.audited("delete", key):
             version = _met(await self._keys.transact({key: expected}, {}, [key]))
         return version.revision, expected is not None
 
@@ -234,7 +234,7 @@ class Caller:
         """Make all changes at once, if the conditions are met and the lock is still held."""
         await self._permit(read=[*expect], write=[*put, *delete, *([lock.name] if lock else [])])
         size_bytes = sum(len(key) + len(value) for key, value in put.items())
-        with self._audited("transaction", *put, *delete, size_bytes=size_bytes):
+        with self.audited("transaction", *put, *delete, size_bytes=size_bytes):
             if lock is None:
                 return _met(await self._keys.transact(expect, put, delete))
             key, value, _ = (await self._held(lock)).item
@@ -293,7 +293,7 @@ class Caller:
         try:
             with (
                 self._gateway.lock_quota.use(wait_s > 0, self.identity.name),
-                self._audited("lock", name),
+                self.audited("lock", name),
             ):
                 return await self._take_lock(name, owner, ttl_s, wait_s, claims)
         finally:
@@ -329,7 +329,7 @@ class Caller:
     async def renew_lock(self, lock: LockClaim, ttl_s: float) -> None:
         """Hold a lock for at least `ttl_s` from now."""
         await self._permit_lock(lock.name)
-        with self._audited("renew", lock.name):
+        with self.audited("renew", lock.name):
             tried = None
             for _ in range(RENEWAL_ATTEMPTS_MAXIMUM):
                 found = await self._held(lock)
@@ -343,7 +343,7 @@ class Caller:
     async def release_lock(self, lock: LockClaim) -> None:
         """Release a lock."""
         await self._permit_lock(lock.name)
-        with self._audited("release", lock.name):
+        with self.audited("release", lock.name):
             key, value, _ = (await self._held(lock)).item
             if await self._keys.transact({key: value}, {}, [key]) is None:
                 raise _not_held(lock)
@@ -361,7 +361,7 @@ class Caller:
         """Execute a command."""
         self.require(Right.CALL)
         await self._confirm()
-        with self._audited("call"):
+        with self.audited("call"):
             return await self._gateway.client.call(command)
 
     async def ask(self, query: bytes, *, stale: bool) -> bytes:

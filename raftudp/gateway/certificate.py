@@ -6,15 +6,17 @@ import ssl
 from pathlib import Path
 
 from raftudp.errors import ConfigurationError
+from raftudp.gateway.gateway_settings import GatewaySettings
 
 
 class Certificate:
     """A certificate and its key, from two files in PEM format."""
 
-    def __init__(self, certificate_file: Path, key_file: Path | None) -> None:
+    def __init__(self, certificate_file: Path, settings: GatewaySettings) -> None:
         """Raises ConfigurationError."""
         self._certificate_file = certificate_file
-        self._key_file = key_file
+        self._key_file = settings.tls_key_file
+        self._settings = settings
         self.context = self._latest = self._load()
         """For the server. New connections get the latest certificate."""
         self.context.sni_callback = self._use_latest
@@ -40,4 +42,16 @@ class Certificate:
                 f" ({error.strerror}): give a certificate and its key in PEM format, without a"
                 " password"
             ) from None
+        if self._settings.has_http2:
+            # HTTP/2 is served only for gRPC, whose clients offer nothing else.
+            context.set_alpn_protocols(["http/1.1", "h2"])
+        if (authorities := self._settings.tls_client_ca_file) is not None:
+            context.verify_mode = ssl.CERT_OPTIONAL
+            try:
+                context.load_verify_locations(authorities)
+            except OSError as error:
+                raise ConfigurationError(
+                    f"{authorities} can't be used to check clients ({error.strerror}): give the"
+                    " certificates of authorities in PEM format"
+                ) from None
         return context

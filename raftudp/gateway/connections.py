@@ -123,7 +123,7 @@ class Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Wait for the first request."""
         self.transport = cast("asyncio.Transport", transport)
-        self._common_scope = {
+        self.common_scope = {
             "type": "http",
             "asgi": {"version": "3.0", "spec_version": "2.3"},
             "scheme": "https" if transport.get_extra_info("sslcontext") else "http",
@@ -215,7 +215,7 @@ class Connection(asyncio.Protocol):
             return  # see `_parse`
         path, _, query = _without_host(self._url).partition(b"?")
         scope = {
-            **self._common_scope,
+            **self.common_scope,
             "http_version": version,
             "method": method,
             "path": unquote(path.decode("ascii")),
@@ -360,6 +360,11 @@ class Connection(asyncio.Protocol):
         if self.is_idle:
             self._parser = None
             self.transport.close()
+
+    def keep_while_idle(self) -> None:
+        """From now on, close this connection only to make room for another one."""
+        if self._idle_timer is not None:
+            self._idle_timer.cancel()
 
     def _check_idle_time(self) -> None:
         """One timer serves all requests of a connection, because a new one for each is slow."""

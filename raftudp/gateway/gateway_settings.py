@@ -55,6 +55,9 @@ class GatewaySettings:
     """Their header `X-Forwarded-For` has the address of the caller."""
     watches_per_token: TokenLimits = NO_LIMITS
     waiting_locks_per_token: TokenLimits = NO_LIMITS
+    tls_client_ca_file: Path | None = None
+    """Callers may show a certificate that one of these authorities has signed."""
+    has_http2: bool = False
 
 
 def parse_token_limits(option: str, text: str) -> TokenLimits:

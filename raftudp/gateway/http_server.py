@@ -22,6 +22,7 @@ from raftudp.network.addresses import HostPort
 from raftudp.version import __version__
 
 MoreRoutes: TypeAlias = Callable[[Gateway], Iterable[BaseRoute]]
+NewConnections: TypeAlias = Callable[[Gateway], Connections]
 _BACKLOG: Final = 2_048
 
 
@@ -32,10 +33,12 @@ async def serve(
     on_start: Callable[[Gateway], None],
     *,
     more_routes: MoreRoutes | None = None,
+    other_api: NewConnections | None = None,
 ) -> None:
     """Serve until `Gateway.stopping` is set. Then finish the requests that are running.
 
-    `on_start` is called in the event loop before the first request. Raises ConfigurationError.
+    `on_start` is called in the event loop before the first request. `other_api` is served instead
+    of the gateway's routes. Raises ConfigurationError.
     """
     _raise_file_limit()
     loop = asyncio.get_running_loop()
@@ -48,8 +51,11 @@ async def serve(
     ) as client:
         gateway = Gateway(settings, client, log)
         try:
-            routes = more_routes(gateway) if more_routes else ()
-            connections = Connections(Application(gateway, routes))
+            if other_api is None:
+                routes = more_routes(gateway) if more_routes else ()
+                connections = Connections(Application(gateway, routes))
+            else:
+                connections = other_api(gateway)
             on_start(gateway)
             tls = gateway.certificate.context if gateway.certificate else None
             url = f"{'https' if tls else 'http'}://{HostPort(*listener.getsockname()[:2])}"

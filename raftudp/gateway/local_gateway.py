@@ -6,6 +6,7 @@ import secrets
 import threading
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from raftudp.gateway.access.token_file import create_token_file, read_token_file
@@ -21,7 +22,7 @@ from raftudp.local.ports import HOST
 from raftudp.network.addresses import HostPort
 
 if TYPE_CHECKING:
-    from raftudp.gateway.http_server import MoreRoutes
+    from raftudp.gateway.http_server import MoreRoutes, NewConnections
     from raftudp.gateway.shared_state import Gateway
 
 TOKEN_FILE: Final = "token"  # noqa: S105  # the name of a file
@@ -36,12 +37,18 @@ class LocalGateway:
     """
 
     def __init__(
-        self, cluster: LocalCluster, *, port: int = PORT, more_routes: MoreRoutes | None = None
+        self,
+        cluster: LocalCluster,
+        *,
+        port: int = PORT,
+        more_routes: MoreRoutes | None = None,
+        other_api: NewConnections | None = None,
+        name: str = "gateway",
     ) -> None:
         """Uses a free port if `port` is 0 or taken. Raises ConfigurationError or OSError."""
         require_extra()
         self.token_file = cluster.directory / TOKEN_FILE
-        self.log_file = cluster.directory / "gateway.jsonl"  # `*.log` are the logs of replicas
+        self.log_file = cluster.directory / f"{name}.jsonl"  # `*.log` are the logs of replicas
         create_token_file(self.token_file)
         self.token = read_token_file(self.token_file)[0]
         self._settings = GatewaySettings(
@@ -58,7 +65,8 @@ class LocalGateway:
         self.port: int = self._listener.getsockname()[1]
         self.url = f"http://{HOST}:{self.port}"
         self._more_routes = more_routes
-        self._thread = threading.Thread(target=self._run, name="raftudp gateway", daemon=True)
+        self._other_api = other_api
+        self._thread = threading.Thread(target=self._run, name=f"raftudp {name}", daemon=True)
         self._lock = threading.Lock()
         self._waiting: list[Callable[[Gateway], None]] = []
         self._schedule: Callable[[Callable[[Gateway], None]], object] = self._waiting.append
@@ -101,10 +109,8 @@ class LocalGateway:
 
         with self._listener, self._log:
             log = new_logger("json", "info", self._log.fileno())
-            routes = self._more_routes
+            serving = partial(serve, more_routes=self._more_routes, other_api=self._other_api)
             try:
-                asyncio.run(
-                    serve(self._settings, self._listener, log, on_start, more_routes=routes)
-                )
+                asyncio.run(serving(self._settings, self._listener, log, on_start))
             except Exception:
                 log.exception("http_failed", message="The gateway has ended because of an error.")

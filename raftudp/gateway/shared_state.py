@@ -37,7 +37,7 @@ class Gateway:
         self.authenticator = Authenticator(client, settings.token_file, settings.timeout_s)
         self.certificate = None
         if settings.tls_certificate_file is not None:
-            self.certificate = Certificate(settings.tls_certificate_file, settings.tls_key_file)
+            self.certificate = Certificate(settings.tls_certificate_file, settings)
         self.request_records = RequestRecords(client, settings.timeout_s, self.start_task)
         self.sign_in = SignIn(client, self.authenticator)
         self.keys = VersionedKeys(client)

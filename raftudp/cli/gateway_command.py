@@ -1,0 +1,180 @@
+"""What `raftudp http` and `raftudp etcd` share: most options, and how they run."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import socket
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import click
+
+from raftudp.client.connection.key_file import key_ring
+from raftudp.common.program import (
+    key_file_option,
+    option,
+    some_servers_option,
+    timeout_option,
+)
+from raftudp.common.start import loading
+from raftudp.common.user_text import split_list
+from raftudp.gateway.access.token_file import HOW_TO_CREATE
+from raftudp.gateway.gateway_settings import (
+    TIMEOUT_S,
+    GatewaySettings,
+    listen_on,
+    parse_networks,
+    parse_token_limits,
+    require_extra,
+)
+from raftudp.marker.locations import METAVAR
+from raftudp.network.addresses import HostPort, parse_host_port
+from raftudp.runtime.configuration import LOG_FORMATS, LOG_LEVELS
+from raftudp.runtime.telemetry import new_logger
+from raftudp_shell.entry import WrongSettings, client_addresses
+
+if TYPE_CHECKING:
+    from raftudp.gateway.http_server import MoreRoutes, NewConnections
+    from raftudp.gateway.shared_state import Gateway
+
+FILE: Final = click.Path(path_type=Path, dir_okay=False)
+_OPTIONS: Final = (
+    some_servers_option,
+    key_file_option,
+    option("--token-file", type=FILE, help="The file with the administrator's token.  [required]"),
+    option("--tls-certificate-file", type=FILE, help="Serve HTTPS with this certificate (PEM)."),
+    option("--tls-key-file", type=FILE, help="The private key of the certificate (PEM)."),
+    option(
+        "--allow-host",
+        default="",
+        show_default=False,
+        metavar="NAME[:PORT],...",
+        help="The names under which callers reach the gateway through a proxy, with the port"
+        " unless it is 80 or 443.",
+    ),
+    option(
+        "--trusted-proxies",
+        default="",
+        show_default=False,
+        metavar="NETWORK,...",
+        help="The IP addresses or networks of proxies. The log has their X-Forwarded-For as the"
+        " caller's address.",
+    ),
+    option(
+        "--watches-per-token",
+        default="",
+        show_default=False,
+        metavar="[NAME=]N,...",
+        help="How many watches each token, or the named one, may have.  [default: no limit]",
+    ),
+    option(
+        "--marker", metavar=METAVAR, help="The marker file, for better advice after a data loss."
+    ),
+    timeout_option(TIMEOUT_S, "How long a request waits for the cluster."),
+    option(
+        "--log-format",
+        type=click.Choice(LOG_FORMATS),
+        default="auto",
+        help="Format of the log on standard output.",
+    ),
+    option(
+        "--log-level",
+        type=click.Choice(LOG_LEVELS),
+        default="info",
+        help="Least important level that is logged. Audit lines have the level info.",
+    ),
+)
+
+
+def gateway_options(port: int) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    """The options that `run_gateway` takes. `port` is the default."""
+    listen = option(
+        "--listen",
+        default=f"127.0.0.1:{port}",
+        metavar="HOST:PORT",
+        help="The TCP address to listen on.",
+    )
+
+    def add_to(command: Callable[..., None]) -> Callable[..., None]:
+        for add in reversed((listen, *_OPTIONS)):
+            command = add(command)
+        return command
+
+    return add_to
+
+
+def gateway_settings(options: dict[str, Any]) -> GatewaySettings:
+    """The settings from `gateway_options`. Raises ConfigurationError."""
+    if options["token_file"] is None:
+        raise WrongSettings(f"--token-file is missing. {HOW_TO_CREATE}")
+    if (options["tls_certificate_file"] is None) != (options["tls_key_file"] is None):
+        raise WrongSettings("HTTPS needs both --tls-certificate-file and --tls-key-file")
+    _require_cluster_key(options["key_file"])
+    return GatewaySettings(
+        tuple(client_addresses(options["servers"])),
+        options["key_file"],
+        options["token_file"],
+        options["marker"],
+        options["timeout"],
+        frozenset(map(str.lower, split_list(options["allow_host"]))),
+        options["tls_certificate_file"],
+        options["tls_key_file"],
+        parse_networks("--trusted-proxies", options["trusted_proxies"]),
+        parse_token_limits("--watches-per-token", options["watches_per_token"]),
+    )
+
+
+def run_gateway(
+    settings: GatewaySettings,
+    options: dict[str, Any],
+    *,
+    more_routes: MoreRoutes | None = None,
+    other_api: NewConnections | None = None,
+) -> None:
+    """Serve until SIGTERM or Ctrl-C. Raises ConfigurationError."""
+    require_extra()
+    with loading():
+        import uvloop  # noqa: PLC0415  # it is in the extra
+
+        from raftudp.gateway.http_server import serve  # noqa: PLC0415  # it needs the extra
+    address = parse_host_port(options["listen"])
+    log = new_logger(options["log_format"], options["log_level"])
+    with _listen(address) as listener:
+        uvloop.run(
+            serve(
+                settings,
+                listener,
+                log,
+                _handle_signals,
+                more_routes=more_routes,
+                other_api=other_api,
+            )
+        )
+
+
+def _require_cluster_key(key_file: Path | None) -> None:
+    keys = key_ring(None, key_file)
+    if keys is not None and keys.is_for_applications:
+        raise WrongSettings(
+            f"{key_file} has an application key, which can't read the records of tokens: give the"
+            " cluster key with --key-file"
+        )
+
+
+def _listen(address: HostPort) -> socket.socket:
+    try:
+        return listen_on(address)
+    except OSError as error:
+        raise WrongSettings(
+            f"the gateway can't listen on {address} ({error.strerror or error}): give another"
+            " address with --listen"
+        ) from None
+
+
+def _handle_signals(gateway: Gateway) -> None:
+    loop = asyncio.get_running_loop()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        loop.add_signal_handler(number, gateway.stopping.set)
+    loop.add_signal_handler(signal.SIGHUP, gateway.reload)
