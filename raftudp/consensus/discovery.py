@@ -105,6 +105,7 @@ def handle_discovery_message(
     if not discovery_message.nonce:
         _record_address(state, sender, discovery_message.address)
     if discovery_message.membership_position.was_member:
+        # The member has its data, so an empty server under its name was no loss.
         state.replaced_members.pop(sender.name, None)
     elif (
         state.leader is None
@@ -167,6 +168,7 @@ def removal_of(
     if (
         committed.is_filled_by(sender)
         or state.membership.is_filled_by(sender)
+        # This server is behind the sender, which may have become a member in the meantime.
         or place < (membership_position.membership_term, membership_position.membership_index)
     ):
         return None

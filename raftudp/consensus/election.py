@@ -24,6 +24,8 @@ def request(state: State, now_us: int) -> tuple[RequestPreVote | RequestVote, li
     silent = [other for other in state.others() if other not in state.votes_answered]
     log = state.log
     if state.role is Role.PRE_CANDIDATE:
+        # The term is only proposed. If it rose here, a server that is cut off would raise it at
+        # each timeout, and would depose the leader when it comes back.
         term = state.current_term + 1
         return RequestPreVote(term, state.ballot, log.last_index, log.last_term), silent
     assert state.role is Role.CANDIDATE
@@ -53,7 +55,10 @@ def may_grant(state: State, candidate: ServerId, message: RequestVote) -> bool:
     """Figure 2, "RequestVote RPC", receiver rules 1 and 2. The term must already be adopted."""
     return (
         message.term == state.current_term
+        # A learner may vote: the candidate can have a later membership, in which this server is a
+        # member and is needed for the quorum. The candidate decides whether the vote counts.
         and state.role in (Role.FOLLOWER, Role.LEARNER, Role.PRE_CANDIDATE)
+        # The same candidate gets the vote again, because the first answer may be lost.
         and state.voted_for in (None, candidate)
         and state.log.is_up_to_date(message.last_log_index, message.last_log_term)
     )
@@ -80,6 +85,8 @@ def count_pre_vote(state: State, voter: ServerId, message: RequestPreVoteRespons
     """Count the answer if it is for this ballot. Returns whether a quorum would vote for this
     server.
     """
+    # All pre-votes of a server propose the same term, so only the ballot tells a late "yes" from
+    # before the present leader was heard.
     if state.role is not Role.PRE_CANDIDATE or message.ballot != state.ballot:
         return False
     return _count(state, voter, message.vote_granted)
@@ -98,6 +105,8 @@ def has_won(state: State) -> bool:
 
 
 def _count(state: State, voter: ServerId, granted: bool) -> bool:
+    # Name and instance must match. Otherwise B could vote for A, lose its data, and vote for C in
+    # the same term under the same name.
     if not state.membership.is_filled_by(voter):
         return False
     state.votes_answered.add(voter)

@@ -40,6 +40,8 @@ def join_refusal(state: State, cluster: Cluster, membership: Membership) -> Refu
         return Refusal.TOO_LARGE
     if len({member.name for member in membership.members}) < len(membership.members):
         return Refusal.ALREADY_BOUND
+    # A replica that restarted during `init` is a new instance. The membership names the old one,
+    # which may have voted, so the new one must join like any replica that lost its data.
     return None if membership.is_filled_by(state.identity) else Refusal.ALREADY_BOUND
 
 

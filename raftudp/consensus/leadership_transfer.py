@@ -39,6 +39,7 @@ def message(state: State) -> tuple[ServerId, TimeoutNow] | None:
     if transfer is None:
         return None
     progress = state.progress.get(transfer.target)
+    # With a shorter log the target would raise the term, depose this leader, and then lose.
     if progress is None or progress.match_index < state.log.last_index:
         return None
     return transfer.target, TimeoutNow(state.current_term)

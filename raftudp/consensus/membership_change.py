@@ -177,6 +177,9 @@ def may_change(state: State) -> bool:
     return (
         state.role is Role.LEADER
         and state.transfer is None
+        # An earlier leader may have appended another change, which this one has never seen. The
+        # quorums of the two changes need not share a server. A committed entry of this term keeps
+        # that leader from being elected again: README.md#change-before-an-own-term-commit.
         and state.commit_index >= state.first_index_of_term
         and _is_committed(state)
     )
@@ -248,10 +251,14 @@ def _change_for(state: State, newcomer: Newcomer, now_us: int) -> NextMembership
         return None
     member = present.member(identity.name)
     if member is not None and member.instance_id is not None:
+        # Two steps and not one swap: the old instance may have a vote on its way, and a quorum with
+        # the new instance would share no server with that one (README.md#one-step-swap).
         return _vacate(state, newcomer, ServerId(member.name, member.instance_id), now_us)
     progress = state.progress.get(identity)
     healthy_since_us = now_us - state.configuration.election_timeout_us_minimum
     if (
+        # It must have answered a challenge after it caught up. An answer from before the long
+        # catch-up does not show that it still runs, or that it was never a member.
         not newcomer.caught_up_us <= newcomer.proved_us
         or progress is None
         or progress.caught_up_us is None
@@ -260,6 +267,8 @@ def _change_for(state: State, newcomer: Newcomer, now_us: int) -> NextMembership
     ):
         return None
     if member is not None:
+        # It may read its own VACATE in the log, and discard its data while it counts as a member
+        # (README.md#fill-a-vacated-instance-again).
         if member.vacated == identity.instance_id:
             return None
         resulting = membership.filled(present, identity, newcomer.address)
@@ -293,6 +302,8 @@ def _vacate(
             newcomer.is_duplicate_reported = True
             state.note(Action.DUPLICATE_IDENTITY, newcomer.identity)
         return None
+    # The old instance answered after the proof of the new one, so the new one may be the one that
+    # is gone.
     if newcomer.proved_us <= heard_us:
         return None
     resulting = membership.vacated(state.membership, predecessor)
@@ -305,6 +316,7 @@ def _answered_round_us(state: State, identity: ServerId) -> int:
     """When the latest round that it answered was sent, or when this server became leader."""
     progress = state.progress.get(identity)
     if progress is None or progress.last_heard_us is None:
+        # A new leader has heard nobody yet. That must not count as the silence of the member.
         return state.leading_since_us
     return progress.last_heard_us
 

@@ -30,6 +30,8 @@ def handle_discovery_message(
     if known is not None and known.identity == sender:
         known.address, known.discovered_us = discovery_message.address, now_us
     elif known is not None and _has_answered_recently(state, known, now_us):
+        # Keep the one that answers. Two processes with one name would otherwise replace each other
+        # at each discovery message, and neither would catch up.
         _report_duplicate(state, known)
     elif known is not None or len(state.newcomers) < LEARNERS_MAXIMUM:
         if known is not None:
@@ -49,6 +51,7 @@ def handle_challenge_response(state: State, sender: ServerId, message: Challenge
         drop(state, known)
         return
     known.address = message.address
+    # From when the challenge was sent, not from now: the answer may have been delayed for long.
     known.proved_us = known.challenged_us
     known.first_proved_us = min(known.first_proved_us, known.proved_us)
 
@@ -125,6 +128,8 @@ def _check_caught_up(state: State, newcomer: Newcomer) -> None:
         and progress is not None
         and progress.mode is Mode.REPLICATE
         and progress.caught_up_us is not None
+        # It must have the latest membership. Only then its next answer says whether it was a member
+        # before.
         and state.log.membership_index <= min(state.commit_index, progress.match_index)
     ):
         newcomer.caught_up_us = progress.caught_up_us

@@ -31,9 +31,13 @@ def accept(state: State, token: Hashable) -> None:
 
 def index(state: State) -> bool:
     """Assign index and round to new reads. Returns whether that round must be sent."""
+    # A new leader has all committed entries, but does not know yet how far they reach. If A commits
+    # x=1 and dies, the commit index of its successor can still be before x=1.
     if not state.unindexed_reads or state.commit_index < state.first_index_of_term:
         return False
     for token in state.unindexed_reads:
+        # The next round, not the current one. Followers may have answered that one before they
+        # elected another leader, whose writes this read must see.
         state.waiting_reads.append(WaitingRead(token, state.commit_index, state.round + 1))
     state.unindexed_reads.clear()
     return True
@@ -47,6 +51,8 @@ def choose_followers(state: State, now_us: int) -> Collection[ServerId]:
     """
     state.read_deadline_us = NEVER
     is_idle = state.rounds_committed and state.rounds_committed[-1] == state.log.last_index
+    # During writes, all followers get a message anyway. If an earlier read still waits, one of the
+    # chosen followers is late.
     if not is_idle or state.waiting_reads[0].round <= state.round:
         return state.progress
     fast = []
@@ -67,6 +73,7 @@ def answered_round(state: State) -> int:
     rounds = {
         identity: p.acknowledged_round
         for identity, p in state.progress.items()
+        # Such a follower may also have forgotten a vote for a later leader.
         if not p.has_lost_data
     }
     rounds[state.identity] = state.round

@@ -86,6 +86,8 @@ def has_rolled_back(state: State, seen: ObservedState) -> bool:
         return False
     if seen.term != state.current_term:
         return seen.term > state.current_term
+    # A follower can lose entries to a leader of a later term. So its log is compared only within
+    # the same term, in which it never gets shorter than what it acknowledged.
     voted_otherwise = seen.voted_for not in (None, state.voted_for)
     return voted_otherwise or seen.match_index > state.log.last_index
 
@@ -93,6 +95,7 @@ def has_rolled_back(state: State, seen: ObservedState) -> bool:
 def handle_answer(state: State, name: str, nonce: int) -> None:
     """Record that a member has answered."""
     check = state.rollback_check
+    # An answer to an earlier process of this server says nothing about the present disk.
     if check is not None and nonce == check.nonce:
         check.answered.add(name)
 

@@ -37,6 +37,7 @@ def handle_request(state: State, sender: ServerId, now_us: int) -> MayStop | Non
     """Process a member's request. Returns the permission if the member may stop now."""
     if state.role is not Role.LEADER or not state.membership.is_filled_by(sender):
         return None
+    # The first answer may be lost. The permission was counted already, so it is only repeated.
     if state.is_released(sender):
         return MayStop(state.current_term)
     if state.log.membership_index > state.commit_index:
@@ -45,6 +46,8 @@ def handle_request(state: State, sender: ServerId, now_us: int) -> MayStop | Non
     # A round sent in the same microsecond may have begun before the request, so require a later
     # one.
     since_us = max(asked_us + 1, now_us - state.configuration.election_timeout_us_minimum)
+    # Without this count, B and C could both get permission in a cluster of three: each request
+    # alone leaves a quorum. A server with permission does not count as healthy.
     remaining = sum(
         state.is_healthy(identity, since_us)
         for identity in state.membership.identities()

@@ -240,6 +240,8 @@ def become_leader(state: State, now_us: int) -> None:
     _clear_lost_members(state)
     next_index, next_round = state.log.last_index + 1, state.round + 1
     state.progress = {other: Progress(next_index, next_round) for other in state.others()}
+    # The leader counts itself towards a quorum only when its storage reports the entries as
+    # durable. A report from an earlier term may be about entries that were replaced since.
     state.persisted_index = 0
     state.uncommitted_bytes = 0
     state.first_index_of_term = state.log.last_index + 1

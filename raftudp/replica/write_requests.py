@@ -127,6 +127,8 @@ class WriteRequests:
         pending = new_tuple(ProposedWrite, (origin, now_us))
         keys = []
         for (key, operation), data in zip(commands, write.commands, strict=True):
+            # The order of these checks matters. A write that is pending or has a result must never
+            # be refused as new: its client would report "not done" for a write that was executed.
             if key in all_pending:
                 all_pending[key] = all_pending[key]._replace(origin=origin)
                 # A command that arrives twice in one iteration is refused twice.
@@ -137,6 +139,8 @@ class WriteRequests:
             if result is not None:
                 self._answer(origin, key, result)
             elif write.process != self._process:
+                # The earlier process may have refused this write, so that its client reported "not
+                # done". A late copy of the datagram must not execute it now.
                 self._refuse(origin, key, write.attempt, RefusalReason.OTHER_PROCESS, 0)
             elif len(all_pending) >= PENDING_WRITES_MAXIMUM:
                 self._refuse(origin, key, write.attempt, RefusalReason.OVERLOADED, 0)

@@ -18,7 +18,7 @@ PROGRAM = re.compile(r"^```python\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 MANUAL = {
     program: page
     for page in sorted({ROOT / "README.md", *ROOT.glob("raftudp/**/*.md"), *ROOT.glob("*/*.md")})
-    if page.name != "recipes.md"  # test_recipes.py runs these
+    if page.stem != "recipes"  # test_recipes.py runs these
     for program in PROGRAM.findall(page.read_text())
 }
 TESTED_ELSEWHERE = {

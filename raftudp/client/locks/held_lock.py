@@ -292,10 +292,12 @@ class _Block:
             if progress.is_held:
                 own_locks.begin(progress, boot_us())
                 held = self.held = Held(self._wanted.name, progress)
+                # `client_closed` may have run before `self.held` was set.
                 if self._is_client_closed:
                     held.client_closed()
                 self._begun.put(held)
                 self._keep(held)
+                # Before the release is sent: from then on another client can get the lock.
                 held.is_released = True
                 held.lost.set()
         finally:
@@ -332,6 +334,8 @@ class _Block:
             self._pause(wait_s)
         if not self._has_left:
             held.lost.set()  # until now only the clock said so
+            # The release waits for the end of the block. The key may still exist, and releasing it
+            # now would let another client in sooner, while the block still works.
             self._pause(None)
 
     def _release(self) -> None:

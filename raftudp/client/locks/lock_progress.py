@@ -219,6 +219,8 @@ class LockProgress:
         """The request that releases the lock, if this client may have it. `cluster` is the one that
         answered last. A lock that must stay taken gets the time that is left.
         """
+        # Without the value, only the revision names this lock. After a recovery that revision can
+        # belong to the lock of another client, so the lock is left to expire.
         if not self.revision or self.is_lost or not (self.value or self._is_in(cluster)):
             return None
         if self.is_held and now_us < self._stays_until_us:
@@ -257,6 +259,8 @@ class LockProgress:
     def _receive_attempt(self, revision: int, now_us: int, *, swapped: bool) -> None:
         if swapped:
             self.revision = revision
+            # From the sending, not from the answer. If the answer took 3 s, the leader has counted
+            # for up to 3 s already.
             self.until_us = self._sent_us + self._asked_us
             self._phase, self._is_read_stale = _Phase.READING, True
             return
@@ -269,6 +273,8 @@ class LockProgress:
     def _receive_token(self, item: Item | None, now_us: int) -> None:
         token, _, owner = (b"" if item is None else item.value).partition(b" ")
         if item is None or (item.revision, owner) != (self.revision, self._owner):
+            # The replica that answered may not have the write yet. Only the leader can say that the
+            # lock is gone.
             if self._is_read_stale:
                 self._is_read_stale = False
             else:
