@@ -4,13 +4,21 @@ from __future__ import annotations
 
 import json
 import socket
+import ssl
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
-from http.client import HTTPConnection, HTTPMessage, HTTPResponse
+from datetime import datetime
+from http.client import HTTPConnection, HTTPMessage, HTTPResponse, HTTPSConnection
+from ipaddress import ip_address
+from pathlib import Path
 from typing import Any, NamedTuple
+
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from raftudp import LocalCluster
 from raftudp.gateway.access.token_file import create_token_file, read_token_file
@@ -40,13 +48,16 @@ class Http(NamedTuple):
     port: int
     token: str | None = None
 
+    def connect(self) -> HTTPConnection:
+        return HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT_S)
+
     @contextmanager
     def open(
         self, request: str, body: Any = None, headers: Mapping[str, str] | None = None
     ) -> Iterator[HTTPConnection]:
         method, path = request.split(" ")
         token = {} if self.token is None else {"Authorization": f"Bearer {self.token}"}
-        with closing(HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT_S)) as connection:
+        with closing(self.connect()) as connection:
             data = json.dumps(body) if isinstance(body, dict) else body
             connection.request(method, path, data, {**token, **(headers or {})})
             yield connection
@@ -69,6 +80,29 @@ class Http(NamedTuple):
         return float(
             self("GET /metrics").body.split(f"\nraftudp_http_{name} ".encode())[1].split()[0]
         )
+
+
+def https(port: int, token: str | None, context: ssl.SSLContext) -> Http:
+    """A caller that uses TLS."""
+
+    class Https(Http):
+        def connect(self) -> HTTPConnection:
+            return HTTPSConnection("127.0.0.1", self.port, timeout=TIMEOUT_S, context=context)
+
+    return Https(port, token)
+
+
+def write_certificate(file: Path) -> ssl.SSLContext:
+    """Write a new certificate with its key. The result trusts only this one."""
+    key, name = Ed25519PrivateKey.generate(), x509.Name.from_rfc4514_string("CN=test")
+    validity = datetime(2000, 1, 1), datetime(2100, 1, 1)
+    address = x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))])
+    builder = x509.CertificateBuilder(name, name, key.public_key(), 1, *validity)
+    file.write_bytes(
+        builder.add_extension(address, False).sign(key, None).public_bytes(Encoding.PEM)
+        + key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    )
+    return ssl.create_default_context(cafile=file)
 
 
 def answer_of(connection: HTTPConnection) -> Answer:

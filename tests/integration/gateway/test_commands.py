@@ -3,20 +3,13 @@
 from __future__ import annotations
 
 import re
+import signal
 import socket
-import ssl
 import subprocess
 import sys
-from contextlib import closing
-from datetime import datetime
-from http.client import HTTPSConnection
-from ipaddress import ip_address
 from pathlib import Path
 
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from raftudp import LocalCluster
 from raftudp.cli.http import http as command
@@ -31,7 +24,9 @@ from tests.integration.gateway.callers import (
     answer_of,
     cluster_options,
     gateway_process,
+    https,
     until,
+    write_certificate,
 )
 from tests.integration.replicas import free_ports
 from tests.integration.up_process import environment, free_base_port, started_up
@@ -62,25 +57,26 @@ def test_keygen_makes_a_token_file(tmp_path: Path) -> None:
     assert read_token_file(tmp_path / "token") == text.splitlines()[-1:]
 
 
-def test_https(cluster: LocalCluster, tmp_path: Path) -> None:
-    """The cookie is then for HTTPS only."""
-    key, name = Ed25519PrivateKey.generate(), x509.Name.from_rfc4514_string("CN=test")
-    validity = datetime(2000, 1, 1), datetime(2100, 1, 1)
-    address = x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))])
-    builder = x509.CertificateBuilder(name, name, key.public_key(), 1, *validity)
+def test_https_and_a_new_certificate(cluster: LocalCluster, tmp_path: Path) -> None:
+    """SIGHUP changes it for new connections, unless it is damaged. The cookie is for HTTPS only."""
     file = tmp_path / "tls.pem"
-    file.write_bytes(
-        builder.add_extension(address, False).sign(key, None).public_bytes(Encoding.PEM)
-        + key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    )
+    old = write_certificate(file)
     options = ("--tls-certificate-file", str(file), "--tls-key-file", str(file))
-    context = ssl.create_default_context(cafile=file)
-    with (
-        gateway_process(cluster, *options) as ((port, token), _),
-        closing(HTTPSConnection("127.0.0.1", port, context=context)) as connection,
-    ):
-        connection.request("POST", "/v1/session", headers={"Authorization": f"Bearer {token}"})
-        assert "Secure" in answer_of(connection).headers["Set-Cookie"]
+    with gateway_process(cluster, *options) as ((port, token), process):
+        log = cluster.directory / f"gateway-{port}.jsonl"
+        with https(port, token, old).open("POST /v1/session") as connection:
+            assert "Secure" in answer_of(connection).headers["Set-Cookie"]
+            file.write_text(file.read_text()[:-100])
+            process.send_signal(signal.SIGHUP)
+            until(lambda: "certificate_invalid" in log.read_text())
+            assert https(port, token, old)("GET /livez").status == 200
+            new = write_certificate(file)
+            process.send_signal(signal.SIGHUP)
+            until(lambda: "reloaded" in log.read_text())
+            assert https(port, token, new)("GET /livez").status == 200
+            assert https(port, token, new)("PUT /v1/keys/a", bytes(16_000_000)).status == 413
+            connection.request("GET", "/livez")
+            assert answer_of(connection).status == 200
 
 
 @pytest.mark.parametrize(
@@ -92,6 +88,8 @@ def test_https(cluster: LocalCluster, tmp_path: Path) -> None:
         ("--token-file /dev/null", "16 to 1,024"),
         ("--token-file {token} --listen 127.0.0.1:{taken}", "another address"),
         ("--token-file {token} --tls-key-file {token}", "needs both"),
+        ("--token-file {token} --trusted-proxies nginx", "10.0.0.0/8"),
+        ("--token-file {token} --watches-per-token many", "NAME=NUMBER"),
         ("--token-file {token} --tls-key-file {token} --tls-certificate-file {token}", "PEM"),
     ],
 )

@@ -5,12 +5,15 @@ from __future__ import annotations
 import subprocess
 import sys
 from collections.abc import Iterator
+from itertools import count, takewhile
+from pathlib import Path
 
 import pytest
 
 from raftudp import LocalCluster
 from raftudp.gateway.access.management import add_token, rights_from
 from tests.integration.gateway.callers import Http, gateway_process, until
+from tests.integration.replicas import RealCluster
 
 
 @pytest.fixture(scope="module")
@@ -93,3 +96,20 @@ def test_tokens_work_after_a_restore(cluster: LocalCluster, http: Http, reader: 
     http("POST /v1/codes")  # a code must not make the cluster look used
     raftudp(cluster, "restore", backup, "--marker", str(cluster.marker_file))
     until(lambda: reader("GET /v1/keys/a").body == b"1")
+
+
+def test_a_full_store(tmp_path: Path) -> None:
+    """`why` says so. A new token signs in at another gateway, and deletes a key."""
+    with (
+        RealCluster(tmp_path, 1, options=["--data-bytes-maximum", "2kB"]) as cluster,
+        cluster.client() as client,
+        gateway_process(cluster) as (http, _),
+        gateway_process(cluster) as (other, _),
+    ):
+        keys = takewhile(lambda key: http(f"PUT /v1/keys/{key}").status == 200, count())
+        assert http(f"PUT /v1/keys/{len([*keys])}").status == 507
+        until(lambda: http("GET /v1/why")["cause"] == "store-full")
+        cleaner = Http(http.port, add_token(client, "cleaner", rights_from([""], [""], [])))
+        code = {"code": cleaner("POST /v1/codes")["code"]}
+        assert Http(other.port)("POST /v1/session", code)["name"] == "cleaner"
+        assert cleaner("DELETE /v1/keys/0", None, {"Idempotency-Key": "a"})["found"] is True
