@@ -91,6 +91,12 @@ def _option(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
     "The marker file, which `raftudp init` writes. With it, empty replicas can tell a total loss"
     " from a new cluster.",
 )
+@_option(
+    "--own-marker",
+    "yes|no",
+    "yes if each machine has a marker file of its own. This replica then creates the file when it"
+    " has joined the cluster, and keeps it current.",
+)
 @_option("--data-directory", "DIR", "Keep the data on disk in DIR, so that it survives restarts.")
 @_option(
     "--machine",

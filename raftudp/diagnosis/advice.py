@@ -183,6 +183,16 @@ PODS_OUTDATED = PODS_STUCK._replace(
     purpose="To replace {servers:it|them}, which loses no data",
     command=lambda it: _kubectl(it, "delete", "pod", *it.servers),
 )
+MEMBERS_WITHOUT_PODS = Case(
+    "members-without-pods",
+    "{servers} {servers:is a member|are members} of the cluster, but the StatefulSet is too small"
+    " and has no {servers:pod for it|pods for them}. {effect}",
+    "A member leaves only while it runs. To get a smaller cluster, start all members, wait until"
+    " they are Ready, and then scale down.",
+    "To start {servers:it|them}",
+    commands.scale,
+    is_urgent=True,
+)
 
 START = Case("", "", "", "To start {servers:it|them}", _start)
 START_EMPTY = Case(
@@ -218,6 +228,12 @@ NOT_CREATED = Case(
 NOT_ALL_STARTED = Case("not-created", "No cluster was created yet, and {silence}.")
 MARKER_UNREADABLE = Case(
     "not-created", "It is not known whether a cluster was created.", "{why}", is_urgent=True
+)
+MARKER_UNUSED = MARKER_UNREADABLE._replace(
+    step="The servers are empty, but there is a marker file {file}, which was not used. Do not"
+    " create a new cluster yet: other machines may still have the data. If the file is that of"
+    " these servers, also from before a machine was replaced, give it with --marker to the replicas"
+    " and to `raftudp why`. If it is not, move it away."
 )
 _IF_IT_LASTS = "That is normal for a moment after a start. If it lasts, "
 NOT_OPEN = Case(
@@ -563,6 +579,7 @@ HINT_REMOVED = "was removed, and can't join again before 'member add {name}'"
 HINT_TWICE = "runs twice, at {member} and at {other}: stop one of them"
 HINT_STOPPED = "{how}; 'start {name}' starts it again"
 HINT_GONE = "is stopped. Its data was in memory, and is lost"
+HINT_NO_POD = "has no pod, because the StatefulSet was scaled down"
 HINT_NO_MEMBER = "is not a member of the cluster: it has left, or has not joined yet"
 """It need not answer. After a scale-down on Kubernetes its name can't be resolved any more."""
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from enum import Enum
 from typing import Final, NamedTuple, TypeAlias
 
+from raftudp.kubernetes.pod_names import set_and_ordinal
 from raftudp.network.addresses import is_short_form
 
 CLIENT_POD: Final = "c1"
@@ -130,6 +131,13 @@ def in_shell(servers: Servers, places: Places, line: str) -> CommandLine:
 def start_command(names: Iterable[str]) -> CommandLine:
     """Starts these servers, in the shell of `raftudp up`."""
     return CommandLine(shlex.join(["start", *names]))
+
+
+def scale(it: Subject) -> CommandLine:
+    """`kubectl scale`, so that the StatefulSet has pods for all of `it.servers`."""
+    stateful_set, last = max(filter(None, map(set_and_ordinal, it.servers)))
+    words = ("statefulset", stateful_set, f"--replicas={last + 1}")
+    return kubectl_command(it.site.places.namespace, "scale", *words)
 
 
 def host_command(it: Subject, *program: str) -> CommandLine:

@@ -50,6 +50,8 @@ class OwnState(NamedTuple):
     """Whether it has run too briefly to know which servers are silent."""
     has_waited: bool
     """Whether an election would have ended by now."""
+    unused_marker: str = ""
+    """The path of a marker file beside the key file, which the replica was not given."""
 
 
 @dataclass(frozen=True)
@@ -66,10 +68,16 @@ class Evidence:
     marker: MarkerContent | None = None
     marker_problem: str = ""
     """Why the marker file can't be read."""
+    unused_marker: str = ""
+    """The path of a marker file nearby that was not used, if there is no other."""
     used_cluster: bytes | None = None
     """The ID of the cluster that this client used before."""
     processes: LocalProcesses | None = None
     pods: Mapping[str, StuckPod] = field(default_factory=dict)
+    without_pod: Sequence[str] = ()
+    """Members for which the StatefulSet is too small."""
+    left: Sequence[str] = ()
+    """Listed servers that are no members and have no pod. They have no report."""
     declared_gone: Collection[str] = ()
     """Silent servers whose data is lost for good, by the administrator's word."""
     has_waited: bool = False

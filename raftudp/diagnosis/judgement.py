@@ -121,6 +121,8 @@ def _cluster(evidence: Evidence) -> Finding:
         found = _without_data(evidence)
     if evidence.pods:  # these servers may have data
         return _stuck_pods(evidence)._replace(cause=found.cause)
+    if evidence.without_pod:
+        return _members_without_pods(evidence)
     here = evidence.processes
     if found.cause in {"members-down", "members-apart", "member-down", "member-apart"}:
         found = found.then(None if here and here.stopped else _reason_for_silence(evidence))
@@ -334,12 +336,17 @@ def _all_empty(evidence: Evidence) -> Finding:
     if _is_new(evidence):
         return advice.NOT_CREATED.found(site)
     if states == {replica_states.NOT_INITIALISED} and evidence.earlier_cluster is None:
+        if not evidence.marker_problem:
+            return advice.MARKER_UNUSED.found(file=evidence.unused_marker)
         return advice.MARKER_UNREADABLE.found(why=evidence.marker_problem)
     elsewhere = _data_elsewhere(evidence)
     # `raftudp up` knows all servers, so its replicas will soon find out that all data is lost.
     if elsewhere and evidence.processes is None:
         return elsewhere
-    if not elsewhere and ("total-loss" in states or states == {replica_states.NOT_INITIALISED}):
+    # Replicas that wait for a server that has left never find out that all are empty.
+    if not elsewhere and (
+        "total-loss" in states or states == {replica_states.NOT_INITIALISED} or evidence.left
+    ):
         found = _total_loss(site, evidence.marker, evidence.used_cluster)
         is_recorded = evidence.marker or "total-loss" in states
         return found if is_recorded else found.then(advice.USED_BEFORE.found())
@@ -349,7 +356,7 @@ def _all_empty(evidence: Evidence) -> Finding:
 def _is_new(evidence: Evidence) -> bool:
     """Whether nothing suggests that a cluster was created."""
     return evidence.states == {replica_states.NOT_INITIALISED} and not (
-        evidence.earlier_cluster or evidence.marker_problem
+        evidence.earlier_cluster or evidence.marker_problem or evidence.unused_marker
     )
 
 
@@ -438,6 +445,14 @@ def _reason_for_silence(evidence: Evidence) -> Finding | None:
             return advice.UNRESOLVED_BY_SERVER.found(servers=[told.unresolved], name=name)
     names = [n for n, ago_us in evidence.figure("unknown_key_ago_us").items() if ago_us < RECENT_US]
     return advice.UNKNOWN_KEY.found(servers=names) if names else None
+
+
+def _members_without_pods(evidence: Evidence) -> Finding:
+    voters, effect = Voters(evidence), "The cluster does not work now."
+    if evidence.leader is not None and voters.have_majority():
+        has_spare = len(voters.answering) > voters.needed
+        effect = f"The cluster tolerates {'fewer failures' if has_spare else 'no failure'} now."
+    return advice.MEMBERS_WITHOUT_PODS.found(evidence.site, evidence.without_pod, effect=effect)
 
 
 def _stuck_pods(evidence: Evidence) -> Finding:
@@ -666,7 +681,10 @@ def _not_ready(own: OwnState) -> Finding:
         return advice.OWN_MINORITY.found(servers=silent, which=which if silent[1:] else silent[0])
     if own.state == replica_states.NOT_INITIALISED:
         if status.is_everyone_empty and own.is_marker_known:
-            return advice.NOT_CREATED.found(own.site)
+            unused = own.unused_marker if own.marker is None else ""
+            return (advice.MARKER_UNUSED if unused else advice.NOT_CREATED).found(
+                own.site, file=unused
+            )
         case = advice.OWN_WAIT
     elif status.membership.is_filled_by(status.identity):
         return advice.OWN_APPLYING.found()

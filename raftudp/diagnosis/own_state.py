@@ -33,9 +33,11 @@ class OwnStateJudge:
         marker: WatchedMarker,
         clock: Callable[[], int],
         heard_us: Callable[[], Iterable[tuple[str, int]]],
+        unused_marker: str = "",
     ) -> None:
         """`heard_us` returns the names of other servers, and when their latest message arrived."""
         self._site, self._marker, self._clock, self._heard_us = site, marker, clock, heard_us
+        self._unused_marker = unused_marker
         self._started_us = self._leader_seen_us = clock()
 
     def __call__(self, state: str, status: ServerStatus) -> Finding:
@@ -53,5 +55,6 @@ class OwnStateJudge:
             heard={name for name, heard_us in self._heard_us() if heard_us > since_us},
             is_new=self._started_us > since_us,
             has_waited=self._leader_seen_us <= since_us,
+            unused_marker=self._unused_marker,
         )
         return judge(own)

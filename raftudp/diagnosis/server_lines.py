@@ -52,6 +52,8 @@ def _line(evidence: Evidence, report: ServerReport) -> str:
         return evidence.processes.failures[name]
     if report.cause == advice.UNRESOLVED.cause:
         return f"its name can't be resolved: {address}"
+    if name in evidence.without_pod:
+        return advice.HINT_NO_POD
     if report.answer is None:
         return _SILENCES[evidence.runs(name)].format(address)
     parts = [_role(evidence, report.answer)]

@@ -8,17 +8,17 @@ never rolled out. `remove_stuck` deletes the pods that prevent it.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from raftudp.kubernetes.api import KubernetesApi, Object, object_path
+from raftudp.kubernetes.pod_names import set_and_ordinal
 
 REVISION_LABEL: Final = "controller-revision-hash"
 """Kubernetes sets it on each pod of a StatefulSet: the revision from which the pod was made."""
+CONTAINER: Final = "servidor"
 NOT_STARTED: Final = "has not started yet"
 """The reason of a pod without a known problem. It may only need some seconds."""
-_POD_NAME = re.compile(r"(?P<set>[a-z0-9.-]+)-(?P<ordinal>0|[1-9][0-9]{0,8})")
 _IMAGE_REASONS: Final = {"ErrImagePull", "ImagePullBackOff", "InvalidImageName"}
 
 
@@ -32,21 +32,17 @@ class PodState(NamedTuple):
     """Why its container does not run, after the name of the pod; empty if it runs."""
 
 
-def set_and_ordinal(pod: str) -> tuple[str, int] | None:
-    """The StatefulSet and the ordinal in the name of a pod; None if it has none."""
-    found = _POD_NAME.fullmatch(pod)
-    return None if found is None else (found["set"], int(found["ordinal"]))
-
-
 def read_stateful_set(api: KubernetesApi, namespace: str, name: str) -> Object | None:
     """The StatefulSet; None if it does not exist."""
     return api.read(object_path("apis/apps/v1", namespace, "statefulsets", name))
 
 
 def pod_state(pod: Object) -> PodState:
-    """What the API server reports about a pod with one container."""
+    """What the API server reports about the replica's container in a pod."""
     metadata, status = pod.get("metadata") or {}, pod.get("status") or {}
     containers = status.get("containerStatuses") or ()
+    # The sidecar of a service mesh runs also when the replica can't start.
+    containers = [each for each in containers if each.get("name") == CONTAINER] or containers
     is_running = any("running" in (each.get("state") or {}) for each in containers)
     revision = (metadata.get("labels") or {}).get(REVISION_LABEL, "")
     return PodState(is_running, revision, "" if is_running else _why(status, containers))
@@ -107,6 +103,23 @@ def stuck_pods(api: KubernetesApi, namespace: str, names: Iterable[str]) -> dict
         if not state.is_running:
             stuck[name] = StuckPod(state.why, is_outdated, path, pod)
     return stuck
+
+
+def without_pods(api: KubernetesApi, namespace: str, names: Iterable[str]) -> list[str]:
+    """Those names for which Kubernetes creates no pod, because their StatefulSet is too small."""
+    found = []
+    for name in names:
+        place = set_and_ordinal(name)
+        stateful_set = None if place is None else read_stateful_set(api, namespace, place[0])
+        if place is None or stateful_set is None:
+            continue
+        specification = stateful_set.get("spec") or {}
+        start = (specification.get("ordinals") or {}).get("start", 0)
+        is_beyond = not start and place[1] >= specification.get("replicas", 1)
+        # A pod that is still ending may have data.
+        if is_beyond and api.read(object_path("api/v1", namespace, "pods", name)) is None:
+            found.append(name)
+    return found
 
 
 def remove_stuck(api: KubernetesApi, namespace: str, names: Iterable[str]) -> list[str]:

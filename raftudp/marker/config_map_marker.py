@@ -17,7 +17,8 @@ from typing import Final
 
 from raftudp.errors import FoundingError, KubernetesError
 from raftudp.kubernetes.api import KubernetesApi, Object, object_path
-from raftudp.kubernetes.replica_pods import read_stateful_set, set_and_ordinal
+from raftudp.kubernetes.pod_names import set_and_ordinal
+from raftudp.kubernetes.replica_pods import read_stateful_set
 from raftudp.marker.content import MarkerContent, content_read, content_to_json
 
 DATA_KEY: Final = "marker"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import fcntl
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import Final
@@ -15,6 +15,9 @@ from raftudp.disk.durability import sync
 from raftudp.errors import FoundingError
 from raftudp.limits import MARKER_BYTES_MAXIMUM
 from raftudp.marker.content import MarkerContent, content_read, content_to_json
+
+NEW_MODE: Final = 0o644
+"""The file has no secret, and the replicas may run as another user than `init`."""
 
 
 class FileMarker:
@@ -39,7 +42,7 @@ class FileMarker:
     def create(self, content: MarkerContent) -> bool:
         """Write a temporary file and link it to the name, which fails if the name exists."""
         with self._explaining():
-            aside = self._write_aside(content, self.path)
+            aside = _write_aside(content, self.path, NEW_MODE, self.path.parent.stat())
             try:
                 os.link(aside, self.path)
             except FileExistsError:
@@ -50,16 +53,15 @@ class FileMarker:
         return True
 
     def replace(self, expected: MarkerContent, content: MarkerContent) -> bool:
-        """Compare and change the file under a lock. A symbolic link and the file's access rights
-        are kept.
+        """Compare and change the file under a lock. A symbolic link, and the file's owner and
+        access rights are kept.
         """
         with self._explaining(), self._lock():
             if self.read() != expected:
                 return False
             place = self.path.resolve()
-            aside = self._write_aside(content, place)
-            aside.chmod(place.stat().st_mode & 0o777)
-            aside.replace(place)
+            before = place.stat()
+            _write_aside(content, place, before.st_mode & 0o777, before).replace(place)
             sync(place.parent)
         return True
 
@@ -76,17 +78,28 @@ class FileMarker:
     @contextmanager
     def _lock(self) -> Iterator[None]:
         # The lock needs a file of its own, because the marker file is replaced by a new file.
-        with self._lock_path.open("ab") as file:
+        with suppress(FileExistsError), self._lock_path.open("xb") as new:
+            _give_to(new.fileno(), self.path.parent.stat())
+        with self._lock_path.open("r+b") as file:
             fcntl.flock(file, fcntl.LOCK_EX)
             yield
 
-    @staticmethod
-    def _write_aside(content: MarkerContent, place: Path) -> Path:
-        """Write a temporary file beside this place."""
-        with NamedTemporaryFile(
-            "w", encoding="utf-8", dir=place.parent, prefix=place.name, delete=False
-        ) as file:
-            file.write(content_to_json(content))
-            file.flush()
-            os.fsync(file.fileno())
-        return Path(file.name)
+
+def _write_aside(content: MarkerContent, place: Path, mode: int, owner: os.stat_result) -> Path:
+    """Write a temporary file beside this place."""
+    with NamedTemporaryFile(
+        "w", encoding="utf-8", dir=place.parent, prefix=place.name, delete=False
+    ) as file:
+        _give_to(file.fileno(), owner)
+        os.fchmod(file.fileno(), mode)
+        file.write(content_to_json(content))
+        file.flush()
+        os.fsync(file.fileno())
+    return Path(file.name)
+
+
+def _give_to(descriptor: int, owner: os.stat_result) -> None:
+    """Root runs `init`, and a replica of another user must be able to change the file later."""
+    if os.geteuid() == 0:
+        with suppress(OSError):  # some file systems have no owners
+            os.fchown(descriptor, owner.st_uid, owner.st_gid)

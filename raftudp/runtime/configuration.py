@@ -147,6 +147,8 @@ class Configuration:
 
     Without it, an empty replica can't tell a cluster that lost all data from a new one.
     """
+    own_marker: bool
+    """Whether no other machine has this marker file, so that this replica keeps it current."""
     data_directory: Path | None
     """The directory for data that must survive a restart; none by default, and then the data is
     only in memory.
@@ -269,6 +271,7 @@ class _Checker:
             last_copy_timeout_s=self._number("last_copy_timeout", 0, LAST_COPY_TIMEOUT_S_LIMIT),
             on_stop=self._choice("on_stop", ON_STOP),
             marker=self._marker(),
+            own_marker=self._own_marker(),
             data_directory=self._path("data_directory"),
             machine=self._parsed("machine", _usable_machine),
             data_bytes_maximum=self._data_bytes_maximum(),
@@ -371,6 +374,12 @@ class _Checker:
         except ConfigurationError as error:
             self._problems.append(str(error))
             return None
+
+    def _own_marker(self) -> bool:
+        is_own = self._flag("own_marker")
+        if is_own and self._text("marker") is None:
+            self._problem("own_marker", "needs a marker file; name it with --marker FILE")
+        return is_own
 
     def _path(self, option: str) -> Path | None:
         text = self._text(option)

@@ -13,6 +13,7 @@ from collections.abc import Collection
 from typing import Final
 
 from raftudp.consensus.outputs import ServerStatus
+from raftudp.consensus.quorum import quorum_size
 from raftudp.consensus.vocabulary import Role
 
 TRANSFER_INTERVAL_US: Final = 100_000
@@ -31,6 +32,7 @@ class GracefulShutdown:
         leaves: bool,
         peers: Collection[str],
         last_copy_timeout_us: int = 0,
+        missing_pods_timeout_us: int = 0,
     ) -> None:
         """`leaves`: the replica does not come back, so it must be removed from the membership.
         `peers`: the names that must be members too before this replica counts as the only one.
@@ -38,12 +40,16 @@ class GracefulShutdown:
 
         `last_copy_timeout_us`: how long the stop timeout is suspended while the replica may have
         the only copy of the data; for a replica without a disk.
+
+        `missing_pods_timeout_us`: the same while the cluster needs this replica because other
+        members have no pods; if `peers` are the other pods of a StatefulSet.
         """
         self.leaves: Final = leaves
         self.began_us: Final = now_us
         self.timeout_us: Final = stop_timeout_us
         self._peers: Final = frozenset(peers)
         self._last_copy_until_us: Final = now_us + last_copy_timeout_us
+        self._missing_pods_timeout_us: Final = missing_pods_timeout_us
         self._deadline_us = now_us + stop_timeout_us
         self._transferred_us = now_us - TRANSFER_INTERVAL_US
 
@@ -52,7 +58,20 @@ class GracefulShutdown:
         if self.holds_last_copy(status):
             later_us = min(now_us + self.timeout_us, self._last_copy_until_us)
             self._deadline_us = max(self._deadline_us, later_us)
+        if self.members_without_pods(status):
+            later_us = min(now_us + self.timeout_us, self.began_us + self._missing_pods_timeout_us)
+            self._deadline_us = max(self._deadline_us, later_us)
         return self._may_end_now(status) or now_us >= self._deadline_us
+
+    def members_without_pods(self, status: ServerStatus) -> list[str]:
+        """The members that the StatefulSet does not start, if the cluster works and would stop
+        without this replica. The disruption budget counts only pods, so it allows this eviction.
+        """
+        if not self._missing_pods_timeout_us or self.leaves or status.leader is None:
+            return []
+        others = {member.name for member in status.membership.members} - {status.identity.name}
+        is_needed = len(others & self._peers) < quorum_size(status.membership)
+        return sorted(others - self._peers) if is_needed else []
 
     def holds_last_copy(self, status: ServerStatus) -> bool:
         """Whether this replica may have the only copy of its data: there is no leader, or this
@@ -75,6 +94,11 @@ class GracefulShutdown:
         """What the replica waited for when the timeout ended; None if it had permission to end."""
         if self._may_end_now(status):
             return None
+        if missing := self.members_without_pods(status):
+            return (
+                "the cluster would stop without this replica, because these members have no pods:"
+                f" {', '.join(missing)}. Scale the StatefulSet up until it has them"
+            )
         if status.role is Role.LEADER:
             return "no other member could take over leadership: none is running and has all data"
         if self.leaves:
@@ -118,6 +142,12 @@ class GracefulShutdown:
     def deadline_us(self) -> int:
         """The deadline as it is known now. It moves while the replica may have the only copy."""
         return self._deadline_us
+
+    def longest_wait_us(self, status: ServerStatus, now_us: int) -> int:
+        """How long the replica still waits for the others if nothing changes."""
+        until_us = self.began_us + self._missing_pods_timeout_us
+        is_needed = self.members_without_pods(status)
+        return max(self._deadline_us, until_us if is_needed else 0, now_us) - now_us
 
     @property
     def latest_end_us(self) -> int:

@@ -249,6 +249,7 @@ class Loop:
             leaves=intent.leaves,
             peers=peers if intent.peers is None else intent.peers,
             last_copy_timeout_us=last_copy_timeout_us if may_have_only_copy else 0,
+            missing_pods_timeout_us=0 if intent.peers is None else last_copy_timeout_us,
         )
         self._telemetry.is_leaving = intent.leaves
         self._replica.ask_to_stop(now_us, leaves=intent.leaves)

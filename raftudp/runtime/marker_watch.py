@@ -2,8 +2,7 @@
 of this replica's cluster.
 
 If the marker can't be read, the replica does not know whether a cluster exists. A problem is logged
-once, and shown by `/readyz` until it is solved. A replica changes nothing in the file except the
-list of the current members, which a leader writes.
+once, and shown by `/readyz` until it is solved. `MarkerKeeper` writes the file.
 """
 
 from __future__ import annotations
@@ -12,8 +11,7 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
-from raftudp.consensus.outputs import ServerStatus
-from raftudp.consensus.vocabulary import Cluster, Role
+from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis.advice import OWN_MARKER_MISSING, OWN_OTHER_MARKER
 from raftudp.errors import FoundingError
 from raftudp.marker.content import Marker, MarkerContent, MarkerState
@@ -44,8 +42,6 @@ class MarkerWatch:
         """When the marker last matched this replica's cluster, or the replica had no cluster
         yet.
         """
-        self._not_written: tuple[tuple[str, str], ...] = ()
-        """Members that could not be written into the file. It is not tried again with the same."""
         self.content: MarkerContent | None = None
         """The content of the marker; None if there is no marker or it can't be read. Like
         `_unreadable`, it may be written by another thread.
@@ -83,29 +79,6 @@ class MarkerWatch:
                 what_to_do=self.problem,
             )
         self._logged = self.problem
-
-    def note_members(self, status: ServerStatus) -> None:
-        """Write the current members into the marker file, if this replica leads and they have
-        changed. So after a total loss, a server that joined later is not forgotten. Where the file
-        can't be written, as on Kubernetes, it stays as it is.
-        """
-        marker, content = self._marker, self.content
-        is_settled = status.role is Role.LEADER and status.membership_committed
-        if not isinstance(marker, FileMarker) or content is None or not is_settled:
-            return
-        is_done = content.state in {MarkerState.CREATED, MarkerState.RECOVERED}
-        members = tuple((member.name, member.address) for member in status.membership.members)
-        is_new = sorted(members) != sorted(content.servers) and members != self._not_written
-        if is_done and is_new and content.cluster == status.cluster:
-            changed = content._replace(current_members=members)
-            self._start(lambda: self._write(marker, content, changed))
-
-    def _write(self, marker: Marker, expected: MarkerContent, content: MarkerContent) -> None:
-        """If the file was changed at the same time, the next check tries again."""
-        try:
-            marker.replace(expected, content)
-        except FoundingError:
-            self._not_written = content.current_members
 
     def _read(self, marker: Marker) -> None:
         try:

@@ -13,6 +13,7 @@ import shlex
 import signal
 import socket
 import traceback
+from contextlib import suppress
 from pathlib import Path
 
 from raftudp import native
@@ -31,10 +32,13 @@ from raftudp.disk.recovery import Recovery, StoredInstance
 from raftudp.encoding.records import decode_command
 from raftudp.errors import ConfigurationError, FoundingError, KeyFileError
 from raftudp.kubernetes.api import HOST_VARIABLE, namespace_of_this_pod
+from raftudp.kubernetes.config_map_names import namespace_of
 from raftudp.limits import IDENTIFIER_BYTES
 from raftudp.machines.numbers import machine_number
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.marker.file_marker import FileMarker
+from raftudp.marker.locations import marker_at
+from raftudp.marker.search import unused_marker
 from raftudp.network.addresses import AddressBook, HostPort, look_up_for
 from raftudp.network.paths import PathWatch
 from raftudp.network.udp import UdpSocket
@@ -45,6 +49,7 @@ from raftudp.runtime.datagram_transport import DatagramTransport
 from raftudp.runtime.disk_storage import DiskStorage, open_disk
 from raftudp.runtime.health import HealthState
 from raftudp.runtime.loop import Loop, StopSettings
+from raftudp.runtime.marker_keeper import MarkerKeeper
 from raftudp.runtime.marker_watch import MarkerWatch
 from raftudp.runtime.pod_events import pod_events
 from raftudp.runtime.silent_members import SILENT_US
@@ -92,12 +97,12 @@ def run_replica(configuration: Configuration) -> None:
         body_bytes=configuration.body_bytes_everywhere,
         data_bytes_maximum=configuration.data_bytes_maximum,
     )
-    marker = MarkerWatch(configuration.marker, monotonic_us)
+    marker, keeper = MarkerWatch(configuration.marker, monotonic_us), _marker_keeper(configuration)
 
     def run_periodic_tasks() -> None:
         keys.replace_if_changed(transport, telemetry)
         marker.check(telemetry, replica.latest_status.cluster)
-        marker.note_members(replica.latest_status)
+        keeper.update(telemetry, replica.latest_status, marker.content)
         replica.expects_cluster = marker.tells_of_cluster
 
     run_periodic_tasks()
@@ -156,7 +161,17 @@ def _advice(
     configuration: Configuration, marker: MarkerWatch, addresses: AddressBook
 ) -> OwnStateJudge:
     site = Site(configuration.servers, _places(configuration))
-    return OwnStateJudge(site, marker, monotonic_us, addresses.heard_us)
+    unused = unused_marker(site.places.marker, configuration.key_file, also_here=False)
+    return OwnStateJudge(site, marker, monotonic_us, addresses.heard_us, unused)
+
+
+def _marker_keeper(configuration: Configuration) -> MarkerKeeper:
+    """A pod reads the marker from a mounted file. Its environment names the ConfigMap itself."""
+    marker, place = configuration.marker, os.environ.get("RAFTUDP_MARKER", "")
+    if marker is not None and namespace_of(place):
+        with suppress(ConfigurationError):  # the pod has no token
+            marker = marker_at(place)
+    return MarkerKeeper(marker, monotonic_us, is_own=configuration.own_marker)
 
 
 def _stop_settings(configuration: Configuration) -> StopSettings:

@@ -200,7 +200,7 @@ class StatusPublisher:
         if shutdown is None or now_us - shutdown.began_us < QUIET_WAIT_US:
             return None
         if self._replica.durability != "memory" or not shutdown.holds_last_copy(status):
-            left_s = max(shutdown.deadline_us - now_us, 0) // 1_000_000
+            left_s = shutdown.longest_wait_us(status, now_us) // 1_000_000
             why = shutdown.what_it_waits_for(status)
             if why is not None:
                 message = (

@@ -18,7 +18,7 @@ from urllib.parse import quote
 
 from raftudp.errors import KubernetesError
 from raftudp.kubernetes.api import DELETED, KubernetesApi, Object, object_path
-from raftudp.kubernetes.replica_pods import set_and_ordinal
+from raftudp.kubernetes.pod_names import set_and_ordinal
 from raftudp.limits import MEMBERS_MAXIMUM
 from raftudp.network.addresses import Starter, start_thread
 

@@ -7,13 +7,14 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from raftudp.client.inspection.explanation import gather
-from raftudp.diagnosis.commands import NEW_MARKER, Places, Prompt
+from raftudp.diagnosis.commands import Places, Prompt
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.judgement import Voters, judge
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.errors import RaftudpError
 from raftudp.local.process_evidence import process_evidence
 from raftudp.marker.file_marker import FileMarker
+from raftudp.marker.search import markers_nearby
 from raftudp_shell.context import CommandContext
 
 LOSS_TIMEOUT_S = 5.0
@@ -61,17 +62,16 @@ def urgent_advice(context: CommandContext, emptied: Collection[str] = ()) -> str
 
 def _with_marker(places: Places, reports: Sequence[ServerReport]) -> Places:
     """If the user named no marker file, look in the working directory and beside the key file."""
-    key = [] if places.key_file is None else [Path(places.key_file).parent]
-    for path in (folder / NEW_MARKER for folder in (Path(), *key)):
+    for path in markers_nearby(places.key_file):
         if places.marker is None and _is_marker_of(path, reports):
-            return places._replace(marker=str(path.absolute()))
+            return places._replace(marker=str(path))
     return places
 
 
 def _is_marker_of(path: Path, reports: Sequence[ServerReport]) -> bool:
     """Whether it has the cluster ID of the servers. If all are empty: whether it names them."""
     try:
-        content = FileMarker(path).read() if path.is_file() else None
+        content = FileMarker(path).read()
     except (RaftudpError, OSError):
         return False
     answers = {report.server: report.answer for report in reports if report.answer is not None}

@@ -72,7 +72,8 @@ class Situation(FakeCluster):
         if state == "damaged":
             raise FoundingError("The marker file is damaged.")
         if not state.startswith("recover"):
-            return MarkerContent(MarkerState[state.upper()], CLUSTER, MEMBERSHIP)
+            current = tuple(ADDRESSES.items())[: int(self.options.get("recorded", 0))]
+            return MarkerContent(MarkerState[state.upper()], CLUSTER, MEMBERSHIP, current)
         survivor = Membership((MEMBERSHIP.member(self.options.get("from", "ss-0")),))
         return MarkerContent(MarkerState[state.upper()], CLUSTER._replace(epoch=2), survivor)
 

@@ -137,6 +137,7 @@ def test_situation(line: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(explanation, "marker_at", lambda _: situation)
     monkeypatch.setattr(explanation.KubernetesApi, "of_this_pod", lambda **_: situation)
     monkeypatch.setattr(explanation, "stuck_pods", lambda *_: situation.pods)
+    monkeypatch.setattr(explanation, "without_pods", lambda *_: [*situation.having("no-pod")])
     texts = [f"{reader}: {text}" for reader, text in texts_of(situation) if text]
     for long, short in SHORT.items():
         texts = [text.replace(long, short) for text in texts]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from pathlib import Path
 
 import pytest
@@ -94,10 +95,10 @@ def test_a_change_keeps_a_link_and_the_access_rights(tmp_path: Path) -> None:
     """Others may read the file, and it may be in another directory."""
     place, link = tmp_path / "shared", tmp_path / "link"
     FileMarker(place).create(CREATED)
-    place.chmod(0o644)
+    place.chmod(0o640)
     link.symlink_to(place)
     assert FileMarker(link).replace(CREATED, CREATING)
-    assert link.is_symlink() and place.stat().st_mode & 0o777 == 0o644
+    assert link.is_symlink() and place.stat().st_mode & 0o777 == 0o640
     assert FileMarker(place).read() == CREATING
 
 
@@ -118,3 +119,14 @@ def test_a_misspelt_config_map_is_no_file(place: str) -> None:
     """The replica would run without a marker file."""
     with pytest.raises(ConfigurationError, match="write a ConfigMap as configmap:NAMESPACE/NAME"):
         marker_at(place)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can write for another user")
+def test_files_that_root_writes_belong_to_the_owner_of_the_directory(tmp_path: Path) -> None:
+    """Root runs `init` and `recover`, and the replica's user must be able to change the file."""
+    os.chown(tmp_path, 12345, 54321)
+    marker = FileMarker(tmp_path / "marker")
+    assert marker.create(CREATING) and marker.replace(CREATING, CREATED)
+    owners = {path.name: (path.stat().st_uid, path.stat().st_gid) for path in tmp_path.iterdir()}
+    assert owners == {"marker": (12345, 54321), "marker.lock": (12345, 54321)}
+    assert marker.path.stat().st_mode & 0o777 == 0o644

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from raftudp.kubernetes.replica_pods import pod_state, remove_stuck
+from raftudp.kubernetes.replica_pods import pod_state, remove_stuck, without_pods
 from tests.network.api_server import ApiServer, running_api_server
 
 SET = "/apis/apps/v1/namespaces/here/statefulsets/ss"
@@ -84,3 +84,16 @@ def test_nothing_is_deleted_before_the_new_revision_is_known(server: ApiServer) 
     server.put(SET, {**server.objects[SET], "metadata": {"generation": 3}})
     server.put(PODS + "ss-0", pod(NO_IMAGE))
     assert remove_stuck(server.api(), "here", ["ss-0"]) == []
+
+
+def test_a_sidecar_does_not_count_as_the_replica() -> None:
+    """It runs although the replica can't start."""
+    both = [{"name": "istio-proxy", **RUNS}, {"name": "servidor", **CRASHES}]
+    assert not pod_state({"status": {"containerStatuses": both}}).is_running
+
+
+def test_names_beyond_the_stateful_set_have_no_pods(server: ApiServer) -> None:
+    """Not one that Kubernetes will create again, and not one that is still ending."""
+    server.put(SET, {"metadata": {}, "spec": {"replicas": 3}})
+    server.put(PODS + "ss-3", pod(RUNS))
+    assert without_pods(server.api(), "here", ["ss-2", "ss-3", "ss-4", "other"]) == ["ss-4"]

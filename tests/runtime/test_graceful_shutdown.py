@@ -6,7 +6,7 @@ import pytest
 
 from raftudp.consensus.outputs import ServerStatus
 from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Membership, Role
+from raftudp.consensus.vocabulary import Member, Membership, Role
 from raftudp.runtime.graceful_shutdown import TRANSFER_INTERVAL_US, GracefulShutdown
 from tests.replica.in_memory_cluster import ELECTION_US, InMemoryCluster
 
@@ -196,3 +196,24 @@ def test_a_server_that_leaves_permanently_is_removed(was_to_return: bool) -> Non
     assert cluster.leader().replica.latest_status.membership.member(node.name) is None
     status = node.replica.status(cluster.now_us)
     assert shutdown(leaves=True).may_end(status, cluster.now_us)
+
+
+def test_a_pod_waits_long_if_the_cluster_needs_it_because_members_have_no_pods(
+    following: ServerStatus,
+) -> None:
+    """Five members have three pods, so the disruption budget allows an eviction."""
+    names = [member.name for member in following.membership.members]
+    pods = [name for name in names if name != following.identity.name]
+    missing = tuple(Member(name, f"{name}:1", b"i" * 16) for name in ("ss-3", "ss-4"))
+    five = following._replace(membership=Membership(following.membership.members + missing))
+
+    def end_us(status: ServerStatus, peers: list[str]) -> int:
+        stop = GracefulShutdown(
+            0, TIMEOUT_US, leaves=False, peers=peers, missing_pods_timeout_us=LAST_COPY_TIMEOUT_US
+        )
+        return next(us for us in range(0, 10**9, 1_000_000) if stop.may_end(status, us))
+
+    assert end_us(five, pods) == LAST_COPY_TIMEOUT_US
+    assert end_us(five._replace(may_stop=True), pods) == 0
+    assert end_us(five._replace(leader=None), pods) == TIMEOUT_US
+    assert end_us(five, [*pods, "ss-3"]) == end_us(following, pods) == TIMEOUT_US

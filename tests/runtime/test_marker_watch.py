@@ -8,8 +8,7 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from raftudp.consensus.outputs import ServerStatus
-from raftudp.consensus.vocabulary import Cluster, Member, Membership, Role
+from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import FoundingError
 from raftudp.marker.content import MarkerContent
 from raftudp.marker.file_marker import FileMarker
@@ -17,7 +16,6 @@ from raftudp.runtime.marker_watch import INTERVAL_US, MISMATCH_US, MarkerWatch
 from raftudp.runtime.stop_intent import at_once
 from raftudp.runtime.telemetry import Telemetry
 from tests.marker.test_marker import CREATED, CREATING
-from tests.runtime.server_statuses import LEADER
 
 
 class FarMarker:
@@ -160,48 +158,3 @@ def test_a_marker_may_be_ahead_of_its_replica() -> None:
             watch.check(Telemetry("ss-0"), cluster)
             now[0] += MISMATCH_US
         assert watch.problem == ""
-
-
-def leading(*names: str, role: Role = Role.LEADER) -> ServerStatus:
-    """The status of a leader with these members."""
-    members = tuple(Member(name, f"{name}:1", b"i" * 16) for name in names)
-    return LEADER._replace(role=role, cluster=CREATED.cluster, membership=Membership(members))
-
-
-def test_the_leader_records_members_that_joined_later(tmp_path: Path) -> None:
-    """After a total loss, their data must not be discarded by mistake."""
-    marker = FileMarker(tmp_path / "marker")
-    marker.create(CREATED)
-    watch = MarkerWatch(marker, lambda: 0, start=at_once)
-    for status, expected in (
-        (leading("ss-0", "ss-3", role=Role.FOLLOWER), CREATED.servers),
-        (leading("ss-0", "ss-3")._replace(membership_committed=False), CREATED.servers),
-        (leading("ss-0", "ss-3")._replace(cluster=None), CREATED.servers),
-        (leading("ss-0", "ss-3"), [("ss-0", "ss-0:1"), ("ss-3", "ss-3:1")]),
-        (leading("ss-3"), [("ss-3", "ss-3:1")]),
-    ):
-        watch.check(Telemetry("ss-0"), CREATED.cluster)
-        watch.note_members(status)
-        content = marker.read()
-        assert content is not None
-        assert content.servers == expected
-        assert content.membership == CREATED.membership
-
-
-def test_a_marker_that_can_not_be_written_is_left_alone(tmp_path: Path) -> None:
-    """For example on Kubernetes. The leader tries once for each list of members."""
-    tries = []
-
-    class ReadOnly(FileMarker):
-        def replace(self, expected: MarkerContent, content: MarkerContent) -> bool:
-            tries.append(content.servers)
-            raise FoundingError("read-only")
-
-    marker = ReadOnly(tmp_path / "marker")
-    marker.create(CREATED)
-    watch = MarkerWatch(marker, lambda: 0, start=at_once)
-    watch.check(Telemetry("ss-0"), CREATED.cluster)
-    for name in ("ss-3", "ss-3", "ss-4"):
-        watch.note_members(leading(name))
-    assert tries == [[("ss-3", "ss-3:1")], [("ss-4", "ss-4:1")]]
-    assert watch.problem == ""

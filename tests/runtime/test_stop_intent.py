@@ -10,7 +10,7 @@ from itertools import pairwise
 import pytest
 
 from raftudp.errors import KubernetesError
-from raftudp.kubernetes.replica_pods import set_and_ordinal
+from raftudp.kubernetes.pod_names import set_and_ordinal
 from raftudp.runtime.stop_intent import (
     ANSWER_TIMEOUT_US,
     ASK_INTERVAL_US,

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from raftudp.consensus.vocabulary import Membership
 from raftudp.diagnosis.commands import Places
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.marker.file_marker import FileMarker
@@ -68,3 +69,20 @@ def test_the_marker_file_tells_of_a_lost_cluster(
     out = printed(capsys, cluster, "why", places=places)
     assert "No cluster was created yet" not in out
     assert (f"the data of the cluster {ID}" if silent else f"--after-total-loss {ID}") in out
+
+
+@pytest.mark.parametrize("command", ["status", "why"])
+@pytest.mark.parametrize("content", ["a machine was replaced", "damaged"])
+def test_no_new_cluster_is_advised_beside_a_file_that_is_not_used(
+    capsys: Captured, tmp_path: Path, places: Places, content: str, command: str
+) -> None:
+    """Machines that the empty servers do not know may still have the data."""
+    moved = tuple(member._replace(address="10.0.0.9:6000") for member in MEMBERSHIP.members)
+    earlier = MarkerContent(MarkerState.CREATED, CLUSTER, Membership(moved))
+    FileMarker(tmp_path / "marker").create(earlier)
+    if content == "damaged":
+        (tmp_path / "marker").write_text("a line")
+    run(FakeCluster(lost="unformed", leader=""), command, places=places)
+    out = " ".join(capsys.readouterr().out.split())
+    assert f"there is a marker file {tmp_path}/marker, which was not used" in out
+    assert "raftudp init" not in out

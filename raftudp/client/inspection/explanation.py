@@ -16,12 +16,14 @@ from raftudp.diagnosis.evidence import Evidence, LocalProcesses
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.reports import Explanation, ServerReport
+from raftudp.diagnosis.scaled_down import with_missing_pods
 from raftudp.diagnosis.server_lines import explanation_of
 from raftudp.errors import ConfigurationError, FoundingError, KubernetesError
 from raftudp.kubernetes.api import KubernetesApi
 from raftudp.kubernetes.config_map_names import namespace_of
-from raftudp.kubernetes.replica_pods import stuck_pods
+from raftudp.kubernetes.replica_pods import stuck_pods, without_pods
 from raftudp.marker.locations import marker_at
+from raftudp.marker.search import unused_marker
 from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer
 
 ELECTION_S: Final = 2.0
@@ -113,8 +115,12 @@ def completed(evidence: Evidence) -> Evidence:
             evidence = replace(evidence, marker=marker_at(place).read())
         except (ConfigurationError, FoundingError) as error:
             evidence = replace(evidence, marker_problem=str(error))
+    if evidence.marker is None and evidence.processes is None:
+        evidence = replace(evidence, unused_marker=unused_marker(place, evidence.places.key_file))
     namespace = namespace_of(place)
     if namespace and (api := KubernetesApi.of_this_pod(timeout_s=PODS_TIMEOUT_S)):
         with suppress(KubernetesError):  # this pod may lack the right to ask
             evidence = replace(evidence, pods=stuck_pods(api, namespace, evidence.silent))
+            if names := without_pods(api, namespace, evidence.silent):
+                evidence = with_missing_pods(evidence, names)
     return evidence

@@ -1,0 +1,13 @@
+"""The names of the pods of a StatefulSet."""
+
+from __future__ import annotations
+
+import re
+
+_POD_NAME = re.compile(r"(?P<set>[a-z0-9.-]+)-(?P<ordinal>0|[1-9][0-9]{0,8})")
+
+
+def set_and_ordinal(pod: str) -> tuple[str, int] | None:
+    """The StatefulSet and the ordinal in the name of a pod; None if it has none."""
+    found = _POD_NAME.fullmatch(pod)
+    return None if found is None else (found["set"], int(found["ordinal"]))
