@@ -20,14 +20,19 @@ MACHINES: Final = 3
 """From this level on, the log may have commands for a user's own state machine."""
 SKIPS: Final = 4
 """From this level on, the log may have SKIP entries."""
+KEYSPACE: Final = 5
+"""From this level on, the log may have the commands of `store.keyspace_commands`, and keys count
+their versions.
+"""
 LEVEL_OF_NEW_CLUSTERS: Final = MACHINES
 """A new cluster has this level from the beginning, if all its members support it."""
-LEVEL_SUPPORTED: Final = 4
+LEVEL_SUPPORTED: Final = 5
 """The highest level that this version can read."""
 VERSIONS_WITHOUT: Final = {
     TRANSACTIONS: "0.1.0",
     LEASES: "0.2.0 or older",
     MACHINES: "0.2.0 or older",
     SKIPS: "0.3.0 or older",
+    KEYSPACE: "0.4.0 or older",
 }
 """The versions that do not support each level, for messages."""

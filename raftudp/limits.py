@@ -16,7 +16,10 @@ VALUE_BYTES_MAXIMUM = 1 * MIB
 COMMAND_OVERHEAD_BYTES = 128
 """The other fields of the largest command, compare-and-set: besides its key and two values."""
 COMMAND_BYTES_MAXIMUM = KEY_BYTES_MAXIMUM + 2 * VALUE_BYTES_MAXIMUM + COMMAND_OVERHEAD_BYTES
-SYSTEM_PREFIX = b"raftudp/system/"
+RESERVED_PREFIX = b"raftudp/"
+"""The keys of raftudp itself. etcd's clients can't see or change them."""
+LOCK_PREFIX = RESERVED_PREFIX + b"lock/"
+SYSTEM_PREFIX = RESERVED_PREFIX + b"system/"
 """The keys of the system, such as records of tokens. The application key can't reach them."""
 
 # Files and texts that a user gives.
@@ -260,6 +263,17 @@ TRANSACTION_KEYS_MAXIMUM = 4_096
 """Expectations and changes of one transaction. All replicas apply it in one event-loop iteration,
 which takes about 15 ms.
 """
+TRANSACTION_DEPTH_MAXIMUM = 32
+"""etcd's transactions can be nested."""
+SINGLY_DELETED_KEYS_MAXIMUM = 1_024
+"""A range with more keys is deleted by whole blocks."""
+RECEIPT_NUMBERS_KEPT = 65_536
+"""Receipts of the latest commands are kept for at least this many commands and steps."""
+REVISION_MINIMUM_MAXIMUM = 2**52
+"""A revision that a command can demand. Later ones must stay below 2^53, for JSON."""
+LEASE_ID_BYTES = 8
+SHARED_LEASE_MS_MAXIMUM = 9_000_000_000_000
+"""As in etcd."""
 MACHINE_NAME_BYTES_MAXIMUM = 64
 """The name of a user's own state machine, which is that of its class."""
 MACHINE_VERSION_MAXIMUM = 2**31 - 1

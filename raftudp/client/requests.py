@@ -14,6 +14,7 @@ from raftudp.limits import (
     LEASE_MS_MAXIMUM,
     LEASE_MS_MINIMUM,
     NAME_BYTES_MAXIMUM,
+    TRANSACTION_DEPTH_MAXIMUM,
     TRANSACTION_KEYS_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
@@ -28,9 +29,20 @@ from raftudp.store.commands import (
     RestoreMachine,
     Transaction,
 )
+from raftudp.store.keyspace_commands import (
+    Assign,
+    Branches,
+    Compare,
+    DeletePrefix,
+    KeyspaceWrite,
+    PlainAssign,
+    RestoreKey,
+    is_keyspace_operation,
+)
 from raftudp.wire.client_messages import (
     Action,
     AddMember,
+    EventsRequest,
     LifetimeRequest,
     RemoveMember,
     Request,
@@ -112,6 +124,10 @@ class ReadChanges(NamedTuple):
     """Whether the prefix is the key of a lock that this client wants. Then the leader is asked, and
     answers when it is this client's turn.
     """
+    events: EventsRequest | None = None
+    """For a watch of etcd's API: what is asked in place of `prefix` and `after`. The result is the
+    answer.
+    """
 
 
 class Question(NamedTuple):
@@ -134,9 +150,10 @@ class Administer(NamedTuple):
     action: Action
 
 
-Operation: TypeAlias = (
+_Other: TypeAlias = (
     WriteOperation | Release | Get | ListKeys | AskMachine | Question | ReadChanges | Administer
 )
+Operation: TypeAlias = _Other | KeyspaceWrite
 
 
 def changes_nothing(operation: Operation) -> bool:
@@ -146,6 +163,13 @@ def changes_nothing(operation: Operation) -> bool:
 
 def check_limits(operation: Operation) -> None:
     """Raise `InvalidRequest` for an invalid operation."""
+    if is_keyspace_operation(operation):
+        _check_keyspace(operation)
+    else:
+        _check_other(operation)
+
+
+def _check_other(operation: _Other) -> None:
     match operation:
         case Put():
             key, value = operation  # in half the time of a pattern with the fields
@@ -185,6 +209,39 @@ def check_limits(operation: Operation) -> None:
             assert_never(operation)
 
 
+def _check_keyspace(operation: KeyspaceWrite) -> None:
+    match operation:
+        case PlainAssign(key, value) | RestoreKey(key=key, value=value):
+            _check_key(key)
+            _check_value("value", value)
+        case DeletePrefix(prefix):
+            _check_key_length("a prefix", prefix)
+        case Branches():
+            count = _count_parts(operation, 1)
+            if count > TRANSACTION_KEYS_MAXIMUM:
+                raise InvalidRequest(
+                    f"a transaction has at most {TRANSACTION_KEYS_MAXIMUM:,} parts, not {count:,}"
+                )
+            _check_transaction_size(operation)
+        case _:
+            pass  # `client.keyspace` checks the numbers
+
+
+def _count_parts(branches: Branches, depth: int) -> int:
+    """Check the parts of one of etcd's transactions, and return their number."""
+    if depth > TRANSACTION_DEPTH_MAXIMUM:
+        raise InvalidRequest(f"transactions can be nested {TRANSACTION_DEPTH_MAXIMUM} deep at most")
+    count = 1
+    for part in (*branches.compares, *branches.success, *branches.failure):
+        count += _count_parts(part, depth + 1) if isinstance(part, Branches) else 1
+        if isinstance(part, Assign):
+            _check_key(part.key)
+            _check_value("value", part.value)
+        elif isinstance(part, Compare) and isinstance(part.operand, bytes):
+            _check_value("compared value", part.operand)
+    return count
+
+
 def _check_transaction(transaction: Transaction) -> None:
     expected, puts, deletes = transaction
     count = len(expected) + len(puts) + len(deletes)
@@ -204,6 +261,10 @@ def _check_transaction(transaction: Transaction) -> None:
         _check_expectation(content)
     for _, value in puts:
         _check_value("value", value)
+    _check_transaction_size(transaction)
+
+
+def _check_transaction_size(transaction: Transaction | Branches) -> None:
     size = len(encode_command(Command(bytes(IDENTIFIER_BYTES), 1, 1, 1, transaction)))
     if size > COMMAND_BYTES_MAXIMUM:
         raise InvalidRequest(

@@ -24,6 +24,8 @@ The rest depends on the operation:
 - transaction: a CBOR array of five arrays; the key is empty. They have the expected keys, the value
   or revision of each, the keys to write, the value of each, and the keys to delete
 - put, renew and expire with a lease: a CBOR array of the fields after the key
+- plain assign: the value
+- all others of `store.keyspace_commands`: see `encoding.keyspace`; the key is empty
 """
 
 from __future__ import annotations
@@ -56,6 +58,7 @@ from raftudp.encoding.fields import (
     stored_value,
     text,
 )
+from raftudp.encoding.keyspace import decode_operation, encode_operation
 from raftudp.errors import DecodeError
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import (
@@ -77,8 +80,10 @@ from raftudp.limits import (
     TRANSACTION_KEYS_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
+from raftudp.store import keyspace_commands as keyspace
 from raftudp.store.commands import (
     LEASE_OPERATIONS,
+    OF_LEADERS,
     Call,
     Command,
     CompareAndSet,
@@ -98,7 +103,19 @@ from raftudp.store.commands import (
 _OPEN_SESSION, _PUT, _DELETE, _COMPARE_AND_SET, _TRANSACTION = range(5)
 _PUT_LEASED, _RENEW_LEASE, _EXPIRE_LEASE = range(5, 8)
 _CALL, _USE_MACHINE, _COMPARE_MACHINES, _RESTORE_MACHINE = range(8, 12)
-_WITHOUT_SESSION = (_OPEN_SESSION, _EXPIRE_LEASE, _USE_MACHINE, _COMPARE_MACHINES)
+_PLAIN_ASSIGN = 12
+_KEYSPACE_KINDS: dict[int, type[Operation]] = {
+    13: keyspace.Branches,
+    14: keyspace.DeletePrefix,
+    15: keyspace.GrantLease,
+    16: keyspace.KeepLease,
+    17: keyspace.RevokeLease,
+    18: keyspace.ExpireSharedLease,
+    19: keyspace.Compact,
+    20: keyspace.AdvanceRevision,
+    21: keyspace.AdvanceEpoch,
+    22: keyspace.RestoreKey,
+}
 _OPERATION_CODES: dict[type[Operation], int] = {
     OpenSession: _OPEN_SESSION,
     Put: _PUT,
@@ -112,7 +129,10 @@ _OPERATION_CODES: dict[type[Operation], int] = {
     RenewLease: _RENEW_LEASE,
     ExpireLease: _EXPIRE_LEASE,
     RestoreMachine: _RESTORE_MACHINE,
+    keyspace.PlainAssign: _PLAIN_ASSIGN,
+    **{kind: code for code, kind in _KEYSPACE_KINDS.items()},
 }
+_WITHOUT_SESSION = frozenset(_OPERATION_CODES[kind] for kind in (OpenSession, *OF_LEADERS))
 _COMMAND_HEAD: Final = struct.Struct(f">{IDENTIFIER_BYTES}sqqqBH")
 _COMMAND_HEAD_BYTES: Final = _COMMAND_HEAD.size
 _pack_command = _COMMAND_HEAD.pack
@@ -132,8 +152,10 @@ def encode_command(command: Command) -> bytes:
     """Encode a command. The module's docstring describes the format."""
     client_id, opened_at, sequence, first_incomplete, operation = command
     key, rest = b"", b""
-    if isinstance(operation, Put):
+    if isinstance(operation, Put | keyspace.PlainAssign):
         key, rest = operation
+    elif keyspace.is_keyspace_operation(operation):
+        rest = encode_operation(operation)
     elif isinstance(operation, Delete):
         key = operation.key
     elif isinstance(operation, CompareAndSet):
@@ -193,6 +215,10 @@ def decode_command(data: bytes) -> Command:
 
 
 def _decode_other_operation(code: int, key: bytes, rest: bytes) -> Operation:
+    if code == _PLAIN_ASSIGN:
+        return new_tuple(keyspace.PlainAssign, (key, stored_value(rest)))
+    if code in _KEYSPACE_KINDS and not key:
+        return decode_operation(_KEYSPACE_KINDS[code], rest)
     if code == _DELETE and not rest:
         return Delete(key)
     if code == _COMPARE_AND_SET and len(rest) >= _EXPECTED_BYTES:

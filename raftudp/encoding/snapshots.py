@@ -18,6 +18,12 @@ From feature level 2 on, there are also these, between keys and parts:
     5  leases     the latest fencing token, an array of the keys that have a time to live, and an
                   array with the index of the latest renewal and the time to live of each
 
+From feature level 5 on, records of keys may be long (`store.key_records`), and these follow:
+
+    8  shared     an array of the IDs of shared leases in 8 bytes each, and an array as in 5
+    9  revisions  an array with the fields of `Revisions`, and the index of the current revision;
+                  exactly once
+
 The decoder accepts bytes as they arrive and returns slices for a new state machine. It accepts only
 what a store can contain, in the store's order.
 """
@@ -25,6 +31,7 @@ what a store can contain, in the store's order.
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final, assert_never
 
@@ -34,12 +41,13 @@ from raftudp.encoding.fields import array, array_up_to, each, identifier, intege
 from raftudp.encoding.fields import key as key_from
 from raftudp.encoding.records import cluster_from, machine_from, membership_from
 from raftudp.errors import DecodeError
-from raftudp.feature_level import LEASES, LEVEL_SUPPORTED
+from raftudp.feature_level import KEYSPACE, LEASES, LEVEL_SUPPORTED
 from raftudp.limits import (
     CALL_BYTES_MAXIMUM,
     CALL_RESULT_BYTES_MAXIMUM,
     COMMAND_BYTES_MAXIMUM,
     KEY_BYTES_MAXIMUM,
+    LEASE_ID_BYTES,
     LEASE_MS_MAXIMUM,
     LEASE_MS_MINIMUM,
     MACHINE_NAME_BYTES_MAXIMUM,
@@ -47,11 +55,14 @@ from raftudp.limits import (
     SESSION_OUTSTANDING_MAXIMUM,
     SESSION_RESULTS_MAXIMUM,
     SESSIONS_MAXIMUM,
+    SHARED_LEASE_MS_MAXIMUM,
     SNAPSHOT_RECORD_BYTES_MAXIMUM,
     SNAPSHOT_SLICE_BYTES,
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.store.commands import CallStatus, Outcome
+from raftudp.store.key_records import LONG_FLAG, LONG_HEAD_BYTES, index_of
+from raftudp.store.revisions import Revisions
 from raftudp.store.slices import (
     CallResultsSlice,
     FrozenSession,
@@ -59,7 +70,9 @@ from raftudp.store.slices import (
     MachineSlice,
     PartsSlice,
     RecordsSlice,
+    RevisionsSlice,
     SessionsSlice,
+    SharedLeasesSlice,
     Slice,
 )
 
@@ -68,7 +81,12 @@ FORMAT_VERSION: Final = 1
 not support the level rejects the snapshot.
 """
 _HEAD, _SESSIONS, _KEYS, _PARTS, _END, _LEASES, _MACHINE, _CALL_RESULTS = range(8)
-_ORDER = (_HEAD, _SESSIONS, _MACHINE, _CALL_RESULTS, _KEYS, _LEASES, _PARTS, _END)
+_SHARED_LEASES, _REVISIONS = 8, 9
+_ORDER = (
+    *(_HEAD, _SESSIONS, _MACHINE, _CALL_RESULTS, _KEYS),
+    *(_LEASES, _SHARED_LEASES, _REVISIONS, _PARTS, _END),
+)
+_LEVELS = {_LEASES: LEASES, _SHARED_LEASES: KEYSPACE, _REVISIONS: KEYSPACE}
 _PLACES = {kind: place for place, kind in enumerate(_ORDER)}
 _LENGTH_BYTES = 4
 _OUTCOMES_COUNT = len(Outcome)
@@ -97,6 +115,10 @@ class SnapshotEncoder:
                 return self._record((_KEYS, *content))
             case LeasesSlice():
                 return self._record((_LEASES, *content))
+            case SharedLeasesSlice():
+                return self._record((_SHARED_LEASES, *content))
+            case RevisionsSlice():
+                return self._record((_REVISIONS, *content))
             case PartsSlice():
                 return self._record((_PARTS, *content))
             case MachineSlice():
@@ -135,7 +157,8 @@ class SnapshotDecoder:
         self._last_key: bytes | None = None
         self._last_call = 0
         """The log index of the latest result of a command for a user's own state machine."""
-        self._last_leased: bytes | None = None
+        self._last_leased: dict[int, bytes] = {}
+        """By the kind of record."""
         self._revisions_end = b""
         """The lowest invalid revision, as bytes: one above the snapshot's index."""
 
@@ -163,7 +186,7 @@ class SnapshotDecoder:
     def _decode_record(self, record: object) -> Slice | None:
         if type(record) is not tuple or not record:
             raise DecodeError("invalid record in the snapshot")
-        kind = integer(record[0], _CALL_RESULTS)
+        kind = integer(record[0], _REVISIONS)
         fields = record[1:]
         if self.head is None:
             if kind != _HEAD:
@@ -174,30 +197,55 @@ class SnapshotDecoder:
         if (
             _PLACES[kind] < _PLACES[self._kind]
             or kind == _HEAD
-            or self._kind == kind == _PARTS
-            or (kind == _LEASES and self.head.level < LEASES)
+            or (self._kind == kind and kind in (_PARTS, _REVISIONS))
+            or self.head.level < _LEVELS.get(kind, 0)
         ):
             raise DecodeError("the snapshot's records are in the wrong order")
         if kind == _END and self._kind != _PARTS:
             raise DecodeError("the snapshot is incomplete: it has no record of parts")
+        if kind == _PARTS and self.head.level >= KEYSPACE and self._kind != _REVISIONS:
+            raise DecodeError("the snapshot is incomplete: it has no record of revisions")
         self._kind = kind
+        return self._slice_from(kind, fields, self.head)
+
+    def _slice_from(
+        self, kind: int, fields: tuple[object, ...], head: SnapshotHead
+    ) -> Slice | None:
         if kind == _SESSIONS:
-            return self._sessions_from(fields, self.head.index)
+            return self._sessions_from(fields, head.index)
         if kind == _KEYS:
-            return self._keys_from(fields)
-        if kind == _LEASES:
-            return self._leases_from(fields, self.head.index)
+            return self._keys_from(fields, head)
+        if kind in _LEVELS:
+            return self._times_from(kind, fields, head)
         if kind == _PARTS:
             return _parts_from(fields)
         if kind == _MACHINE:
             return _machine_from(fields)
         if kind == _CALL_RESULTS:
-            return self._call_results_from(fields, self.head.index)
+            return self._call_results_from(fields, head.index)
         (digest,) = array(fields, 1)
         if digest != self._digest.digest():
             raise DecodeError("the snapshot is damaged: its SHA-256 does not match")
         self.is_complete = True
         return None
+
+    def _times_from(self, kind: int, fields: tuple[object, ...], head: SnapshotHead) -> Slice:
+        """Leases of both kinds, or the revisions."""
+        if kind == _LEASES:
+            latest_token, *leases = array(fields, 3)
+            return LeasesSlice(
+                integer(latest_token), *self._leases_from(leases, head.index, LEASE_MS_MAXIMUM)
+            )
+        if kind == _SHARED_LEASES:
+            names, records = self._leases_from(
+                array(fields, 2), head.index, SHARED_LEASE_MS_MAXIMUM
+            )
+            if any(len(name) != LEASE_ID_BYTES for name in names):
+                raise DecodeError("not the ID of a lease")
+            return SharedLeasesSlice(names, records)
+        revisions, changed_at = array(fields, 2)
+        numbers = map(integer, array(revisions, len(Revisions._fields)))
+        return RevisionsSlice(Revisions(*numbers), integer(changed_at, head.index))
 
     def _sessions_from(self, fields: tuple[object, ...], index: int) -> SessionsSlice:
         sessions = tuple([_session_from(session, index) for session in fields])
@@ -224,7 +272,7 @@ class SnapshotDecoder:
             self._last_call = revision
         return taken
 
-    def _keys_from(self, fields: tuple[object, ...]) -> RecordsSlice:
+    def _keys_from(self, fields: tuple[object, ...], head: SnapshotHead) -> RecordsSlice:
         keys, records = array(fields, 2)
         array_up_to(records, len(array_up_to(keys, SNAPSHOT_RECORD_BYTES_MAXIMUM)))
         if len(keys) != len(records):
@@ -235,8 +283,13 @@ class SnapshotDecoder:
             if not (
                 type(key) is type(record) is bytes
                 and len(key) <= KEY_BYTES_MAXIMUM
-                and REVISION_BYTES <= len(record) <= record_bytes_maximum
-                and _FIRST_REVISION <= record < end
+                and (
+                    (
+                        REVISION_BYTES <= len(record) <= record_bytes_maximum
+                        and _FIRST_REVISION <= record < end
+                    )
+                    or _is_long_record(record, head)
+                )
                 and (last is None or last < key)
             ):
                 raise DecodeError("a key or record is invalid or out of order")
@@ -244,19 +297,31 @@ class SnapshotDecoder:
         self._last_key = last
         return RecordsSlice(keys, records)
 
-    def _leases_from(self, fields: tuple[object, ...], index: int) -> LeasesSlice:
-        latest_token, keys, records = array(fields, 3)
-        keys = each(key_from, keys, SNAPSHOT_RECORD_BYTES_MAXIMUM)
-        records = each(_lease_record, records, len(keys))
+    def _leases_from(
+        self, fields: Sequence[object], index: int, ttl_ms_maximum: int
+    ) -> tuple[Sequence[bytes], Sequence[bytes]]:
+        keys = each(key_from, fields[0], SNAPSHOT_RECORD_BYTES_MAXIMUM)
+        records = each(_lease_record, fields[1], len(keys))
+        last = self._last_leased.get(self._kind)
         if len(keys) != len(records) or any(a >= b for a, b in pairwise(keys)):
             raise DecodeError("the times to live are invalid or out of order")
-        if keys and self._last_leased is not None and keys[0] <= self._last_leased:
+        if keys and last is not None and keys[0] <= last:
             raise DecodeError("the times to live are out of order")
         for record in records:
             integer(int.from_bytes(record[:REVISION_BYTES]), index, minimum=1)
-            integer(int.from_bytes(record[REVISION_BYTES:]), LEASE_MS_MAXIMUM, LEASE_MS_MINIMUM)
-        self._last_leased = keys[-1] if keys else self._last_leased
-        return LeasesSlice(integer(latest_token), keys, records)
+            integer(int.from_bytes(record[REVISION_BYTES:]), ttl_ms_maximum, LEASE_MS_MINIMUM)
+        if keys:
+            self._last_leased[self._kind] = keys[-1]
+        return keys, records
+
+
+def _is_long_record(record: bytes, head: SnapshotHead) -> bool:
+    return (
+        head.level >= KEYSPACE
+        and 0 <= len(record) - LONG_HEAD_BYTES <= VALUE_BYTES_MAXIMUM
+        and LONG_FLAG <= record[0] < 2 * LONG_FLAG
+        and 1 <= index_of(record) <= head.index
+    )
 
 
 def _head_from(fields: tuple[object, ...]) -> SnapshotHead:

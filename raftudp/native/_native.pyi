@@ -60,9 +60,8 @@ class PutApplier:
     def apply(
         self,
         sessions: object,
-        records: object,
-        history: object,
-        leases: object,
+        store: object,
+        offset: int,
         outstanding_maximum: int,
         results_maximum: int,
         entries: list[Any],

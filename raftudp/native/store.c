@@ -8,21 +8,26 @@ enum {
     CLIENT_BYTES = 16,
     HEAD_BYTES = CLIENT_BYTES + 3 * 8 + 1 + 2, /* of a command; see encoding/records.py */
     PUT_CODE = 1,
+    PLAIN_ASSIGN_CODE = 12,
     KEY_BYTES_MAXIMUM = 1024, /* as in limits.py */
     RECORD_BYTES = 8192,      /* larger records end a block of the history */
     REVISION_BYTES = 8,
+    LONG_FLAG = 0x40,         /* of a long record; see store/key_records.py */
+    MODIFIED_AT = 8, CREATED_AT = 16, VERSION_AT = 24, LEASE_AT = 32, LONG_HEAD_BYTES = 40,
     OUTCOME_BITS = 3          /* below the revision of a result; 0 is Outcome.DONE */
 };
 
 enum attribute {
     BY_CLIENT, MOVE_SESSION_TO_END, RESULTS_COUNT, OPENED_AT, FIRST_INCOMPLETE, RESULTS,
     LOWER_BOUNDS, BLOCKS, SIZE_BYTES, COUNT_NEW_KEY,
-    KEYS, RECORDS, BLOCK_CHANGES, COMPLETE_BLOCK, ATTRIBUTE_COUNT
+    KEYS, RECORDS, BLOCK_CHANGES, COMPLETE_BLOCK,
+    PREVIOUS, HISTORY, LEASES, LONG_HEADS_BYTES, ATTRIBUTE_COUNT
 };
 static const char *const ATTRIBUTES[ATTRIBUTE_COUNT] = {
     "by_client", "move_to_end", "results_count", "opened_at", "first_incomplete", "results",
     "lower_bounds", "blocks", "size_bytes", "count_new_key",
     "keys", "records", "block_changes", "complete_block",
+    "previous", "history", "leases", "long_heads_bytes",
 };
 
 typedef struct {
@@ -30,14 +35,17 @@ typedef struct {
     PyObject *names[ATTRIBUTE_COUNT];
 } PutApplier;
 
-/* What the writes of one call have in common. All references are owned. */
+/* What the writes of one call have in common. References are owned. */
 typedef struct {
     PyObject **names;
-    PyObject *sessions, *records, *history;
-    PyObject *by_client, *lower_bounds, *blocks, *changed_keys, *changed_records;
+    PyObject *sessions, *key_value_store; /* borrowed */
+    PyObject *records, *history;
+    PyObject *by_client, *lower_bounds, *blocks, *changed_keys, *changed_records, *previous_records;
     PyObject *leases, *leased_bounds, *leased_blocks; /* the keys that have a time to live */
     uint64_t block_changes, results_count, outstanding_maximum, results_maximum;
     int64_t grown_bytes; /* how much larger the records became by new values of old keys */
+    int64_t grown_heads_bytes; /* the same for their heads, also of new keys */
+    long long offset;    /* from a log index to its revision; -1 if versions are not counted */
 } Store;
 
 /* A command, which refers to the bytes of its entry. */
@@ -45,7 +53,15 @@ typedef struct {
     const char *client_id, *key, *value;
     uint64_t opened_at, sequence, first_incomplete;
     Py_ssize_t key_bytes, value_bytes;
+    int code;
 } Put;
+
+/* The key of a write in the store. */
+typedef struct {
+    Py_ssize_t position;      /* of its block */
+    PyObject *block;          /* borrowed */
+    PyObject *key, *before;   /* owned; `before` is its record, or NULL if it is absent */
+} Target;
 
 enum applied { FAILED = -1, NOT_ORDINARY = 0, APPLIED = 1 };
 
@@ -93,7 +109,9 @@ static int read_put(PyObject *data, Put *put)
     put->key_bytes = (Py_ssize_t)read_big_endian(numbers + 25, 2);
     put->value = put->key + put->key_bytes;
     put->value_bytes = PyBytes_Size(data) - HEAD_BYTES - put->key_bytes;
-    return numbers[24] == PUT_CODE && put->opened_at <= INT64_MAX && put->sequence <= INT64_MAX
+    put->code = numbers[24];
+    return (put->code == PUT_CODE || put->code == PLAIN_ASSIGN_CODE)
+        && put->opened_at <= INT64_MAX && put->sequence <= INT64_MAX
         && put->sequence > 0 && put->first_incomplete <= put->sequence
         && put->key_bytes <= KEY_BYTES_MAXIMUM
         && put->value_bytes >= 0 && put->value_bytes <= RECORD_BYTES - REVISION_BYTES;
@@ -197,15 +215,54 @@ static int has_lease(const Store *store, const Put *put)
     return is_there;
 }
 
-/* Return the record of a write: the revision, then the value. */
-static PyObject *record_of(const Put *put, uint64_t index)
+/* Find the key of a write. Its present record must be small, and have no shared lease. */
+static enum applied find_target(const Store *store, const Put *put, Target *target)
 {
-    PyObject *record = PyBytes_FromStringAndSize(NULL, REVISION_BYTES + put->value_bytes);
-    if (record != NULL) {
-        char *data = PyBytes_AsString(record);
-        write_big_endian((unsigned char *)data, index, REVISION_BYTES);
-        memcpy(data + REVISION_BYTES, put->value, (size_t)put->value_bytes);
+    target->position = position_of(store->lower_bounds, put);
+    /* PyList_GetItem sets IndexError, also for -1 */
+    target->block = PyErr_Occurred() ? NULL : PyList_GetItem(store->blocks, target->position);
+    if (target->block == NULL
+        || (target->key = PyBytes_FromStringAndSize(put->key, put->key_bytes)) == NULL)
+        return FAILED;
+    target->before = Py_XNewRef(PyDict_GetItemWithError(target->block, target->key));
+    if (target->before == NULL)
+        return PyErr_Occurred() ? FAILED : APPLIED;
+    Py_ssize_t size = PyBytes_Size(target->before);
+    if (size < REVISION_BYTES || size > RECORD_BYTES)
+        return size < 0 ? FAILED : NOT_ORDINARY;
+    const unsigned char *data = (const unsigned char *)PyBytes_AsString(target->before);
+    if (data[0] & LONG_FLAG && (size < LONG_HEAD_BYTES || read_big_endian(data + LEASE_AT, 8)))
+        return NOT_ORDINARY;
+    return APPLIED;
+}
+
+/* Return the record of a write, as `KeyValueStore.put` makes it. */
+static PyObject *record_of(Store *store, const Put *put, PyObject *before, uint64_t index)
+{
+    int is_long = store->offset > 0 || (store->offset == 0 && before != NULL);
+    Py_ssize_t head_bytes = is_long ? LONG_HEAD_BYTES : REVISION_BYTES;
+    PyObject *record = PyBytes_FromStringAndSize(NULL, head_bytes + put->value_bytes);
+    if (record == NULL)
+        return NULL;
+    unsigned char *data = (unsigned char *)PyBytes_AsString(record);
+    write_big_endian(data, index, REVISION_BYTES);
+    memcpy(data + head_bytes, put->value, (size_t)put->value_bytes);
+    if (!is_long)
+        return record;
+    uint64_t revision = index + (uint64_t)store->offset, created = revision, version = 0;
+    const unsigned char *old = before ? (const unsigned char *)PyBytes_AsString(before) : NULL;
+    int was_long = old != NULL && old[0] & LONG_FLAG;
+    if (old != NULL) {
+        created = read_big_endian(was_long ? old + CREATED_AT : old, 8);
+        version = was_long ? read_big_endian(old + VERSION_AT, 8) : 1;
     }
+    if (!was_long)
+        store->grown_heads_bytes += LONG_HEAD_BYTES - REVISION_BYTES;
+    data[0] |= LONG_FLAG;
+    write_big_endian(data + MODIFIED_AT, revision, 8);
+    write_big_endian(data + CREATED_AT, created, 8);
+    write_big_endian(data + VERSION_AT, version + 1, 8);
+    write_big_endian(data + LEASE_AT, 0, 8);
     return record;
 }
 
@@ -214,9 +271,12 @@ static int take_lists(Store *store)
 {
     Py_XDECREF(store->changed_keys);
     Py_XDECREF(store->changed_records);
+    Py_XDECREF(store->previous_records);
+    store->previous_records = PyObject_GetAttr(store->history, store->names[PREVIOUS]);
     store->changed_keys = PyObject_GetAttr(store->history, store->names[KEYS]);
     store->changed_records = PyObject_GetAttr(store->history, store->names[RECORDS]);
-    return store->changed_keys != NULL && store->changed_records != NULL;
+    return store->changed_keys != NULL && store->changed_records != NULL
+        && store->previous_records != NULL;
 }
 
 static int count_new_key(Store *store, Py_ssize_t position, Py_ssize_t size_bytes)
@@ -230,28 +290,20 @@ static int count_new_key(Store *store, Py_ssize_t position, Py_ssize_t size_byte
 }
 
 /* Give the key its new value, and add the change to the history. Returns 0 with an exception. */
-static int store_value(Store *store, const Put *put, uint64_t index)
+static int store_value(Store *store, const Put *put, const Target *target, uint64_t index)
 {
-    Py_ssize_t position = position_of(store->lower_bounds, put);
-    PyObject *block = PyErr_Occurred() ? NULL : PyList_GetItem(store->blocks, position);
-    if (block == NULL)
-        return 0; /* PyList_GetItem sets IndexError, also for -1 */
-    PyObject *key = PyBytes_FromStringAndSize(put->key, put->key_bytes);
-    PyObject *record = record_of(put, index);
-    int is_done = 0;
-    if (key != NULL && record != NULL) {
-        PyObject *before = PyDict_GetItemWithError(block, key);
-        Py_ssize_t before_bytes = before == NULL ? -1 : PyBytes_Size(before);
-        Py_ssize_t record_bytes = REVISION_BYTES + put->value_bytes;
-        is_done = !PyErr_Occurred() && PyDict_SetItem(block, key, record) == 0
-            && PyList_Append(store->changed_keys, key) == 0
-            && PyList_Append(store->changed_records, record) == 0;
-        if (is_done && before_bytes >= 0)
-            store->grown_bytes += record_bytes - before_bytes;
-        else if (is_done)
-            is_done = count_new_key(store, position, put->key_bytes + record_bytes);
-    }
-    Py_XDECREF(key);
+    PyObject *before = target->before, *key = target->key;
+    PyObject *previous = before ? Py_NewRef(before) : PyBytes_FromStringAndSize("", 0);
+    PyObject *record = previous == NULL ? NULL : record_of(store, put, before, index);
+    int is_done = record != NULL && PyDict_SetItem(target->block, key, record) == 0
+        && PyList_Append(store->changed_keys, key) == 0
+        && PyList_Append(store->changed_records, record) == 0
+        && PyList_Append(store->previous_records, previous) == 0;
+    if (is_done && before != NULL)
+        store->grown_bytes += PyBytes_Size(record) - PyBytes_Size(before);
+    else if (is_done)
+        is_done = count_new_key(store, target->position, put->key_bytes + PyBytes_Size(record));
+    Py_XDECREF(previous);
     Py_XDECREF(record);
     if (is_done && (uint64_t)PyList_Size(store->changed_keys) >= store->block_changes)
         is_done = call(store->history, store->names[COMPLETE_BLOCK], NULL, NULL) && take_lists(store);
@@ -265,7 +317,8 @@ static enum applied apply_entry(Store *store, PyObject *entry, PyObject *kind, u
 {
     Put put;
     if (!PyTuple_Check(entry) || PyTuple_Size(entry) != 3 || PyTuple_GetItem(entry, 1) != kind
-        || !read_put(PyTuple_GetItem(entry, 2), &put))
+        || !read_put(PyTuple_GetItem(entry, 2), &put)
+        || (put.code == PLAIN_ASSIGN_CODE && store->offset < 0))
         return NOT_ORDINARY;
     int is_leased = has_lease(store, &put);
     if (is_leased)
@@ -275,9 +328,12 @@ static enum applied apply_entry(Store *store, PyObject *entry, PyObject *kind, u
         return FAILED;
     PyObject *session = Py_XNewRef(PyDict_GetItemWithError(store->by_client, client_id));
     enum applied result = PyErr_Occurred() ? FAILED : NOT_ORDINARY;
+    Target target = {0};
     if (session != NULL)
+        result = find_target(store, &put, &target);
+    if (result == APPLIED)
         result = record_result(store, session, client_id, &put, index);
-    if (result == APPLIED && !store_value(store, &put, index))
+    if (result == APPLIED && !store_value(store, &put, &target, index))
         result = FAILED;
     if (result == APPLIED && PyList_Check(applied)) {
         PyObject *key = key_of(&put);
@@ -285,6 +341,8 @@ static enum applied apply_entry(Store *store, PyObject *entry, PyObject *kind, u
             result = FAILED;
         Py_XDECREF(key);
     }
+    Py_XDECREF(target.key);
+    Py_XDECREF(target.before);
     Py_XDECREF(session);
     Py_DECREF(client_id);
     return result;
@@ -294,6 +352,13 @@ static enum applied apply_entry(Store *store, PyObject *entry, PyObject *kind, u
 
 static int open_store(Store *store)
 {
+    PyObject *leases = PyObject_GetAttr(store->key_value_store, store->names[LEASES]);
+    store->leases = leases == NULL ? NULL : PyObject_GetAttr(leases, store->names[RECORDS]);
+    Py_XDECREF(leases);
+    if (store->leases == NULL
+        || !(store->records = PyObject_GetAttr(store->key_value_store, store->names[RECORDS]))
+        || !(store->history = PyObject_GetAttr(store->key_value_store, store->names[HISTORY])))
+        return 0;
     store->by_client = PyObject_GetAttr(store->sessions, store->names[BY_CLIENT]);
     store->lower_bounds = PyObject_GetAttr(store->records, store->names[LOWER_BOUNDS]);
     store->blocks = PyObject_GetAttr(store->records, store->names[BLOCKS]);
@@ -314,20 +379,29 @@ static int open_store(Store *store)
     return 1;
 }
 
+static int add_to(PyObject *object, PyObject *name, int64_t summand)
+{
+    uint64_t number;
+    return summand == 0
+        || (get_number(object, name, &number)
+            && set_attribute(object, name, PyLong_FromLongLong((int64_t)number + summand)));
+}
+
 /* Write back what was counted here. */
 static int close_store(Store *store)
 {
-    uint64_t size_bytes;
-    int is_done = set_attribute(store->sessions, store->names[RESULTS_COUNT],
-                                PyLong_FromUnsignedLongLong(store->results_count))
-        && get_number(store->records, store->names[SIZE_BYTES], &size_bytes)
-        && set_attribute(store->records, store->names[SIZE_BYTES],
-                         PyLong_FromLongLong((int64_t)size_bytes + store->grown_bytes));
-    return is_done;
+    return set_attribute(store->sessions, store->names[RESULTS_COUNT],
+                         PyLong_FromUnsignedLongLong(store->results_count))
+        && add_to(store->records, store->names[SIZE_BYTES], store->grown_bytes)
+        && add_to(store->key_value_store, store->names[LONG_HEADS_BYTES], store->grown_heads_bytes);
 }
 
 static void release_store(Store *store)
 {
+    Py_XDECREF(store->records);
+    Py_XDECREF(store->history);
+    Py_XDECREF(store->leases);
+    Py_XDECREF(store->previous_records);
     Py_XDECREF(store->by_client);
     Py_XDECREF(store->lower_bounds);
     Py_XDECREF(store->blocks);
@@ -337,7 +411,7 @@ static void release_store(Store *store)
     Py_XDECREF(store->changed_records);
 }
 
-/* apply(sessions, records, history, leases, outstanding_maximum, results_maximum, entries, position,
+/* apply(sessions, store, offset, outstanding_maximum, results_maximum, entries, position,
    kind, index, applied) -> how many entries from `position` on were applied. The next one is not an
    ordinary write. After an exception the store must not be used again. */
 static PyObject *applier_apply(PyObject *self, PyObject *arguments)
@@ -346,8 +420,8 @@ static PyObject *applier_apply(PyObject *self, PyObject *arguments)
     PyObject *entries, *kind, *applied;
     unsigned long long outstanding_maximum, results_maximum, index;
     Py_ssize_t position, count = 0;
-    if (!PyArg_ParseTuple(arguments, "OOOOKKO!nOKO", &store.sessions, &store.records,
-                          &store.history, &store.leases, &outstanding_maximum, &results_maximum, &PyList_Type,
+    if (!PyArg_ParseTuple(arguments, "OOLKKO!nOKO", &store.sessions, &store.key_value_store,
+                          &store.offset, &outstanding_maximum, &results_maximum, &PyList_Type,
                           &entries, &position, &kind, &index, &applied))
         return NULL;
     if (position < 0) {
@@ -373,7 +447,7 @@ static PyObject *applier_apply(PyObject *self, PyObject *arguments)
 static PyObject *applier_key_of(PyObject *Py_UNUSED(self), PyObject *data)
 {
     Put put;
-    return read_put(data, &put) ? key_of(&put) : Py_NewRef(Py_None);
+    return read_put(data, &put) && put.code == PUT_CODE ? key_of(&put) : Py_NewRef(Py_None);
 }
 
 /* ---- the type */

@@ -11,7 +11,9 @@ from raftudp.limits import KEY_BYTES_MAXIMUM, SYSTEM_PREFIX
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.store import commands
+from raftudp.store import keyspace_commands as keyspace
 from raftudp.store.commands import Item, Operation
+from raftudp.store.key_intervals import deletable_intervals
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire import client_messages as messages
 from raftudp.wire.client_messages import RefusalReason, Request, StatusAnswer
@@ -86,6 +88,8 @@ def _may_ask(request: Request) -> bool:
             return is_visible(key)
         case messages.Hello() | messages.Status() | messages.Ask() | messages.ChallengeRequest():
             return True
+        case _ if isinstance(request, messages.KeyspaceRead | messages.EventsRequest):
+            return True  # the store hides the keys of raftudp from these
         case messages.Admin(action=messages.RaiseLevel() | messages.StartMachine()):
             return True  # the first lock, transaction or call of a cluster needs these
         case _:
@@ -100,12 +104,26 @@ def _may_run(operation: Operation) -> bool:
             | commands.CompareAndSet()
             | commands.PutLeased()
             | commands.RenewLease()
+            | keyspace.PlainAssign()
         ):
             return _may_change(operation.key)
         case commands.Transaction(expected, puts, deletes):
             changed = (*(key for key, _ in puts), *deletes)
             return all(is_visible(key) for key, _ in expected) and all(map(_may_change, changed))
-        case commands.OpenSession() | commands.Call():
+        case keyspace.DeletePrefix(prefix):
+            has_lock = any(
+                start <= _RESTORE_LOCK < end for start, end in deletable_intervals(prefix)
+            )
+            return is_visible(prefix) and not has_lock
+        case (
+            commands.OpenSession()
+            | commands.Call()
+            | keyspace.Branches()
+            | keyspace.GrantLease()
+            | keyspace.KeepLease()
+            | keyspace.RevokeLease()
+            | keyspace.Compact()
+        ):
             return True
         case _:
             return False

@@ -155,7 +155,7 @@ class LockQueues:
         history = self._state_machine.history
         if since == self._searched:
             return []
-        if since < history.begins_after:
+        if not history.knows_keys_after(since):
             return list(self._queues)
         return [key for key in history.keys_after(since) if key in self._queues]
 

@@ -20,6 +20,7 @@ from raftudp.consensus.state import NEVER
 from raftudp.limits import PENDING_READS_MAXIMUM
 from raftudp.replica.application_rights import visible_page
 from raftudp.replica.backup_requests import Backups
+from raftudp.replica.keyspace_requests import KeyspaceRequests
 from raftudp.replica.lease_expiry import LeaseExpiry
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher
@@ -33,15 +34,20 @@ from raftudp.wire.client_messages import (
     BackupBlock,
     GetRequest,
     GetResult,
+    KeyspaceRead,
+    LeaseRequest,
+    LeasesRequest,
     LifetimeAnswer,
     LifetimeRequest,
     List,
     ListAnswer,
+    RangeRequest,
     Read,
     RefusalReason,
+    TxnRequest,
 )
 
-ReadItem: TypeAlias = GetRequest | List | Ask | LifetimeRequest | Backup
+ReadItem: TypeAlias = GetRequest | List | Ask | LifetimeRequest | Backup | KeyspaceRead
 """What is answered from the store at a read index. Of a backup, this is its start."""
 
 
@@ -65,7 +71,10 @@ class Reads:
         reports: list[RequestReport],
         backups: Backups,
         lease_expiry: LeaseExpiry,
+        *,
+        keyspace: KeyspaceRequests,
     ) -> None:
+        self._keyspace = keyspace
         self._state_machine = state_machine
         self._backups = backups
         self._has_saved_backup = False
@@ -87,7 +96,11 @@ class Reads:
         return self._pending
 
     def receive(
-        self, origin: Origin, request: Read | List | Ask, is_empty: bool, now_us: int
+        self,
+        origin: Origin,
+        request: Read | List | Ask | RangeRequest | TxnRequest,
+        is_empty: bool,
+        now_us: int,
     ) -> None:
         """Handle reads. Stale ones are answered now, except by an empty replica, which has no
         data.
@@ -101,8 +114,10 @@ class Reads:
             else:
                 self._gather(origin, one, now_us)
 
-    def receive_lifetime(self, origin: Origin, request: LifetimeRequest, now_us: int) -> None:
-        """A client asks how long a key lives. Only the leader knows it."""
+    def receive_lifetime(
+        self, origin: Origin, request: LifetimeRequest | LeaseRequest | LeasesRequest, now_us: int
+    ) -> None:
+        """A client asks how long a key or a lease lives. Only the leader knows it."""
         self._gather(origin, request, now_us)
 
     def receive_backup(self, origin: Origin, request: Backup, now_us: int) -> None:
@@ -138,7 +153,7 @@ class Reads:
     def refuse_all(
         self,
         origin: Origin,
-        request: Read | List | Ask | LifetimeRequest | Backup,
+        request: Read | List | Ask | LifetimeRequest | Backup | KeyspaceRead,
         reason: RefusalReason,
     ) -> None:
         """Refuse a request as a whole."""
@@ -211,6 +226,12 @@ class Reads:
             self._begin_backup(origin, one, now_us)
             return
         self.served += 1
+        if isinstance(one, KeyspaceRead):
+            if self._keyspace.must_wait_to_read():
+                self._responses.add_refused(origin, RefusalReason.NOT_READY, one.request)
+            else:
+                self._responses.add(origin, self._keyspace.answer(one, now_us))
+            return
         if isinstance(one, List):
             if origin.is_application:
                 items, more = visible_page(self._state_machine, one)
@@ -220,6 +241,8 @@ class Reads:
             return
         if isinstance(one, LifetimeRequest):
             left_us = self._lease_expiry.left_us(one.key, now_us)
+            if left_us is None:
+                left_us = self._keyspace.left_us(one.key, now_us)
             self._responses.add(origin, LifetimeAnswer(one.request, left_us))
             return
         if isinstance(one, Ask):

@@ -221,6 +221,8 @@ class Replica:
             inputs += self.service.receive(requests, now_us)
         if now_us >= self.service.lease_expiry.next_deadline_us:
             inputs += self.service.lease_expiry.core_inputs(now_us)
+        if now_us >= self.service.shared_expiry.next_deadline_us:
+            inputs += self.service.shared_expiry.core_inputs(now_us)
         if now_us >= self.service.reads.next_deadline_us:
             inputs.append(self.service.reads.start_round(now_us))
         self._run(inputs)
@@ -254,7 +256,7 @@ class Replica:
 
     def next_deadline(self) -> int:
         """When `handle` must be called at the latest, in microseconds of the same clock."""
-        if self._snapshots.is_pending:
+        if self._snapshots.is_pending or self._state_machine.store.needs_clean_up:
             return self._now_us
         service = self.service
         return min(
@@ -263,6 +265,7 @@ class Replica:
             service.watches.next_deadline_us,
             service.lock_queues.next_deadline_us,
             service.lease_expiry.next_deadline_us,
+            service.shared_expiry.next_deadline_us,
             NEVER if self._pacing is None else self._pacing.next_deadline_us,
         )
 
@@ -284,8 +287,13 @@ class Replica:
                 self.service.is_total_loss = self.state(self._now_us) == "total-loss"
             elif self.service.is_total_loss:
                 self.service.is_total_loss = False  # another cluster was created
-        if self._state_machine.leases.has_renewed:
+        store = self._state_machine.store
+        if store.leases.has_renewed:
             self.service.lease_expiry.note_renewals(self._now_us)
+        if store.shared_leases.times.has_renewed:
+            self.service.shared_expiry.note_renewals(self._now_us)
+        if store.needs_clean_up:
+            store.clean_up()
         if self.service.watches.is_active:
             self.service.answer_watches(self._now_us, is_stopped=bool(self.machine_stopped_at))
         if self.service.lock_queues.is_active:

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import Final, assert_never
+from typing import Final, TypeAlias, assert_never
 
 from raftudp.consensus.inputs import Input
 from raftudp.consensus.outputs import Proposal, ReadGrant, ServerStatus
@@ -18,6 +18,7 @@ from raftudp.replica.application_rights import ApplicationRights, visible_status
 from raftudp.replica.backup_requests import Backups
 from raftudp.replica.data_limit import DataLimit
 from raftudp.replica.digest_requests import Digests
+from raftudp.replica.keyspace_requests import KeyspaceRequests
 from raftudp.replica.large_messages import LargeMessages
 from raftudp.replica.lease_expiry import LeaseExpiry
 from raftudp.replica.lock_queues import LockQueues
@@ -28,6 +29,7 @@ from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.replica.watch_requests import Watches
 from raftudp.replica.write_requests import PROPOSAL, WriteRequests
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.wire import client_messages as wire
 from raftudp.wire.client_messages import (
     WAITS_FOR_LOCK,
     AddressRequest,
@@ -64,7 +66,31 @@ from raftudp.wire.client_messages import (
 from raftudp.wire.codec import decode_request, encode_answer
 
 NOBODY: Final = LeaderHint("", "")
-LARGE: Final = (ListAnswer, StatusAnswer, BackupBlock, HistoryAnswer, Called, AskAnswer)
+LARGE: Final = (
+    ListAnswer,
+    StatusAnswer,
+    BackupBlock,
+    HistoryAnswer,
+    Called,
+    AskAnswer,
+    wire.RangeAnswer,
+    wire.TxnAnswer,
+    wire.LeaseAnswer,
+    wire.LeasesAnswer,
+    wire.EventsAnswer,
+)
+_OnStore: TypeAlias = (
+    Write
+    | Read
+    | List
+    | Ask
+    | LifetimeRequest
+    | Backup
+    | WatchRequest
+    | wire.KeyspaceRead
+    | wire.EventsRequest
+)
+"""Requests that must name the replica's cluster and recovery epoch."""
 
 
 class ClientService:
@@ -104,6 +130,8 @@ class ClientService:
         self.reports: list[RequestReport] = []
         """Failed and slow requests, for the log. The caller empties the list."""
         self.lock_queues = LockQueues(state_machine, self._responses)
+        self._keyspace = KeyspaceRequests(state_machine, time_of_day_us)
+        self._note_epoch()
         self.writes = WriteRequests(
             process,
             state_machine,
@@ -111,10 +139,19 @@ class ClientService:
             self.reports,
             data_limit,
             lock_queues=self.lock_queues,
+            keyspace=self._keyspace,
             time_of_day_us=time_of_day_us,
         )
         self.lease_expiry = LeaseExpiry(state_machine)
-        self.reads = Reads(state_machine, self._responses, self.reports, backups, self.lease_expiry)
+        self.shared_expiry = self._keyspace.expiry
+        self.reads = Reads(
+            state_machine,
+            self._responses,
+            self.reports,
+            backups,
+            self.lease_expiry,
+            keyspace=self._keyspace,
+        )
         self.watches = Watches(state_machine, self._responses)
         self.administration = Administration(
             random_bytes, state_machine, self._responses, self.reports
@@ -165,6 +202,8 @@ class ClientService:
             except DecodeError:
                 self.refusals["malformed"] += 1
         inputs += self.writes.core_inputs()
+        if self._keyspace.is_advance_wanted and self._status.role is Role.LEADER:
+            inputs += self._keyspace.core_inputs(now_us)
         if self._machine_comparison.is_wanted:
             inputs += self._machine_comparison.core_inputs(now_us)
         return inputs
@@ -173,17 +212,17 @@ class ClientService:
         self, origin: Origin, request: Request, cluster: Cluster | None, now_us: int
     ) -> Sequence[Input]:
         match request:
-            case (
-                Write() | Read() | List() | Ask() | LifetimeRequest() | Backup() | WatchRequest()
-            ) if (reason := self._refusal_of(request, cluster)) is not None:
+            case _ if isinstance(request, _OnStore) and (
+                reason := self._refusal_of(request, cluster)
+            ):
                 self._refuse(origin, request, reason)
-            case WatchRequest():
+            case WatchRequest() | wire.EventsRequest():
                 self._watch(origin, request, now_us)
             case Write():
                 self.writes.receive(origin, request, now_us)
-            case Read() | List() | Ask():
+            case Read() | List() | Ask() | wire.RangeRequest() | wire.TxnRequest():
                 self.reads.receive(origin, request, self._status.role is Role.EMPTY, now_us)
-            case LifetimeRequest():
+            case LifetimeRequest() | wire.LeaseRequest() | wire.LeasesRequest():
                 self.reads.receive_lifetime(origin, request, now_us)
             case Backup():
                 self.reads.receive_backup(origin, request, now_us)
@@ -211,10 +250,16 @@ class ClientService:
                 assert_never(request)
         return ()
 
-    def _watch(self, origin: Origin, request: WatchRequest, now_us: int) -> None:
+    def _watch(
+        self, origin: Origin, request: WatchRequest | wire.EventsRequest, now_us: int
+    ) -> None:
         """Let a client wait for changes, or for its turn to get a lock."""
         waits_for_lock = request.request >= WAITS_FOR_LOCK and self._status.role is Role.LEADER
-        if waits_for_lock and self.lock_queues.has_queue(request.prefix, now_us):
+        if (
+            waits_for_lock
+            and isinstance(request, WatchRequest)
+            and self.lock_queues.has_queue(request.prefix, now_us)
+        ):
             self.lock_queues.receive(origin, request, now_us)
         else:
             self.watches.receive(origin, request, now_us)
@@ -245,7 +290,7 @@ class ClientService:
 
     def _refusal_of(
         self,
-        request: Write | Read | List | Ask | LifetimeRequest | Backup | WatchRequest,
+        request: _OnStore,
         cluster: Cluster | None,
     ) -> RefusalReason | None:
         """Why a request is refused as a whole; None if it is not.
@@ -258,20 +303,22 @@ class ClientService:
             return RefusalReason.OTHER_EPOCH
         if self._loss is RefusalReason.TOTAL_LOSS:
             return RefusalReason.TOTAL_LOSS
-        if isinstance(request, WatchRequest):
+        if isinstance(request, wire.EventsRequest) and self._keyspace.must_wait_to_read():
+            return self._loss or RefusalReason.NOT_READY
+        if isinstance(request, WatchRequest | wire.EventsRequest):
             return RefusalReason.EMPTY if self._status.cluster is None else self._loss
         return None
 
     def _refuse(
         self,
         origin: Origin,
-        request: Write | Read | List | Ask | LifetimeRequest | Backup | WatchRequest,
+        request: _OnStore,
         reason: RefusalReason,
     ) -> None:
         """Refuse a request as a whole."""
         if isinstance(request, Write):
             self.writes.refuse_all(origin, request, reason)
-        elif isinstance(request, WatchRequest):
+        elif isinstance(request, WatchRequest | wire.EventsRequest):
             self._responses.add_refused(origin, reason, request.request)
         else:
             self.reads.refuse_all(origin, request, reason)
@@ -309,14 +356,21 @@ class ClientService:
         if status.is_open:
             self.administration.opened()
         if status.cluster != before.cluster:
+            self._note_epoch()
             self.watches.refuse_all(RefusalReason.OTHER_EPOCH)
         if before.role is Role.LEADER and (status.role, status.term) != (before.role, before.term):
             self.writes.refuse_pending(now_us)
             self.administration.refuse_pending()
             self.lease_expiry.stop()
+            self.shared_expiry.stop()
             self.lock_queues.refuse_all(RefusalReason.NOT_LEADER)
         if status.role is Role.LEADER and (before.role, before.term) != (status.role, status.term):
             self.lease_expiry.lead()
+            self.shared_expiry.lead()
+
+    def _note_epoch(self) -> None:
+        if self._status.cluster is not None:
+            self._keyspace.epoch = self._status.cluster.epoch
 
     def answer_watches(self, now_us: int, *, is_stopped: bool) -> None:
         """Answer watches after the commands of this iteration were applied.

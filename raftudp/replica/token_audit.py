@@ -6,6 +6,8 @@ from raftudp.limits import TOKEN_RECORD_PREFIX
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.store import commands
 from raftudp.store.commands import Command, CommandKey, Operation
+from raftudp.store.key_intervals import deletable_intervals, prefix_end
+from raftudp.store.keyspace_commands import DeletePrefix, PlainAssign, RestoreKey
 from raftudp.store.state_machine import ReplicatedState
 
 
@@ -20,7 +22,7 @@ class TokenAudit:
 
     def begin(self, origin: Origin, command: Command) -> None:
         """A command is proposed."""
-        for key, is_deleted in _changes(command.operation):
+        for key, is_deleted in self._changes(command.operation):
             if key.startswith(TOKEN_RECORD_PREFIX):
                 exists = self._state_machine.get(key) is not None
                 kind = "remove-token" if is_deleted else "change-token" if exists else "add-token"
@@ -37,15 +39,27 @@ class TokenAudit:
         """The command did not reach the log, for example because another replica leads."""
         self.pending.pop(key, None)
 
-
-def _changes(operation: Operation) -> list[tuple[bytes, bool]]:
-    """The keys that an operation may change, and for each whether it is deleted."""
-    match operation:
-        case commands.Put() | commands.CompareAndSet() | commands.PutLeased():
-            return [(operation.key, False)]
-        case commands.Delete(key):
-            return [(key, True)]
-        case commands.Transaction(_, puts, deletes):
-            return [(key, False) for key, _ in puts] + [(key, True) for key in deletes]
-        case _:
-            return []
+    def _changes(self, operation: Operation) -> list[tuple[bytes, bool]]:
+        """The keys that an operation may change, and for each whether it is deleted."""
+        match operation:
+            case (
+                commands.Put()
+                | commands.CompareAndSet()
+                | commands.PutLeased()
+                | PlainAssign()
+                | RestoreKey()
+            ):
+                return [(operation.key, False)]
+            case commands.Delete(key):
+                return [(key, True)]
+            case commands.Transaction(_, puts, deletes):
+                return [(key, False) for key, _ in puts] + [(key, True) for key in deletes]
+            case DeletePrefix(prefix):
+                records, first = self._state_machine.store.records, TOKEN_RECORD_PREFIX
+                return [
+                    (key, True)
+                    for start, end in deletable_intervals(prefix)
+                    for key in records.keys_between(max(start, first), min(end, prefix_end(first)))
+                ]
+            case _:
+                return []

@@ -15,12 +15,26 @@ from dataclasses import dataclass
 from typing import Final, TypeAlias
 
 from raftudp.encoding.changes import encode_changes
-from raftudp.limits import WATCH_ANSWER_BYTES, WATCHES_MAXIMUM
+from raftudp.limits import (
+    MESSAGE_BYTES_MAXIMUM,
+    PART_BYTES_OVERHEAD,
+    WATCH_ANSWER_BYTES,
+    WATCHES_MAXIMUM,
+)
 from raftudp.replica.application_rights import is_visible
+from raftudp.replica.keyspace_requests import next_events
 from raftudp.replica.received import Origin
 from raftudp.replica.response_batcher import ResponseBatcher
+from raftudp.store.change_history import ChangesMissing, Place
+from raftudp.store.key_intervals import common_prefix
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import RefusalReason, WatchAnswer, WatchRequest
+from raftudp.wire.client_messages import (
+    EventsAnswer,
+    EventsRequest,
+    RefusalReason,
+    WatchAnswer,
+    WatchRequest,
+)
 
 NEVER_US: Final = 2**62
 TICK_US: Final = 50_000
@@ -49,6 +63,10 @@ class _Waiting:
     """There are no changes up to this revision that the client does not have."""
     until_us: int
     is_answered: bool = False
+    events: EventsRequest | None = None
+    """For a watch of etcd's API: its request. The prefix is then one that its whole range has."""
+    offset: int = 0
+    """For such a watch: what made log indexes into revisions when it arrived."""
 
 
 class Watches:
@@ -87,7 +105,7 @@ class Watches:
         """Whether any watch waits."""
         return bool(self._waiting)
 
-    def receive(self, origin: Origin, request: WatchRequest, now_us: int) -> None:
+    def receive(self, origin: Origin, request: WatchRequest | EventsRequest, now_us: int) -> None:
         """Handle a request. It is answered in this iteration if there are changes."""
         key = (origin.process, request.request)
         if key in self._waiting:  # a repetition, perhaps from a new address
@@ -96,7 +114,15 @@ class Watches:
             self._responses.add_refused(origin, RefusalReason.OVERLOADED, request.request)
             return
         until_us = now_us + request.wait_ms * 1_000
-        watch = _Waiting(origin, request.request, request.prefix, request.after, until_us)
+        if isinstance(request, WatchRequest):
+            watch = _Waiting(origin, request.request, request.prefix, request.after, until_us)
+        else:
+            prefix = common_prefix(request.key, request.end)
+            offset = self._state_machine.store.revisions.offset
+            after = request.place.after - offset
+            watch = _Waiting(
+                origin, request.request, prefix, after, until_us, False, request, offset
+            )
         self._waiting[key] = watch
         self._due.append(watch)
         if request.wait_ms:
@@ -135,7 +161,7 @@ class Watches:
         if since == self._searched or not self._without_changes:
             return
         history = self._state_machine.history
-        if since < history.begins_after:  # a snapshot was installed
+        if not history.knows_keys_after(since):  # after a snapshot, or a large deletion
             for prefix in list(self._without_changes):
                 self._wake(prefix, since)
             return
@@ -159,8 +185,16 @@ class Watches:
         size = 0
         while self._batch and size < ANSWERS_PER_ITERATION:
             watch = self._batch.popleft()
-            if not watch.is_answered:
+            if watch.is_answered:
+                continue
+            if watch.events is not None:
+                size += self._settle_events(watch, watch.events, now_us, refusal)
+                continue
+            try:
                 size += self._settle(watch, found, now_us, refusal)
+            except ChangesMissing as missing:
+                self._answer(watch, watch.after, b"", missing.index)
+                size += ANSWERS_PER_ITERATION
         self._batch_size += size
         if not self._batch:
             self._next_batch_us = now_us + self._batch_size * PAUSE_US_PER_ANSWER
@@ -200,6 +234,28 @@ class Watches:
             self._refuse(watch, refusal)
         return 1
 
+    def _settle_events(
+        self, watch: _Waiting, request: EventsRequest, now_us: int, refusal: RefusalReason | None
+    ) -> int:
+        """The same for a watch of etcd's API."""
+        store = self._state_machine.store
+        searched = min(watch.after, store.changed_at) + watch.offset
+        if searched > request.place.after and watch.offset == store.revisions.offset:
+            request = request._replace(place=Place(searched), is_new=False)
+        answer = next_events(self._state_machine, request)
+        is_quiet = not answer.failure and not answer.events
+        if is_quiet and answer.place.after >= answer.revision:
+            if now_us < watch.until_us and watch.offset == store.revisions.offset:
+                watch.events = request._replace(place=answer.place, is_new=False)
+                self._let_wait(watch)
+                return 0
+            if refusal is not None:
+                self._refuse(watch, refusal)
+                return 1
+        self._end(watch)
+        self._responses.add(watch.origin, answer)
+        return 1 + _size_of(answer) // BYTES_PER_ANSWER
+
     def _read(self, prefix: bytes, after: int, is_application: bool) -> _Found:
         machine = self._state_machine
         changes, revision = machine.history.read(
@@ -207,7 +263,10 @@ class Watches:
         )
         if is_application:
             changes = [change for change in changes if is_visible(change.key)]
-        return revision, encode_changes(changes) if changes else b""
+        encoded = encode_changes(changes) if changes else b""
+        if len(encoded) > MESSAGE_BYTES_MAXIMUM - PART_BYTES_OVERHEAD:  # one deletion of long keys
+            raise ChangesMissing(revision)
+        return revision, encoded
 
     def _let_wait(self, watch: _Waiting) -> None:
         """There are no changes yet."""
@@ -226,9 +285,9 @@ class Watches:
             if not self._lengths[len(prefix)]:
                 del self._lengths[len(prefix)]
 
-    def _answer(self, watch: _Waiting, revision: int, changes: bytes) -> None:
+    def _answer(self, watch: _Waiting, revision: int, changes: bytes, missing: int = 0) -> None:
         self._end(watch)
-        begins_after = self._state_machine.history.begins_after
+        begins_after = max(self._state_machine.history.begins_after, missing)
         more = revision < self._state_machine.last_applied
         answer = WatchAnswer(watch.request, begins_after, revision, more, changes)
         self._responses.add(watch.origin, answer)
@@ -254,3 +313,7 @@ class Watches:
         elif self._due:
             deadline_us = min(deadline_us, max(now_us, self._next_batch_us))
         self.next_deadline_us = deadline_us
+
+
+def _size_of(answer: EventsAnswer) -> int:
+    return sum(len(event.key) + len(event.record) + len(event.previous) for event in answer.events)

@@ -16,23 +16,31 @@ from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import DecodeError
 from raftudp.limits import PENDING_WRITES_MAXIMUM, TOKEN_MINIMUM_MAXIMUM, TOKEN_RECORD_PREFIX
 from raftudp.replica.data_limit import DataLimit
+from raftudp.replica.keyspace_requests import KeyspaceRequests
 from raftudp.replica.lock_queues import LockQueues
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.replica.token_audit import TokenAudit
 from raftudp.store.commands import (
+    OF_LEADERS,
+    CallStatus,
     Command,
     CommandKey,
-    CompareMachines,
-    ExpireLease,
     Operation,
     Outcome,
     PutLeased,
     RestoreMachine,
     Result,
     Transaction,
-    UseMachine,
 )
+from raftudp.store.keyspace_commands import (
+    AdvanceRevision,
+    Branches,
+    DeletePrefix,
+    PlainAssign,
+    is_keyspace_operation,
+)
+from raftudp.store.revisions import revision_at
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import (
     LEVEL_SEQUENCE,
@@ -54,8 +62,8 @@ FAILURES: Final = frozenset(Outcome) - {
     Outcome.ANSWERED,
 }
 
-_OF_LEADERS: Final = (ExpireLease, UseMachine, CompareMachines)
-"""Operations that no client can request."""
+_OF_MANY_KEYS: Final = (Transaction, Branches)
+"""The data limit is always checked for these."""
 PROPOSAL: Final = "writes"
 """The token of the proposal with the writes of an iteration."""
 
@@ -65,6 +73,8 @@ class ProposedWrite(NamedTuple):
 
     origin: Origin
     received_us: int
+    wants_revision: bool = False
+    """Whether it is a PlainAssign."""
 
 
 class _Proposed(NamedTuple):
@@ -90,6 +100,7 @@ class WriteRequests:
         data_limit: DataLimit,
         *,
         lock_queues: LockQueues,
+        keyspace: KeyspaceRequests,
         time_of_day_us: Callable[[], int],
     ) -> None:
         self._process = process
@@ -104,6 +115,7 @@ class WriteRequests:
         self._audit = TokenAudit(state_machine, reports)
         self.data_limit = data_limit
         self._lock_queues = lock_queues
+        self._keyspace = keyspace
         self._time_of_day_us = time_of_day_us
         self.served = 0
         """The number of commands answered with their result, since the start."""
@@ -124,7 +136,7 @@ class WriteRequests:
         commands = [state_machine.read_command(data) for data in write.commands]
         if len(commands) != 1 and len({key[0] for key, _ in commands}) != 1:
             raise DecodeError("a Write must have commands of one client only")
-        pending = new_tuple(ProposedWrite, (origin, now_us))
+        pending = new_tuple(ProposedWrite, (origin, now_us, False))
         keys = []
         for (key, operation), data in zip(commands, write.commands, strict=True):
             # The order of these checks matters. A write that is pending or has a result must never
@@ -137,34 +149,51 @@ class WriteRequests:
                 continue
             result = state_machine.result_of(*key)
             if result is not None:
-                self._answer(origin, key, result)
+                self._answer(origin, key, result, operation)
             elif write.process != self._process:
                 # The earlier process may have refused this write, so that its client reported "not
                 # done". A late copy of the datagram must not execute it now.
                 self._refuse(origin, key, write.attempt, RefusalReason.OTHER_PROCESS, 0)
             elif len(all_pending) >= PENDING_WRITES_MAXIMUM:
                 self._refuse(origin, key, write.attempt, RefusalReason.OVERLOADED, 0)
-            elif (data_limit.is_near or type(operation) is Transaction) and not data_limit.admits(
+            elif operation is not None and (reason := self._refusal_of(operation)):
+                self._refuse(origin, key, write.attempt, reason, 0)
+            elif (data_limit.is_near or type(operation) in _OF_MANY_KEYS) and not data_limit.admits(
                 key, operation or decode_command(data)[4]
             ):
                 self._refuse(origin, key, write.attempt, RefusalReason.STORE_FULL, 0)
-            elif type(operation) in _OF_LEADERS or (
-                type(operation) is RestoreMachine and not self._is_portable(operation.name)
-            ):
-                self._refuse(origin, key, write.attempt, RefusalReason.INVALID, 0)
             else:
-                if type(operation) is Transaction and self._lock_queues.is_active:
-                    self._lock_queues.expect_releases(operation.deletes, now_us)
-                if data.find(TOKEN_RECORD_PREFIX) >= 0:  # cheaper than decoding each command
+                # Searching is cheaper than decoding each command.
+                if data.find(TOKEN_RECORD_PREFIX) >= 0 or type(operation) is DeletePrefix:
                     self._audit.begin(origin, decode_command(data))
-                all_pending[key] = pending
+                is_plain = type(operation) is PlainAssign
+                all_pending[key] = ProposedWrite(origin, now_us, True) if is_plain else pending
                 keys.append(key)
-                is_leased = type(operation) is PutLeased
                 self._gathered.append(
-                    self._with_time(data, operation, now_us) if is_leased else data
+                    data if operation is None else self._prepare(data, operation, now_us)
                 )
         if keys:
             self._proposed.append(new_tuple(_Proposed, (origin, write.attempt, keys)))
+
+    def _refusal_of(self, operation: Operation) -> RefusalReason | None:
+        kind = type(operation)
+        if kind in OF_LEADERS or (
+            type(operation) is RestoreMachine and not self._is_portable(operation.name)
+        ):
+            return RefusalReason.INVALID
+        tells_revision = is_keyspace_operation(operation) and kind is not DeletePrefix
+        return RefusalReason.NOT_READY if tells_revision and self._keyspace.must_wait() else None
+
+    def _prepare(self, data: bytes, operation: Operation, now_us: int) -> bytes:
+        """The command as it is proposed."""
+        if type(operation) is Transaction and self._lock_queues.is_active:
+            self._lock_queues.expect_releases(operation.deletes, now_us)
+        elif type(operation) is PutLeased:
+            return self._with_time(data, operation, now_us)
+        elif type(operation) is AdvanceRevision:
+            timed = AdvanceRevision(max(operation.minimum, revision_at(self._time_of_day_us())))
+            return encode_command(decode_command(data)._replace(operation=timed))
+        return data
 
     def _is_portable(self, name: str) -> bool:
         """Whether all replicas can decode this class name, whatever their version of Python.
@@ -230,7 +259,7 @@ class WriteRequests:
             self.data_limit.forget(key)
         if self._audit.pending:
             self._audit.end(key, "done" if result.outcome is Outcome.DONE else "not done")
-        self._answer(pending.origin, key, result)
+        self._answer(pending.origin, key, result, command.operation)
         duration_us = now_us - pending.received_us
         self.durations.note(duration_us)
         if duration_us > SLOW_US or result.outcome in FAILURES:
@@ -247,14 +276,15 @@ class WriteRequests:
             for key in keys:
                 self._audit.end(key, "done")
         take_pending, add = self._pending.pop, self._responses.add_written
-        served = self.served
-        for revision, key in enumerate(keys, index):
+        served, offset = self.served, self._state_machine.store.revisions.offset
+        for position, key in enumerate(keys, index):
             pending = take_pending(key, None)
             if pending is None:
                 continue
-            origin, received_us = pending
+            origin, received_us, wants_revision = pending
             client_id, _, sequence = key
             served += 1
+            revision = position + offset if wants_revision else position
             add(origin, client_id, new_tuple(WriteResult, (sequence, Outcome.DONE, revision)))
             duration_us = now_us - received_us
             self.durations.note(duration_us)
@@ -271,13 +301,25 @@ class WriteRequests:
         self._pending.clear()
         self.data_limit.forget_all()
 
-    def _answer(self, origin: Origin, key: CommandKey, result: Result) -> None:
+    def _answer(
+        self, origin: Origin, key: CommandKey, result: Result, operation: Operation | None = None
+    ) -> None:
         self.served += 1
         client_id, _, sequence = key
         outcome, revision = result
         if outcome is Outcome.ANSWERED:
             self._answer_call(origin, key, revision)
             return
+        if outcome is Outcome.DONE and is_keyspace_operation(operation):
+            revisions = self._state_machine.store.revisions
+            # The offset of a write from before the latest advance is not known any more.
+            if type(operation) is not PlainAssign or revision + revisions.offset <= revisions.floor:
+                data = self._keyspace.result_of(operation, revision)
+                self._responses.add(
+                    origin, Called(client_id, sequence, revision, CallStatus.DONE, data)
+                )
+                return
+            revision += revisions.offset
         written = new_tuple(WriteResult, (sequence, outcome, revision))
         self._responses.add_written(origin, client_id, written)
         if sequence == 0 and (level := self._state_machine.level):  # a session was opened

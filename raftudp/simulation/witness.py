@@ -41,6 +41,7 @@ from raftudp.store.commands import (
     Transaction,
     UseMachine,
 )
+from raftudp.store.keyspace_commands import is_keyspace_operation
 
 ABSENT = (0, None)
 LEVELS = {Transaction: 1, PutLeased: 2, RenewLease: 2, ExpireLease: 2}
@@ -108,6 +109,7 @@ class Model:
         if command.sequence < complete or request in self._seen:
             return
         self._seen.add(request)
+        assert not is_keyspace_operation(operation)
         self.applied[index] = (operation, self._run(index, operation))
 
     def _run(self, index: int, operation: WriteOperation) -> Outcome:

@@ -3,7 +3,13 @@
 from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.feature_level import LEASES, MACHINES, TRANSACTIONS
+from raftudp.feature_level import KEYSPACE, LEASES, MACHINES, TRANSACTIONS
+from raftudp.store.keyspace_commands import (
+    KEYSPACE_OPERATIONS,
+    AdvanceEpoch,
+    ExpireSharedLease,
+    KeyspaceOperation,
+)
 
 
 class Put(NamedTuple):
@@ -134,12 +140,16 @@ Operation: TypeAlias = (
     | UseMachine
     | CompareMachines
     | RestoreMachine
+    | KeyspaceOperation
 )
 LEASE_OPERATIONS: Final = (PutLeased, RenewLease, ExpireLease)
+OF_LEADERS: Final = (ExpireLease, UseMachine, CompareMachines, ExpireSharedLease, AdvanceEpoch)
+"""Operations that a leader appends by itself. No client can request them."""
 _LEVELS: Final[dict[type[Operation], int]] = {
     Transaction: TRANSACTIONS,
     **dict.fromkeys(LEASE_OPERATIONS, LEASES),
     **dict.fromkeys((Call, UseMachine, CompareMachines, RestoreMachine), MACHINES),
+    **dict.fromkeys(KEYSPACE_OPERATIONS, KEYSPACE),
 }
 
 

@@ -23,6 +23,8 @@ class FrozenKeys:
         self._saved = OrderedRecords()
         """Old records of changed keys above `_read_up_to`. `_ABSENT` for keys that did not exist.
         """
+        self._deleted: list[OrderedRecords] = []
+        """Ranges that were cut out of the live records since the freeze."""
         self._read_up_to: bytes | None = None
         self._is_read = False
 
@@ -37,7 +39,15 @@ class FrozenKeys:
             return
         if self._saved.get(key) is None:
             record = self._live.get(key)
-            self._saved.put(key, _ABSENT if record is None else record)
+            # A key that was not saved is in one place at most: to be in two, it must be written.
+            for deleted in self._deleted:
+                record = record or deleted.get(key)
+            self._saved.put(key, record or _ABSENT)
+
+    def save_range(self, deleted: OrderedRecords) -> None:
+        """Save records that were cut out. They must not change until the freeze ends."""
+        if not self._is_read:
+            self._deleted.append(deleted)
 
     def read(self, bytes_maximum: int) -> RecordsSlice | None:
         """Return the next keys, or None after the last one.
@@ -49,7 +59,7 @@ class FrozenKeys:
             return None
         after = self._read_up_to
         keys, records, has_more = self._live.page(after)
-        if len(self._saved):
+        if len(self._saved) or self._deleted:
             keys, records, has_more = self._with_saved(keys, records, has_more)
         end = len(keys)
         if sum(map(len, keys)) + sum(map(len, records)) > bytes_maximum:
@@ -64,16 +74,19 @@ class FrozenKeys:
     def _with_saved(
         self, keys: list[bytes], records: list[bytes], has_more: bool
     ) -> tuple[list[bytes], list[bytes], bool]:
-        """Replace records of the current page by saved ones, up to the last key known in both."""
-        saved_keys, saved_records, has_more_saved = self._saved.page(self._read_up_to)
+        """Add deleted ranges to the current page and replace records by saved ones, up to the last
+        key that is known in all of them.
+        """
         merged = dict(zip(keys, records, strict=True))
-        merged.update(zip(saved_keys, saved_records, strict=True))
-        known = sorted(merged)
-        ends = [page[-1] for page, more in ((keys, has_more), (saved_keys, has_more_saved)) if more]
-        if ends:
-            end = min(ends)
-            known = [key for key in known if key <= end]
-        return known, [merged[key] for key in known], bool(ends)
+        end = keys[-1] if has_more else None
+        for saved in (*self._deleted, self._saved):
+            saved_keys, saved_records, has_more_saved = saved.page(self._read_up_to)
+            if saved_keys and (end is None or saved_keys[0] <= end):
+                merged.update(zip(saved_keys, saved_records, strict=True))
+                if has_more_saved:
+                    end = saved_keys[-1] if end is None else min(end, saved_keys[-1])
+        known = sorted(merged if end is None else [key for key in merged if key <= end])
+        return known, [merged[key] for key in known], end is not None
 
     def _remove_saved(self, keys: list[bytes], records: list[bytes]) -> RecordsSlice:
         """Remove the saved records that are being read now, and omit keys that did not exist."""

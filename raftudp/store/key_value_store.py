@@ -3,69 +3,192 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
-from raftudp.limits import REVISION_BYTES
+from raftudp.common.quick import new_tuple
+from raftudp.limits import (
+    FREED_BLOCKS_PER_STEP,
+    KEY_MEMORY_BYTES,
+    REVISION_BYTES,
+    SINGLY_DELETED_KEYS_MAXIMUM,
+)
 from raftudp.store.change_history import ChangeHistory, HistoryLimits
 from raftudp.store.commands import Item
+from raftudp.store.deleted_ranges import DeletedRange, Leftovers
 from raftudp.store.frozen_keys import FrozenKeys
+from raftudp.store.key_records import (
+    LONG_FLAG,
+    KeyValue,
+    head_bytes,
+    index_of,
+    key_value_of,
+    lease_of,
+    record_of,
+)
 from raftudp.store.leases import Leases
 from raftudp.store.ordered_records import OrderedRecords
+from raftudp.store.revisions import Revisions
+from raftudp.store.shared_leases import SharedLeases
 from raftudp.store.slices import RecordsSlice
 
 
 class KeyValueStore:
     """Keys, values and revisions.
 
-    Each value is stored in one bytes object, with its revision in front. So a key needs only two
+    Each value is stored in one bytes object, with its numbers in front. So a key needs only two
     objects, and the garbage collector visits neither of them. A million keys of 16 bytes with
     values of 64 bytes take 230 MB.
     """
 
     def __init__(self, history_limits: HistoryLimits = HistoryLimits()) -> None:  # noqa: B008  # immutable
-        self._records = OrderedRecords()
+        self.records: Final = OrderedRecords()
+        """See `key_records`. Only this class and the native module change them."""
         self.history = ChangeHistory(history_limits)
         """The latest changes. Each change of a key is recorded there, in order."""
         self.leases = Leases()
         """The keys that have a time to live. An ordinary change ends it."""
+        self.shared_leases: Final = SharedLeases(self.records)
+        self.counts_versions = False
+        """Whether the log has the feature level `KEYSPACE`."""
+        self.revisions = Revisions()
+        self.changed_at = 0
+        """The log index of the current revision. Only valid with `counts_versions`."""
+        self.long_heads_bytes = 0
+        """How much larger all heads of records are than those of short records."""
+        self._leftovers = Leftovers()
         self._frozen: FrozenKeys | None = None
-        self.unfrozen_records: OrderedRecords | None = self._records
+        self.unfrozen_records: OrderedRecords | None = self.records
         """The records while nothing is frozen, otherwise None. They can then be changed directly.
         """
 
     def __len__(self) -> int:
-        return len(self._records)
+        return len(self.records)
 
     @property
     def size_bytes(self) -> int:
         """The total size of all keys and values, without storage overhead."""
-        return self._records.size_bytes - REVISION_BYTES * len(self._records)
+        count = len(self.records) + self._leftovers.unvisited_keys
+        return self.records.size_bytes - REVISION_BYTES * count - self.long_heads_bytes
+
+    @property
+    def revision(self) -> int:
+        """The current revision, as etcd's clients see it."""
+        return self.changed_at + self.revisions.offset
+
+    def memory_of(self, key: bytes) -> int:
+        """What a key and its value count for the data limit; 0 if the key is absent."""
+        record = self.records.get(key)
+        if record is None:
+            return 0
+        return KEY_MEMORY_BYTES + len(key) + len(record) - head_bytes(record)
+
+    def growth_of_put(self, key: bytes, value: bytes) -> int:
+        """By how much a write would raise `memory_of`."""
+        return KEY_MEMORY_BYTES + len(key) + len(value) - self.memory_of(key)
 
     def get(self, key: bytes) -> Item | None:
         """Return the item of `key`, or None if it is absent."""
-        record = self._records.get(key)
+        record = self.records.get(key)
         return None if record is None else _item(key, record)
 
-    def put(self, key: bytes, value: bytes, revision: int) -> None:
-        """Set the value of `key`. `revision` is the log index of the change."""
+    def put(self, key: bytes, value: bytes, index: int, lease: int = 0) -> None:
+        """Set the value of `key`. `index` is the log index of the change."""
+        if not self.counts_versions:
+            self._replace(key, index.to_bytes(REVISION_BYTES) + value, index)
+            return
+        revision = created = index + self.revisions.offset
+        version = 0
+        if record := self.records.get(key):
+            _, _, created, _, version, _ = key_value_of(key, record)
+        self.write(new_tuple(KeyValue, (key, value, created, revision, version + 1, lease)), index)
+
+    def write(self, item: KeyValue, index: int) -> None:
+        """Set the value of a key and all its numbers."""
+        record = record_of(index, item)
+        self._replace(item.key, record, index)
+        self._count(item.key, record)
+
+    def _replace(self, key: bytes, record: bytes, index: int) -> None:
         if self._frozen is not None:
             self._frozen.save_before_change(key)
-        record = revision.to_bytes(REVISION_BYTES) + value
-        self._records.put(key, record)
-        self.history.add(key, record)
+        previous = self.records.put(key, record) or b""
+        self.history.add(key, record, previous)
         self.leases.end(key)
+        self.changed_at = index
+        if previous and previous[0] & LONG_FLAG:
+            self._uncount(key, previous)
 
-    def delete(self, key: bytes, revision: int) -> bool:
+    def _count(self, key: bytes, record: bytes) -> None:
+        self.long_heads_bytes += head_bytes(record) - REVISION_BYTES
+        if lease := lease_of(record):
+            self.shared_leases.attach(lease, key)
+
+    def _uncount(self, key: bytes, record: bytes) -> None:
+        self.long_heads_bytes -= head_bytes(record) - REVISION_BYTES
+        if lease := lease_of(record):
+            self.shared_leases.detach(lease, key)
+
+    def delete(self, key: bytes, index: int) -> bool:
         """Remove `key`. Returns False if it was absent.
 
-        `revision` is the log index of the change. Several changes may have the same one.
+        `index` is the log index of the change. Several changes may have the same one.
         """
         if self._frozen is not None:
             self._frozen.save_before_change(key)
-        if self._records.delete(key) is None:
+        previous = self.records.delete(key)
+        if previous is None:
             return False
-        self.history.add_deletion(key, revision)
+        self.history.add_deletion(key, index, previous)
         self.leases.end(key)
+        self.changed_at = index
+        self._uncount(key, previous)
         return True
+
+    def delete_interval(self, start: bytes, end: bytes, index: int) -> int:
+        """Remove the keys from `start` up to before `end`, in a short time. Returns their number.
+
+        Call `clean_up` afterwards, while `needs_clean_up`.
+        """
+        count = self.records.count(start, end)
+        if count <= SINGLY_DELETED_KEYS_MAXIMUM:
+            for key in [*self.records.keys_between(start, end)]:
+                self.delete(key, index)
+            return count
+        deleted = DeletedRange(self.records.cut(start, end))
+        if self._frozen is not None:
+            self._frozen.save_range(deleted.records)
+        self.history.add_range((start, end), index, deleted)
+        self._leftovers.add(deleted)
+        self._leftovers.unused.append(self.leases.end_between(start, end))
+        self.changed_at = index
+        return count
+
+    @property
+    def needs_clean_up(self) -> bool:
+        """Whether `clean_up` has work to do now."""
+        if self._leftovers.unvisited:
+            return True
+        return self._frozen is None and (bool(self._leftovers.unused) or self.history.has_old_range)
+
+    def clean_up(self) -> None:
+        """Do a part of the work that is left after large ranges were deleted. Until it is done,
+        `size_bytes` includes some of their keys.
+        """
+        leftovers = self._leftovers
+        for block, size_bytes in leftovers.visit(FREED_BLOCKS_PER_STEP // 4):
+            self.records.size_bytes -= size_bytes
+            for key, record in block.items():
+                if record[0] & LONG_FLAG:
+                    self._uncount(key, record)
+        if not leftovers.unvisited:
+            leftovers.unused.extend(self.history.drop_ranges())
+            if self._frozen is None:  # a freeze may still read them
+                leftovers.free_some(FREED_BLOCKS_PER_STEP)
+
+    def advance_revision(self, index: int, minimum: int, epoch: int) -> None:
+        """Continue with higher revisions. See `Revisions.advanced`."""
+        self.revisions = self.revisions.advanced(index, minimum, epoch)
+        self.changed_at = index
 
     def list(
         self, prefix: bytes, after: bytes | None, limit: int, limit_bytes: int
@@ -80,9 +203,9 @@ class KeyValueStore:
         for key in self._keys_from(prefix, after):
             if not key.startswith(prefix):
                 break
-            record = self._records.get(key)
+            record = self.records.get(key)
             assert record is not None
-            page_bytes += len(key) + len(record) - REVISION_BYTES
+            page_bytes += len(key) + len(record) - head_bytes(record)
             if len(page) >= limit or (page and page_bytes > limit_bytes):
                 return tuple(page), True
             page.append(_item(key, record))
@@ -90,11 +213,11 @@ class KeyValueStore:
 
     def items(self) -> Iterator[Item]:
         """All items in key order."""
-        return (_item(key, record) for key, record in self._records.items())
+        return (_item(key, record) for key, record in self.records.items())
 
     def all_records(self) -> RecordsSlice:
         """All keys in order, with their records."""
-        records = dict(self._records.items())
+        records = dict(self.records.items())
         return RecordsSlice(tuple(records), tuple(records.values()))
 
     @property
@@ -108,19 +231,23 @@ class KeyValueStore:
         Call `release` when done.
         """
         assert self._frozen is None, "only one freeze at a time"
-        self._frozen = FrozenKeys(self._records)
+        self._frozen = FrozenKeys(self.records)
         self.unfrozen_records = None
         return self._frozen
 
     def release(self) -> None:
         """End the freeze."""
         self._frozen = None
-        self.unfrozen_records = self._records
+        self.unfrozen_records = self.records
         self.leases.release()
+        self.shared_leases.times.release()
 
     def load(self, loaded: RecordsSlice) -> None:
         """Append loaded keys. They must follow all keys that are already stored."""
-        self._records.append(loaded.keys, loaded.records)
+        self.records.append(loaded.keys, loaded.records)
+        for key, record in zip(loaded.keys, loaded.records, strict=True):
+            if record[0] & LONG_FLAG:
+                self._count(key, record)
 
     def finish_loading(self, revision: int) -> None:
         """All keys are loaded, as they were at `revision`. Earlier changes are not known."""
@@ -128,17 +255,22 @@ class KeyValueStore:
 
     def free_some(self, blocks: int) -> bool:
         """Free some of the memory (see `OrderedRecords.free_some`)."""
+        self._leftovers.unvisited.clear()
+        self._leftovers.unused.extend(self.history.drop_ranges(all_of_them=True))
         return (
             self.history.free_some(blocks)
+            or self._leftovers.free_some(blocks)
+            or self.shared_leases.times.free_some(blocks)
+            or self.shared_leases.index.free_some(blocks)
             or self.leases.free_some(blocks)
-            or self._records.free_some(blocks)
+            or self.records.free_some(blocks)
         )
 
     def _keys_from(self, prefix: bytes, after: bytes | None) -> Iterator[bytes]:
         if after is None or after < prefix:
-            return self._records.keys_from(prefix, inclusive=True)
-        return self._records.keys_from(after, inclusive=False)
+            return self.records.keys_from(prefix, inclusive=True)
+        return self.records.keys_from(after, inclusive=False)
 
 
 def _item(key: bytes, record: bytes) -> Item:
-    return Item(key, record[REVISION_BYTES:], int.from_bytes(record[:REVISION_BYTES]))
+    return new_tuple(Item, (key, record[head_bytes(record) :], index_of(record)))

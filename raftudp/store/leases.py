@@ -62,6 +62,13 @@ class Leases:
         if self.records.delete(key) is not None:
             self._renewed.pop(key, None)
 
+    def end_between(self, start: bytes, end: bytes) -> OrderedRecords:
+        """A large range of keys was deleted. Returns their records, which the caller frees."""
+        ended = self.records.cut(start, end)
+        if self._frozen is not None and len(ended):
+            self._frozen.save_range(ended)
+        return ended
+
     def next_token(self, minimum: int) -> int:
         """A new fencing token, not below `minimum`."""
         self.latest_token = max(self.latest_token + 1, minimum)

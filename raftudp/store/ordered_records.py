@@ -10,7 +10,7 @@ created, sorted and freed one at a time.
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import Final
@@ -50,8 +50,11 @@ class OrderedRecords:
         """Return the record of `key`, or None if it is absent."""
         return self.blocks[bisect_right(self.lower_bounds, key) - 1].get(key)
 
-    def put(self, key: bytes, record: bytes) -> None:
-        """Set the record of `key`."""
+    def __getitem__(self, key: bytes) -> bytes:
+        return self.blocks[bisect_right(self.lower_bounds, key) - 1][key]
+
+    def put(self, key: bytes, record: bytes) -> bytes | None:
+        """Set the record of `key`. Returns the record before, or None."""
         position = bisect_right(self.lower_bounds, key) - 1
         block = self.blocks[position]
         before = block.get(key)
@@ -60,6 +63,7 @@ class OrderedRecords:
             self.count_new_key(position, len(key) + len(record))
         else:
             self.size_bytes += len(record) - len(before)
+        return before
 
     def count_new_key(self, position: int, size_bytes: int) -> None:
         """Count a key that was added to a block, and split the block if it is too large.
@@ -109,6 +113,49 @@ class OrderedRecords:
                 yield from sorted([each for each in block if each >= key])
             else:
                 yield from sorted([each for each in block if each > key])
+
+    def keys_between(self, start: bytes, end: bytes) -> Iterator[bytes]:
+        """The keys from `start` up to before `end`, in order. Nothing may change meanwhile."""
+        first, last = self._positions(start, end)
+        for position in range(first, last + 1):
+            block = self.blocks[position]
+            yield from sorted(block if first < position < last else _inside(block, start, end))
+
+    def count(self, start: bytes, end: bytes) -> int:
+        """The number of these keys. Only the keys of the first and last block are visited."""
+        first, last = self._positions(start, end)
+        at_edges = sum(len(_inside(self.blocks[edge], start, end)) for edge in {first, last})
+        return at_edges + sum(map(len, self.blocks[first + 1 : last]))
+
+    def cut(self, start: bytes, end: bytes) -> OrderedRecords:
+        """Remove these keys and return them. Only the keys of the first and last block are visited.
+
+        So `size_bytes` still includes them. The caller must subtract their size.
+        """
+        first, last = self._positions(start, end)
+        taken = OrderedRecords()
+        taken.blocks = self.blocks[first : last + 1]
+        taken.lower_bounds = self.lower_bounds[first : last + 1]
+        for edge in {first, last}:
+            block = self.blocks[edge]
+            inside = {key: block.pop(key) for key in _inside(block, start, end)}
+            taken.blocks[edge - first] = untracked(inside)
+        del self.blocks[first + 1 : last], self.lower_bounds[first + 1 : last]
+        taken._length = sum(map(len, taken.blocks))
+        self._length -= taken._length
+        self._drop_empty(first + 1, first)
+        taken._drop_empty(last - first, 0)
+        return taken
+
+    def _positions(self, start: bytes, end: bytes) -> tuple[int, int]:
+        first = bisect_right(self.lower_bounds, start) - 1
+        return first, max(first, bisect_left(self.lower_bounds, end) - 1)
+
+    def _drop_empty(self, *falling_positions: int) -> None:
+        for position in falling_positions:
+            if len(self.blocks) > max(position, 1) and not self.blocks[position]:
+                del self.blocks[position], self.lower_bounds[position]
+        self.lower_bounds[0] = b""
 
     def items(self) -> Iterator[tuple[bytes, bytes]]:
         """All keys with their records, in order. Nothing may change during the iteration."""
@@ -175,3 +222,9 @@ class OrderedRecords:
         ):
             assert len(block) <= BLOCK_KEYS_MAXIMUM
             assert all(first <= key and (end is None or key < end) for key in block)
+
+
+def _inside(block: dict[bytes, bytes], start: bytes, end: bytes) -> list[bytes]:
+    if end == start + b"\0":  # a single key is the most frequent range
+        return [start] if start in block else []
+    return [key for key in block if start <= key < end]

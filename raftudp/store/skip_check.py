@@ -10,15 +10,13 @@ from typing import Final
 from raftudp.feature_level import MACHINES
 from raftudp.limits import CALL_RESULT_BYTES_MAXIMUM
 from raftudp.store.commands import (
+    OF_LEADERS,
     Call,
     Command,
-    CompareMachines,
-    ExpireLease,
     OpenSession,
     Outcome,
     RestoreMachine,
     Result,
-    UseMachine,
 )
 from raftudp.store.state_machine import ReplicatedState
 
@@ -43,7 +41,7 @@ class SkipCheck(ReplicatedState):
         """Whether all writes of keys so far have the same result with and without the skip."""
 
     def _apply(self, command: Command, index: int) -> Result:
-        if not isinstance(command.operation, ExpireLease | UseMachine | CompareMachines):
+        if not isinstance(command.operation, OF_LEADERS):
             self._use_session(command, index)
         return Result(Outcome.INVALID, index)
 

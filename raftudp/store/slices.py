@@ -1,14 +1,16 @@
 """The slices in which a frozen state machine is read out and loaded again.
 
 They come in this order: all sessions by last use, a user's own state machine with the results of
-its commands, all keys in order, the times to live of keys, then the parts of an incomplete large
-command.
+its commands, all keys in order, the times to live of keys, shared leases, revisions, then the parts
+of an incomplete large command.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import NamedTuple, TypeAlias
+
+from raftudp.store.revisions import Revisions
 
 
 class FrozenSession(NamedTuple):
@@ -47,8 +49,7 @@ class CallResultsSlice(NamedTuple):
 class RecordsSlice(NamedTuple):
     """The next keys in order, with one record for each.
 
-    A record is the revision in 8 bytes, followed by the value. The store uses the same form, so a
-    million of them need no conversion.
+    The store uses the same form (`key_records`), so a million of them need no conversion.
     """
 
     keys: Sequence[bytes]
@@ -65,6 +66,22 @@ class LeasesSlice(NamedTuple):
     """The log index of the latest renewal and the time to live in milliseconds, 8 bytes each."""
 
 
+class SharedLeasesSlice(NamedTuple):
+    """The next shared leases, in order. Only from feature level 5 on."""
+
+    names: Sequence[bytes]
+    records: Sequence[bytes]
+    """As in `LeasesSlice`."""
+
+
+class RevisionsSlice(NamedTuple):
+    """The revisions that etcd's clients see. Only from feature level 5 on."""
+
+    revisions: Revisions
+    changed_at: int
+    """The log index of the current revision."""
+
+
 class PartsSlice(NamedTuple):
     """The parts received so far of an incomplete large command. This is the last slice."""
 
@@ -75,5 +92,12 @@ class PartsSlice(NamedTuple):
 
 
 Slice: TypeAlias = (
-    SessionsSlice | MachineSlice | CallResultsSlice | RecordsSlice | LeasesSlice | PartsSlice
+    SessionsSlice
+    | MachineSlice
+    | CallResultsSlice
+    | RecordsSlice
+    | LeasesSlice
+    | SharedLeasesSlice
+    | RevisionsSlice
+    | PartsSlice
 )

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from itertools import chain
 from typing import Final, assert_never
 
-from raftudp.feature_level import LEASES
+from raftudp.feature_level import KEYSPACE, LEASES
 from raftudp.store.slices import (
     CallResultsSlice,
     FrozenSession,
@@ -19,7 +19,9 @@ from raftudp.store.slices import (
     MachineSlice,
     PartsSlice,
     RecordsSlice,
+    RevisionsSlice,
     SessionsSlice,
+    SharedLeasesSlice,
     Slice,
 )
 
@@ -38,6 +40,7 @@ class StateDigest:
         self._call_results = hashlib.sha256()
         self._leases = hashlib.sha256()
         self._latest_token = 0
+        self._keyspace = hashlib.sha256()
         self.keys_count = 0
         """The number of keys so far."""
 
@@ -58,6 +61,10 @@ class StateDigest:
             case LeasesSlice(latest_token, keys, records):
                 self._latest_token = latest_token
                 self._leases.update(b"".join(_framed(*chain(*zip(keys, records, strict=True)))))
+            case SharedLeasesSlice(names, records):
+                self._keyspace.update(b"".join(_framed(*chain(*zip(names, records, strict=True)))))
+            case RevisionsSlice(revisions, changed_at):
+                self._keyspace.update(b"".join(_framed(*revisions, changed_at)))
             case PartsSlice(parts_term, parts_bytes, joined):
                 self._parts.update(b"".join(_framed(parts_term, parts_bytes, joined)))
             case _:
@@ -85,6 +92,8 @@ class StateDigest:
         parts = [self._sessions.digest(), self._records.digest(), self._parts.digest()]
         if self._machine is not None:
             parts += (self._machine.digest(), self._call_results.digest())
+        if level >= KEYSPACE:
+            parts.append(self._keyspace.digest())
         leases = (self._latest_token, self._leases.digest()) if level >= LEASES else ()
         return hashlib.sha256(b"".join(_framed(index, level, *parts, *leases))).digest()
 

@@ -15,7 +15,7 @@ from typing import Any, Final, assert_never
 from raftudp import native
 from raftudp.common.quick import new_tuple
 from raftudp.errors import DecodeError
-from raftudp.feature_level import LEASES, MACHINES
+from raftudp.feature_level import KEYSPACE, LEASES, MACHINES
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     FREED_BLOCKS_PER_STEP,
@@ -53,6 +53,8 @@ from raftudp.store.commands import (
     level_of,
 )
 from raftudp.store.key_value_store import KeyValueStore
+from raftudp.store.keyspace import KeyspaceExecutor
+from raftudp.store.keyspace_commands import AdvanceEpoch, ExpireSharedLease, is_keyspace_operation
 from raftudp.store.leases import Leases
 from raftudp.store.machine_runner import MachineOutOfMemory, MachineRunner
 from raftudp.store.own_machine import OwnMachine
@@ -63,7 +65,9 @@ from raftudp.store.slices import (
     MachineSlice,
     PartsSlice,
     RecordsSlice,
+    RevisionsSlice,
     SessionsSlice,
+    SharedLeasesSlice,
     Slice,
 )
 from raftudp.store.state_digest import StateDigest
@@ -93,6 +97,7 @@ class ReplicatedState:
         """The log's feature level."""
         self._decode = decode
         self._store = KeyValueStore(history_limits)
+        self.keyspace = KeyspaceExecutor(self._store)
         self._sessions = Sessions()
         self.own_machine = OwnMachine(machine)
         """The user's own state machine."""
@@ -127,14 +132,13 @@ class ReplicatedState:
         An entry is a tuple of its term, its kind and its bytes. `kind` is that of whole commands.
         Their keys are appended to `applied`. Each has the outcome DONE, and its index as revision.
         """
-        records = self._store.unfrozen_records
-        if APPLIER is None or records is None or self._parts_term or self._sessions.call_results:
+        is_frozen = self._store.unfrozen_records is None
+        if APPLIER is None or is_frozen or self._parts_term or self._sessions.call_results:
             return 0  # the native module would not drop results of calls
         count = APPLIER.apply(
             self._sessions,
-            records,
-            self._store.history,
-            self.leases.records,
+            self._store,
+            self._store.revisions.offset if self._store.counts_versions else -1,
             SESSION_OUTSTANDING_MAXIMUM,
             SESSION_RESULTS_MAXIMUM,
             entries,
@@ -143,7 +147,8 @@ class ReplicatedState:
             self.last_applied + 1,
             applied,
         )
-        self.last_applied += count
+        if count:
+            self._store.changed_at = self.last_applied = self.last_applied + count
         return count
 
     def apply_command(self, index: int, term: int, data: bytes) -> tuple[Command | None, Result]:
@@ -196,6 +201,9 @@ class ReplicatedState:
         """Apply an entry that raises the log's feature level."""
         self._advance(index)
         self._drop_parts()
+        if self._level < KEYSPACE <= level:
+            # Older snapshots don't say when the latest change was.
+            self._store.counts_versions, self._store.changed_at = True, index
         self._level = max(self._level, level)
 
     def read_command(self, data: bytes) -> tuple[CommandKey, Operation | None]:
@@ -221,31 +229,32 @@ class ReplicatedState:
     @property
     def memory_bytes(self) -> int:
         """An estimate of the memory that the keys and values take."""
-        return self._store.size_bytes + KEY_MEMORY_BYTES * len(self._store)
+        store = self._store
+        return store.size_bytes + KEY_MEMORY_BYTES * (len(store) + len(store.shared_leases.times))
 
     def growth_of(self, operation: Operation) -> int:
         """By how much `memory_bytes` would grow if the operation was applied now. Negative if it
         would shrink.
         """
+        if is_keyspace_operation(operation):
+            return self.keyspace.growth_of(operation)
         match operation:
             case Put(key, value):
-                return self._growth_of_put(key, value)
-            case Delete(key):
-                return -self._memory_of(key)
+                return self._store.growth_of_put(key, value)
+            case Delete(key) | ExpireLease(key):
+                return -self._store.memory_of(key)
             case CompareAndSet(key, before, value):
                 item = self._store.get(key)
                 is_met = (None if item is None else item.value) == before
-                return self._growth_of_put(key, value) if is_met else 0
+                return self._store.growth_of_put(key, value) if is_met else 0
             case Transaction(expected, puts, deletes):
                 if not all(self._is_met(key, content) for key, content in expected):
                     return 0
-                added = sum(self._growth_of_put(key, value) for key, value in puts)
-                return added - sum(map(self._memory_of, deletes))
+                added = sum(self._store.growth_of_put(key, value) for key, value in puts)
+                return added - sum(map(self._store.memory_of, deletes))
             case PutLeased(key, value, _, condition):
                 is_met = condition is None or self._is_met(key, condition)
-                return self._growth_of_put(key, value) if is_met else 0
-            case ExpireLease(key):
-                return -self._memory_of(key)
+                return self._store.growth_of_put(key, value) if is_met else 0
             case (
                 OpenSession()
                 | RenewLease()
@@ -258,13 +267,10 @@ class ReplicatedState:
             case _:
                 assert_never(operation)
 
-    def _growth_of_put(self, key: bytes, value: bytes) -> int:
-        return KEY_MEMORY_BYTES + len(key) + len(value) - self._memory_of(key)
-
-    def _memory_of(self, key: bytes) -> int:
-        """What a key and its value count for `memory_bytes`; 0 if the key is absent."""
-        item = self._store.get(key)
-        return 0 if item is None else KEY_MEMORY_BYTES + len(key) + len(item.value)
+    @property
+    def store(self) -> KeyValueStore:
+        """The keys, for reading."""
+        return self._store
 
     @property
     def history(self) -> ChangeHistory:
@@ -316,6 +322,8 @@ class ReplicatedState:
             digest.add(content)
         digest.add(self._store.all_records())
         digest.add(self.leases.all_records())
+        digest.add(SharedLeasesSlice(*self._store.shared_leases.times.all_records()[1:]))
+        digest.add(RevisionsSlice(self._store.revisions, self._store.changed_at))
         digest.add(self._parts_slice())
         return digest.finish(self.last_applied, self._level)
 
@@ -361,6 +369,10 @@ class ReplicatedState:
                 self._store.load(loaded)
             case LeasesSlice():
                 self.leases.load(loaded)
+            case SharedLeasesSlice():
+                self._store.shared_leases.times.load(LeasesSlice(0, *loaded))
+            case RevisionsSlice():
+                self._store.revisions, self._store.changed_at = loaded
             case PartsSlice():
                 self._parts_term, self._parts_bytes = loaded.parts_term, loaded.parts_bytes
                 self._parts = [loaded.joined]
@@ -372,7 +384,8 @@ class ReplicatedState:
         frozen, and `level` the log's feature level there.
         """
         assert self.last_applied == 0
-        self._store.finish_loading(index)
+        self._store.counts_versions = level >= KEYSPACE
+        self._store.finish_loading(self._store.changed_at if level >= KEYSPACE else index)
         self.own_machine.finish_loading()
         self.last_applied, self._level = index, level
 
@@ -382,6 +395,7 @@ class ReplicatedState:
         self.last_applied, other.last_applied = other.last_applied, self.last_applied
         self._level, other._level = other._level, self._level
         self._store, other._store = other._store, self._store
+        self.keyspace, other.keyspace = other.keyspace, self.keyspace
         self.own_machine, other.own_machine = other.own_machine, self.own_machine
         self._sessions, other._sessions = other._sessions, self._sessions
         self._parts, other._parts = other._parts, self._parts
@@ -439,6 +453,9 @@ class ReplicatedState:
             return Result(Outcome.INVALID, index)  # as in versions that don't know the operation
         if isinstance(operation, ExpireLease):
             return Result(self._expire(operation, index), index)
+        if isinstance(operation, ExpireSharedLease | AdvanceEpoch):
+            self.keyspace.execute(operation, index)
+            return Result(Outcome.DONE, index)
         if isinstance(operation, UseMachine | CompareMachines):
             self._apply_for_machine(operation, index)
             return Result(Outcome.INVALID, index)  # no client waits for a result
@@ -475,6 +492,9 @@ class ReplicatedState:
 
     def _execute(self, operation: Operation, index: int) -> Outcome:
         store = self._store
+        if is_keyspace_operation(operation):
+            self.keyspace.execute(operation, index)
+            return Outcome.DONE  # the receipt says more
         match operation:
             case Put():
                 store.put(operation.key, operation.value, index)
@@ -563,9 +583,12 @@ class FrozenState:
         self._sessions = sessions
         self._frozen_keys = store.freeze()
         self._frozen_leases = store.leases.freeze() if level >= LEASES else None
+        self._frozen_shared = store.shared_leases.times.freeze() if level >= KEYSPACE else None
         self._frozen_sessions = sessions.freeze()
         self._extra = deque(extra)
-        self._parts: PartsSlice | None = parts
+        self._last: deque[Slice] = deque([parts])
+        if level >= KEYSPACE:
+            self._last.appendleft(RevisionsSlice(store.revisions, store.changed_at))
 
     @property
     def saved_count(self) -> int:
@@ -588,8 +611,11 @@ class FrozenState:
             leases = self._frozen_leases.read(SNAPSHOT_SLICE_BYTES)
             if leases is not None:
                 return leases
-        parts, self._parts = self._parts, None
-        return parts
+        if self._frozen_shared is not None:
+            shared = self._frozen_shared.read(SNAPSHOT_SLICE_BYTES)
+            if shared is not None:
+                return SharedLeasesSlice(shared.keys, shared.records)
+        return self._last.popleft() if self._last else None
 
     def release(self) -> None:
         """End the freeze, even if not everything was read. Changes need no copies any more."""

@@ -22,6 +22,15 @@ from raftudp.encoding.fields import (
     stored_value,
     text,
 )
+from raftudp.encoding.keyspace import (
+    bound,
+    decode_reading,
+    failure_from,
+    fetch_from,
+    page_from,
+    record_from,
+    signed,
+)
 from raftudp.encoding.records import cluster_from, membership_from, membership_or_empty_from
 from raftudp.errors import DecodeError
 from raftudp.limits import (
@@ -50,7 +59,9 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
     WATCH_WAIT_MS_MAXIMUM,
 )
+from raftudp.store.change_history import Place
 from raftudp.store.commands import CallStatus, Item, Outcome
+from raftudp.store.keyspace_commands import StoredEvent
 from raftudp.wire import client_messages as wire
 from raftudp.wire.client_messages import (
     GetRequest,
@@ -240,6 +251,17 @@ def _call_status(value: object) -> CallStatus:
     return CallStatus(integer(value, len(CallStatus) - 1))
 
 
+def _reading(request: wire.TxnRequest) -> wire.TxnRequest:
+    decode_reading(request.transaction)
+    return request
+
+
+def _record_or_empty(value: object) -> bytes:
+    return b"" if value == b"" else record_from(value)
+
+
+_place = record(Place, key=or_none(key))
+_event = record(StoredEvent, key=key, record=_record_or_empty, previous=_record_or_empty)
 _numbers = array_of(integer, COMMANDS_PER_REQUEST_MAXIMUM)
 _part_number = in_range(0, PARTS_MAXIMUM - 1)
 _follower = record(
@@ -305,6 +327,21 @@ REQUESTS: dict[int, Row[wire.Request]] = {
     34: row(wire.Ask, stale=boolean, query=bytes_up_to(CALL_BYTES_MAXIMUM)),
     35: row(wire.HistoryRequest, entries_maximum=in_range(0, LOG_ENTRIES_MAXIMUM)),
     36: row(wire.LifetimeRequest, key=key),
+    70: row(wire.RangeRequest, stale=boolean, fetch=fetch_from, entries=or_none(integer)),
+    71: row(
+        wire.TxnRequest, _reading, stale=boolean, transaction=bytes_up_to(COMMAND_BYTES_MAXIMUM)
+    ),
+    72: row(wire.LeaseRequest, lease=signed, first_key=or_none(bound)),
+    73: row(wire.LeasesRequest, after=or_none(signed)),
+    74: row(
+        wire.EventsRequest,
+        key=bound,
+        end=bound,
+        place=_place,
+        with_previous=boolean,
+        is_new=boolean,
+        wait_ms=in_range(0, WATCH_WAIT_MS_MAXIMUM),
+    ),
 }
 
 ANSWERS: dict[int, Row[wire.Answer]] = {
@@ -362,5 +399,22 @@ ANSWERS: dict[int, Row[wire.Answer]] = {
     ),
     57: row(wire.LifetimeAnswer, left_us=or_none(integer)),
     58: row(wire.LockTurn),
+    80: row(wire.RangeAnswer, failure=failure_from, page=page_from),
+    81: row(wire.TxnAnswer, result=bytes_up_to(CALL_RESULT_BYTES_MAXIMUM)),
+    82: row(
+        wire.LeaseAnswer, failure=failure_from, keys=array_of(key, LIST_ITEMS_MAXIMUM), more=boolean
+    ),
+    83: row(
+        wire.LeasesAnswer,
+        failure=failure_from,
+        leases=array_of(signed, LIST_ITEMS_MAXIMUM),
+        more=boolean,
+    ),
+    84: row(
+        wire.EventsAnswer,
+        failure=failure_from,
+        place=_place,
+        events=array_of(_event, LIST_ITEMS_MAXIMUM),
+    ),
     **_IN_BOTH_DIRECTIONS,
 }

@@ -11,7 +11,9 @@ from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.consensus.vocabulary import Cluster, Membership
+from raftudp.store.change_history import Place
 from raftudp.store.commands import CallStatus, Item, Outcome
+from raftudp.store.keyspace_commands import Failure, Fetch, Page, StoredEvent
 
 
 class RefusalReason(IntEnum):
@@ -162,7 +164,8 @@ class WriteRefused(NamedTuple):
 class Called(NamedTuple):
     """The answer of a user's own state machine to one command, after it was committed and applied.
 
-    It takes the place of a `WriteResult`.
+    It takes the place of a `WriteResult`. It also answers the commands of etcd's API, with data in
+    the format of `encoding.keyspace`.
     """
 
     client_id: bytes
@@ -341,6 +344,115 @@ class LockTurn(NamedTuple):
     """The lock is free, and this client has waited for longest. It can try to get the lock now."""
 
     request: int
+
+
+class RangeRequest(NamedTuple):
+    """Request the first keys of one of etcd's ranges.
+
+    Revisions in this and the following messages are those of `store.revisions`. Versions before
+    0.5.0 don't know these messages and don't answer.
+    """
+
+    request: int
+    stale: bool
+    fetch: Fetch
+    revision: int
+    """0: the current one."""
+    entries: int | None
+    """None in a new read. Otherwise it continues a read that was made after so many changes of the
+    next revision, and a compaction does not stop it.
+    """
+
+
+class RangeAnswer(NamedTuple):
+    """The first keys of a range."""
+
+    request: int
+    failure: Failure
+    revision: int
+    """The current one."""
+    page: Page
+
+
+class TxnRequest(NamedTuple):
+    """Execute one of etcd's transactions that only reads. It needs no log entry."""
+
+    request: int
+    stale: bool
+    transaction: bytes
+    """Encoded by `encoding.keyspace`."""
+
+
+class TxnAnswer(NamedTuple):
+    """The same as `Called.data` is for a transaction in the log."""
+
+    request: int
+    result: bytes
+
+
+class LeaseRequest(NamedTuple):
+    """Ask the leader about a shared lease."""
+
+    request: int
+    lease: int
+    first_key: bytes | None
+    """Also list its keys from this one on. None: no keys."""
+
+
+class LeaseAnswer(NamedTuple):
+    """The time to live of a shared lease, and one page of its keys."""
+
+    request: int
+    failure: Failure
+    revision: int
+    ttl_ms: int
+    left_us: int
+    keys: tuple[bytes, ...]
+    more: bool
+
+
+class LeasesRequest(NamedTuple):
+    """Request the IDs of shared leases: the first ones, or those that follow `after`."""
+
+    request: int
+    after: int | None
+
+
+class LeasesAnswer(NamedTuple):
+    """One page of IDs."""
+
+    request: int
+    failure: Failure
+    revision: int
+    leases: tuple[int, ...]
+    more: bool
+
+
+class EventsRequest(NamedTuple):
+    """Like `WatchRequest`, for one of etcd's ranges."""
+
+    request: int
+    key: bytes
+    end: bytes
+    place: Place
+    """The client has all changes up to here."""
+    with_previous: bool
+    is_new: bool
+    """A compaction stops only new watches."""
+    wait_ms: int
+
+
+class EventsAnswer(NamedTuple):
+    """The next changes. They may end in the middle of a revision."""
+
+    request: int
+    failure: Failure
+    """FORGOTTEN: another replica may have the changes."""
+    revision: int
+    """The current one. With COMPACTED and FORGOTTEN, the first one at which a watch can start."""
+    place: Place
+    """The next request must continue here."""
+    events: tuple[StoredEvent, ...]
 
 
 class RequestRefused(NamedTuple):
@@ -692,8 +804,11 @@ class PartsReceived(NamedTuple):
     missing: tuple[int, ...]
 
 
+KeyspaceRead: TypeAlias = RangeRequest | TxnRequest | LeaseRequest | LeasesRequest
 Request: TypeAlias = (
     Hello
+    | KeyspaceRead
+    | EventsRequest
     | Write
     | Read
     | List
@@ -723,6 +838,11 @@ Answer: TypeAlias = (
     | BackupBlock
     | WatchAnswer
     | LockTurn
+    | RangeAnswer
+    | TxnAnswer
+    | LeaseAnswer
+    | LeasesAnswer
+    | EventsAnswer
     | RequestRefused
     | StatusAnswer
     | AddressAnswer

@@ -15,7 +15,7 @@ from raftudp.encoding import cbor
 from raftudp.encoding import snapshots as module
 from raftudp.encoding.snapshots import FORMAT_VERSION, SnapshotDecoder, SnapshotEncoder
 from raftudp.errors import DecodeError
-from raftudp.feature_level import LEASES, LEVEL_SUPPORTED
+from raftudp.feature_level import KEYSPACE, LEASES, LEVEL_SUPPORTED
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     INTEGER_MAXIMUM,
@@ -31,11 +31,13 @@ from raftudp.limits import (
 )
 from raftudp.store.commands import Outcome
 from raftudp.store.ordered_records import BLOCK_KEYS_MAXIMUM
+from raftudp.store.revisions import Revisions
 from raftudp.store.slices import (
     FrozenSession,
     LeasesSlice,
     PartsSlice,
     RecordsSlice,
+    RevisionsSlice,
     SessionsSlice,
     Slice,
 )
@@ -122,6 +124,8 @@ def test_split_anywhere_it_is_decoded_equal(
     head: SnapshotHead, slices: list[Slice], data: st.DataObject
 ):
     """Head and slices are decoded correctly, wherever the stream is split."""
+    if head.level >= KEYSPACE:
+        slices.insert(-1, RevisionsSlice(Revisions(2, 3, 4, 5), INDEX))
     stream = stream_of(slices, head)
     cuts = data.draw(st.lists(st.integers(0, len(stream)), max_size=5))
     decoder, decoded = decode(stream, cuts)
@@ -206,7 +210,7 @@ def with_parts(parts_bytes: int, joined: int) -> bytes:
 
 BOUNDS: dict[str, tuple[Callable[[int], bytes], int]] = {
     "format": (
-        lambda n: records_as((0, n, *HEAD[:-1]), PARTS_FIELDS),
+        lambda n: records_as((0, n, *HEAD[:-1]), (9, Revisions(), 1), PARTS_FIELDS),
         FORMAT_VERSION + LEVEL_SUPPORTED,
     ),
     "index": (lambda n: with_head(index=n), INTEGER_MAXIMUM),

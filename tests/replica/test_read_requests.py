@@ -6,6 +6,7 @@ from raftudp.consensus.outputs import ReadGrant
 from raftudp.consensus.reading import ROUND_WAIT_US
 from raftudp.encoding.records import decode_command
 from raftudp.replica.backup_requests import Backups
+from raftudp.replica.keyspace_requests import KeyspaceRequests
 from raftudp.replica.lease_expiry import LeaseExpiry
 from raftudp.replica.read_requests import Reads
 from raftudp.replica.received import Origin, ReceivedRequest
@@ -23,7 +24,14 @@ def test_a_granted_read_waits_until_its_index_is_applied() -> None:
     answer names it.
     """
     store, responses = ReplicatedState(decode_command), ResponseBatcher(944)
-    reads = Reads(store, responses, [], Backups(store), LeaseExpiry(store))
+    reads = Reads(
+        store,
+        responses,
+        [],
+        Backups(store),
+        LeaseExpiry(store),
+        keyspace=KeyspaceRequests(store, int),
+    )
     reads.receive(ORIGIN, Read(False, (GetRequest(5, b"a"),)), False, 0)
     requested = reads.start_round(0)
     reads.handle_grant(ReadGrant(requested.token, None, 2), 0)

@@ -29,7 +29,14 @@ def test_the_class_name_of_a_restore(running: str, restored: str, is_proposed: b
     store.apply_command(1, 1, encode_command(Command(CLIENT, 0, 0, 0, OpenSession())))
     responses = Mock()
     writes = WriteRequests(
-        PROCESS, store, responses, [], Mock(), lock_queues=Mock(), time_of_day_us=lambda: 0
+        PROCESS,
+        store,
+        responses,
+        [],
+        Mock(),
+        lock_queues=Mock(),
+        keyspace=Mock(),
+        time_of_day_us=lambda: 0,
     )
     command = encode_command(Command(CLIENT, 1, 1, 1, RestoreMachine(restored, 0, 0, b"", b"x")))
     writes.receive(Origin(("10.0.0.9", 50_000), CLIENT), Write(PROCESS, 1, (command,)), 0)

@@ -16,6 +16,7 @@ from raftudp.consensus.vocabulary import (
     ServerId,
     Skip,
 )
+from raftudp.encoding.keyspace import encode_operation
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import (
     ENTRY_DATA_BYTES_MAXIMUM,
@@ -36,6 +37,8 @@ from raftudp.limits import (
     WATCH_WAIT_MS_MAXIMUM,
 )
 from raftudp.store import commands as c
+from raftudp.store import keyspace_commands as k
+from raftudp.store.change_history import Place
 from raftudp.wire import client_messages as w
 
 integers = st.one_of(st.integers(0, 30), st.integers(0, INTEGER_MAXIMUM), st.just(INTEGER_MAXIMUM))
@@ -175,7 +178,42 @@ def transactions(draw: st.DrawFn) -> c.Transaction:
     )
 
 
+signed = st.integers(-INTEGER_MAXIMUM - 1, INTEGER_MAXIMUM)
+leases = signed.filter(bool)
+revisions = st.integers(1, 2**52)
+fetches = st.builds(k.Fetch, keys, keys, st.none() | integers, st.booleans())
+compares = st.one_of(
+    st.builds(k.Compare, keys, keys, st.just(k.Target.VALUE), st.sampled_from(k.Relation), values),
+    st.builds(k.Compare, keys, keys, st.just(k.Target.LEASE), st.sampled_from(k.Relation), signed),
+)
+
+
+def branches(steps: st.SearchStrategy[k.Step | k.Branches]) -> st.SearchStrategy[k.Branches]:
+    return st.builds(k.Branches, tuples_of(compares, 2), tuples_of(steps, 2), tuples_of(steps, 2))
+
+
+steps = st.one_of(
+    fetches,
+    st.builds(k.Assign, keys, values, signed, st.booleans(), st.booleans()),
+    st.builds(k.Erase, keys, keys),
+    st.just(k.Refuse(k.Failure.COMPACTED)),
+)
+failures = st.sampled_from(k.Failure)
+places = st.builds(Place, integers, integers, st.none() | keys)
+records = values.map(lambda value: bytes(8) + value)
+keyspace_writes = st.one_of(
+    branches(steps | branches(steps)),
+    st.builds(k.PlainAssign, keys, values),
+    st.builds(k.DeletePrefix, keys),
+    st.builds(k.GrantLease, leases, times_to_live),
+    st.builds(k.KeepLease, signed),
+    st.builds(k.RevokeLease, signed),
+    st.builds(k.Compact, signed),
+    st.builds(k.AdvanceRevision, revisions),
+    st.builds(k.RestoreKey, keys, st.none() | values, values, revisions, revisions, signed),
+)
 writes = st.one_of(
+    keyspace_writes,
     st.builds(c.Put, keys, values),
     st.builds(c.Delete, keys),
     st.builds(c.CompareAndSet, keys, st.none() | values, values),
@@ -207,7 +245,9 @@ commands = st.one_of(
         integers,
         st.just(0),
         integers,
-        st.builds(c.ExpireLease, keys, integers),
+        st.builds(c.ExpireLease, keys, integers)
+        | st.builds(k.ExpireSharedLease, leases, integers)
+        | st.builds(k.AdvanceEpoch, revisions, integers),
     ),
 )
 
@@ -258,6 +298,13 @@ requests = st.one_of(
     st.builds(w.HistoryRequest, integers, integers, st.integers(0, LOG_ENTRIES_MAXIMUM)),
     st.builds(w.Ask, integers, st.booleans(), values),
     st.builds(w.LifetimeRequest, integers, keys),
+    st.builds(w.RangeRequest, integers, st.booleans(), fetches, integers, st.none() | integers),
+    st.builds(w.TxnRequest, integers, st.booleans(), branches(fetches).map(encode_operation)),
+    st.builds(w.LeaseRequest, integers, signed, st.none() | keys),
+    st.builds(w.LeasesRequest, integers, st.none() | signed),
+    st.builds(
+        w.EventsRequest, integers, keys, keys, places, st.booleans(), st.booleans(), st.just(9)
+    ),
     st.builds(w.Status, integers),
     st.builds(w.ChallengeRequest, integers),
     st.builds(w.Admin, integers, identifiers, actions),
@@ -296,6 +343,33 @@ answers = st.one_of(
     st.builds(w.AddressAnswer, integers, st.just("") | addresses),
     st.builds(w.WatchAnswer, integers, integers, integers, st.booleans(), values),
     st.builds(w.LockTurn, integers),
+    st.builds(
+        w.RangeAnswer,
+        integers,
+        failures,
+        integers,
+        st.builds(k.Page, st.just(2), st.tuples(keys), st.tuples(records)),
+    ),
+    st.builds(w.TxnAnswer, integers, values),
+    st.builds(
+        w.LeaseAnswer,
+        integers,
+        failures,
+        integers,
+        integers,
+        integers,
+        tuples_of(keys),
+        st.booleans(),
+    ),
+    st.builds(w.LeasesAnswer, integers, failures, integers, tuples_of(signed), st.booleans()),
+    st.builds(
+        w.EventsAnswer,
+        integers,
+        failures,
+        integers,
+        places,
+        tuples_of(st.builds(k.StoredEvent, integers, keys, records, records)),
+    ),
     st.builds(
         w.DiagnosisAnswer,
         integers,

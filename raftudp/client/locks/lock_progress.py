@@ -30,9 +30,9 @@ from raftudp.client.results import Changes, Found, Renewed, Swapped, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest
 from raftudp.limits import KEY_BYTES_MAXIMUM, LEASE_MS_MINIMUM, OWNER_BYTES_MAXIMUM
+from raftudp.limits import LOCK_PREFIX as LOCK_PREFIX  # noqa: PLC0414  # exported
 from raftudp.store.commands import Item, PutLeased, RenewLease, Transaction
 
-LOCK_PREFIX: Final = b"raftudp/lock/"
 """The keys of locks begin with this."""
 RENEWALS_PER_TTL: Final = 3
 RETRY_US: Final = 100_000

@@ -22,9 +22,12 @@ from raftudp.client.session.roster import KnownServer, Source
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.changes import decode_changes
 from raftudp.errors import ChangesLost, NoAnswer, NotDone
+from raftudp.store.keyspace_commands import Failure
 from raftudp.wire.client_messages import (
     WAITS_FOR_LOCK,
     Answer,
+    EventsAnswer,
+    EventsRequest,
     LockTurn,
     RefusalReason,
     RequestRefused,
@@ -132,7 +135,11 @@ class PendingChanges(PendingRequest):
         # A server that may not answer is asked not to wait, so that its silence is noticed soon.
         answers = server in (self._watched.current, self.requests.search.serving)
         wait_ms = wanted.wait_ms if answers else 0
-        request = WatchRequest(self.number, wanted.prefix, wanted.after, wait_ms)
+        request: WatchRequest | EventsRequest
+        if wanted.events is None:
+            request = WatchRequest(self.number, wanted.prefix, wanted.after, wait_ms)
+        else:
+            request = wanted.events._replace(request=self.number, wait_ms=wait_ms)
         delivery = self.requests.transport.send(server.address, request, now_us, wanted.cluster)
 
         def ask_another() -> None:
@@ -194,19 +201,27 @@ class PendingChanges(PendingRequest):
         server, after = self.requests.roster.server_of(source), self.wanted.after
         if isinstance(answer, LockTurn):
             self.finish(Changes((), after, False, is_turn=True))
+        elif isinstance(answer, EventsAnswer) and answer.failure is Failure.FORGOTTEN:
+            self._lacks_changes(server, answer.revision - 1)
+        elif isinstance(answer, EventsAnswer):
+            self._watched.current = server
+            self.finish(answer)
         if not isinstance(answer, WatchAnswer):
             return
         if answer.begins_after > after:
-            self.beginnings.append(answer.begins_after)
-            if server is not None:
-                self.without_changes.add(server.address)
-                self._avoid(server)
+            self._lacks_changes(server, answer.begins_after)
             return
         changes = decode_changes(answer.changes, after, answer.revision) if answer.changes else ()
         if answer.revision >= after:
             if not self.wanted.is_for_lock or server is not self.requests.search.serving:
                 self._watched.current = server
             self.finish(Changes(changes, answer.revision, answer.more))
+
+    def _lacks_changes(self, server: KnownServer | None, begins_after: int) -> None:
+        self.beginnings.append(begins_after)
+        if server is not None:
+            self.without_changes.add(server.address)
+            self._avoid(server)
 
     def refused(self, source: Source, answer: RequestRefused, _number: int, _now_us: int) -> None:
         """Ask another server, also if this one does not know of a recovery yet."""

@@ -56,6 +56,7 @@ from raftudp.wire.client_messages import (
     Answer,
     Ask,
     Called,
+    EventsAnswer,
     HelloAnswer,
     LockTurn,
     Part,
@@ -247,7 +248,7 @@ class Session:
             self._note_process(source, now_us)
             self._member_discovery.receive(answer)
             self._watched.receive_status(source, answer)
-        elif isinstance(answer, WatchAnswer | LockTurn) and server is not None:
+        elif isinstance(answer, WatchAnswer | LockTurn | EventsAnswer) and server is not None:
             self._watched.knows_watches(server)
 
     def _server_of(self, source: Source, answer: Answer) -> KnownServer | None:

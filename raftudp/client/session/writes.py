@@ -49,6 +49,7 @@ from raftudp.store.commands import (
     UseMachine,
     level_of,
 )
+from raftudp.store.keyspace_commands import is_keyspace_operation
 from raftudp.wire import client_messages as messages
 from raftudp.wire.client_messages import Called, RefusalReason, WriteRefused, WriteResult
 
@@ -105,6 +106,8 @@ class PendingWrite(PendingOperation):
     def value_of(self, result: WriteResult) -> Value:
         """The result for the caller."""
         if isinstance(self.operation, Put):  # the most frequent, and faster than a pattern
+            return new_tuple(Written, (result.revision, self.request_id))
+        if is_keyspace_operation(self.operation):  # a Called answers all but PlainAssign
             return new_tuple(Written, (result.revision, self.request_id))
         match self.operation:
             case PutLeased(expected=None):

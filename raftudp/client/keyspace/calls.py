@@ -1,0 +1,315 @@
+"""The calls, on an `AsyncClient`."""
+
+from __future__ import annotations
+
+import secrets
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from raftudp.client.calls import ValueT, call_timeout
+from raftudp.client.keyspace import ranges, transactions
+from raftudp.client.keyspace.failures import Compacted, FutureRevision, LeaseExists, error_of
+from raftudp.client.keyspace.transactions import Fetched
+from raftudp.client.keyspace.types import (
+    DeleteRange,
+    DeleteResult,
+    Events,
+    LeaseInfo,
+    LeaseList,
+    PutKey,
+    PutResult,
+    Range,
+    RangeResult,
+    Txn,
+    TxnResult,
+)
+from raftudp.client.keyspace.watches import EventProgress
+from raftudp.client.requests import Operation, Question, check_limits
+from raftudp.client.results import Replied, Written
+from raftudp.encoding.keyspace import decode_result, encode_operation
+from raftudp.errors import ChangesLost, ClientError, InvalidRequest, NoAnswer, NotDone
+from raftudp.limits import (
+    INTEGER_MAXIMUM,
+    LEASE_MS_MINIMUM,
+    RESERVED_PREFIX,
+    SHARED_LEASE_MS_MAXIMUM,
+)
+from raftudp.store import keyspace_commands as commands
+from raftudp.store.key_records import key_value_of
+from raftudp.store.keyspace_commands import Branches, Failure, Fetch, Page, Receipt
+from raftudp.wire import client_messages as wire
+
+if TYPE_CHECKING:
+    from raftudp.client.async_client import AsyncClient
+
+STARTS_MAXIMUM: Final = 3
+"""How often a read of many pages begins, if its revision is lost meanwhile."""
+_NOTHING: Final = Branches((), (), ())
+_NO_KEYS: Final = Fetch(b"", b"", 0, False)
+
+AnswerT = TypeVar("AnswerT", wire.RangeAnswer, wire.LeaseAnswer, wire.LeasesAnswer)
+
+
+class _RevisionLost(Exception):  # never leaves this module
+    """The later pages of a read can't be had any more."""
+
+
+class Keyspace:
+    """The keys of a cluster as etcd shows them. Those below `raftudp/` are hidden.
+
+    Calls raise the errors of `AsyncClient`, and those of `failures`. A `timeout` is for each
+    request to the replicas, so a large range may take longer.
+    """
+
+    def __init__(self, client: AsyncClient) -> None:
+        self._client = client
+
+    async def enable(self, *, timeout: float | None = None) -> int:
+        """Raise the feature level, unless the log has it. Returns the current revision."""
+        return (await self._write(_NOTHING, timeout)).revision
+
+    async def revision(self, *, stale: bool = False, timeout: float | None = None) -> int:
+        """The current revision."""
+        request = wire.RangeRequest(0, stale, _NO_KEYS, 0, None)
+        return (await self._read(request, wire.RangeAnswer, timeout)).revision
+
+    # ---- keys
+
+    async def range(
+        self, wanted: Range, *, stale: bool = False, timeout: float | None = None
+    ) -> RangeResult:
+        """Read keys at one revision. With `stale`, any replica answers."""
+        fetch, revision = ranges.fetch_of(wanted), max(wanted.revision, 0)
+        for start in range(STARTS_MAXIMUM):
+            # Another replica may have been asked for a later page, and be behind.
+            request = wire.RangeRequest(0, stale and not start, fetch, revision, None)
+            first = await self._read(request, wire.RangeAnswer, timeout)
+            request = request._replace(revision=revision or first.revision, entries=0)
+            try:
+                fetched = await self._read_rest(request, first.page, timeout)
+            except _RevisionLost:
+                continue
+            return ranges.result_of(wanted, first.revision, *fetched)
+        raise _too_many_changes()
+
+    async def put(self, wanted: PutKey, *, timeout: float | None = None) -> PutResult:
+        """Write a key."""
+        key, value, *options = wanted
+        if any(options) or key.startswith(RESERVED_PREFIX):
+            (result,) = (await self.txn(Txn((), (wanted,)), timeout=timeout)).results
+            assert isinstance(result, PutResult)
+            return result
+        timeout_s = call_timeout(timeout, self._client._timeout_s)
+        written = await self._client._result_of(commands.PlainAssign(key, value), timeout_s)
+        if isinstance(written, Written):
+            return PutResult(written.revision, None)
+        raise written if isinstance(written, ClientError) else error_of(Failure.FORGOTTEN)
+
+    async def delete(self, wanted: DeleteRange, *, timeout: float | None = None) -> DeleteResult:
+        """Delete a range, with one command."""
+        (result,) = (await self.txn(Txn((), (wanted,)), timeout=timeout)).results
+        assert isinstance(result, DeleteResult)
+        return result
+
+    async def txn(
+        self, txn: Txn, *, stale: bool = False, timeout: float | None = None
+    ) -> TxnResult:
+        """Execute a transaction. If it only reads, it needs no log entry and can be `stale`."""
+        earlier = {
+            wanted: await self._read_earlier(wanted, timeout)
+            for wanted in dict.fromkeys(transactions.earlier_reads(txn))
+        }
+        command = transactions.command_of(txn, earlier)
+        may_write = command.may_write
+        for start in range(STARTS_MAXIMUM):
+            if may_write:
+                data = (await self._call(command, Replied, timeout)).data
+            else:
+                data = await self._read_only(command, stale and not start, timeout)
+            receipt, pages = _decoded(data)
+            try:
+                fetched = []
+                fetches = transactions.fetches_of(command, receipt)
+                for (fetch, entries), page in zip(fetches, pages, strict=True):
+                    request = wire.RangeRequest(0, False, fetch, receipt.before, entries)
+                    fetched.append(await self._read_rest(request, page, timeout))
+            except (_RevisionLost, NoAnswer, NotDone) as error:
+                if may_write:  # it was executed, so this must not look like a refusal
+                    raise error_of(Failure.FORGOTTEN) from error
+                if not isinstance(error, _RevisionLost):
+                    raise
+            else:
+                return transactions.Results(receipt, fetched, earlier).of(txn)
+        raise _too_many_changes()
+
+    async def _read_earlier(self, wanted: Range, timeout: float | None) -> RangeResult | Failure:
+        try:
+            return await self.range(wanted, timeout=timeout)
+        except Compacted:
+            return Failure.COMPACTED
+        except FutureRevision:
+            return Failure.FUTURE_REVISION
+
+    async def _read_only(self, command: Branches, stale: bool, timeout: float | None) -> bytes:
+        check_limits(command)
+        question = Question(wire.TxnRequest(0, stale, encode_operation(command)))
+        result = (await self._call(question, wire.TxnAnswer, timeout)).result
+        if decode_result(result)[0].failure is Failure.NOT_ENABLED:
+            return (await self._call(command, Replied, timeout)).data  # that raises the level
+        return result
+
+    async def _read_rest(
+        self, request: wire.RangeRequest, first: Page | None, timeout: float | None
+    ) -> Fetched:
+        """All keys of a request whose first page may be known."""
+        fetch = request.fetch
+        page = first or await self._read_page(request, timeout)
+        items, total = list(map(key_value_of, page.keys, page.records)), page.total
+        count = total if fetch.limit is None else min(total, fetch.limit)
+        while len(items) < count:
+            key = items[-1].key + b"\0" if items else fetch.key
+            rest = fetch._replace(key=key, limit=count - len(items))
+            page = await self._read_page(request._replace(fetch=rest), timeout)
+            if not page.keys:
+                raise _RevisionLost
+            items += map(key_value_of, page.keys, page.records)
+        return items, total
+
+    async def _read_page(self, request: wire.RangeRequest, timeout: float | None) -> Page:
+        answer = await self._call(Question(request), wire.RangeAnswer, timeout)
+        if answer.failure:
+            raise _RevisionLost
+        return answer.page
+
+    async def compact(self, revision: int, *, timeout: float | None = None) -> int:
+        """Refuse reads and new watches below a revision. Returns the current one."""
+        if revision < 0:
+            raise error_of(Failure.COMPACTED)
+        return (await self._write(commands.Compact(revision), timeout)).revision
+
+    def watch(
+        self, key: bytes, end: bytes = b"", *, after: int, with_previous: bool = False
+    ) -> RangeWatch:
+        """The changes of a range after a revision."""
+        return RangeWatch(self, EventProgress(key, end, after, with_previous=with_previous))
+
+    # ---- leases
+
+    async def grant(self, ttl_s: int, lease: int = 0, *, timeout: float | None = None) -> LeaseInfo:
+        """Create a lease. Without an ID, it gets a random one."""
+        if not LEASE_MS_MINIMUM <= ttl_s * 1_000 <= SHARED_LEASE_MS_MAXIMUM:
+            most = SHARED_LEASE_MS_MAXIMUM // 1_000
+            raise InvalidRequest(f"a lease lasts 1 to {most:,} seconds, not {ttl_s:,}")
+        while True:
+            chosen = lease or 1 + secrets.randbelow(INTEGER_MAXIMUM)
+            try:
+                receipt = await self._write(commands.GrantLease(chosen, ttl_s * 1_000), timeout)
+            except LeaseExists:
+                if lease:
+                    raise
+            else:
+                return LeaseInfo(receipt.revision, chosen, ttl_s, ttl_s)
+
+    async def revoke(self, lease: int, *, timeout: float | None = None) -> int:
+        """End a lease and delete its keys. Returns the revision after that."""
+        return (await self._write(commands.RevokeLease(lease), timeout)).revision
+
+    async def keep_alive(self, lease: int, *, timeout: float | None = None) -> LeaseInfo:
+        """Start the time to live of a lease again."""
+        receipt = await self._write(commands.KeepLease(lease), timeout)
+        ttl_s = receipt.numbers[0] // 1_000
+        return LeaseInfo(receipt.revision, lease, ttl_s, ttl_s)
+
+    async def time_to_live(
+        self, lease: int, *, with_keys: bool = False, timeout: float | None = None
+    ) -> LeaseInfo:
+        """How long a lease still lasts, in whole seconds."""
+        request = wire.LeaseRequest(0, lease, b"" if with_keys else None)
+        answer = await self._read(request, wire.LeaseAnswer, timeout)
+        keys = list(answer.keys)
+        while answer.more:
+            request = request._replace(first_key=keys[-1] + b"\0")
+            answer = await self._read(request, wire.LeaseAnswer, timeout)
+            keys += answer.keys
+        left_s = answer.left_us // 1_000_000
+        return LeaseInfo(answer.revision, lease, answer.ttl_ms // 1_000, left_s, tuple(keys))
+
+    async def leases(self, *, timeout: float | None = None) -> LeaseList:
+        """The IDs of all leases."""
+        leases: list[int] = []
+        while True:
+            request = wire.LeasesRequest(0, leases[-1] if leases else None)
+            answer = await self._read(request, wire.LeasesAnswer, timeout)
+            leases += answer.leases
+            if not answer.more:
+                return LeaseList(answer.revision, tuple(leases))
+
+    # ---- requests
+
+    async def _call(
+        self, operation: Operation, kind: type[ValueT], timeout: float | None
+    ) -> ValueT:
+        return await self._client._call(operation, kind, timeout)
+
+    async def _write(self, command: commands.KeyspaceWrite, timeout: float | None) -> Receipt:
+        return _decoded((await self._call(command, Replied, timeout)).data)[0]
+
+    async def _read(
+        self, request: wire.KeyspaceRead, kind: type[AnswerT], timeout: float | None
+    ) -> AnswerT:
+        answer = await self._call(Question(request), kind, timeout)
+        if answer.failure is Failure.NOT_ENABLED:
+            await self.enable(timeout=timeout)
+            if isinstance(request, wire.RangeRequest):
+                request = request._replace(stale=False)  # a follower may not know it yet
+            answer = await self._call(Question(request), kind, timeout)
+        if answer.failure:
+            raise error_of(answer.failure)
+        return answer
+
+
+class RangeWatch:
+    """A watch of a range. It needs no closing."""
+
+    def __init__(self, keyspace: Keyspace, progress: EventProgress) -> None:
+        self._keyspace = keyspace
+        self._progress = progress
+
+    async def read(self, *, wait: bool = True, timeout: float | None = None) -> Events:
+        """The next changes. There may be none, after about a second at most.
+
+        Raises Compacted if changes are missing. After other errors it can be called again.
+        """
+        keyspace, client = self._keyspace, self._keyspace._client
+        wait_ms = int(call_timeout(timeout, client._timeout_s) * 500) if wait else 0
+        while True:
+            cluster = client.cluster
+            if cluster is None:
+                await keyspace.revision(timeout=timeout)
+                continue
+            try:
+                request = self._progress.next_request(cluster, wait_ms)
+                answer = await keyspace._call(request, wire.EventsAnswer, timeout)
+            except ChangesLost as lost:
+                if lost.begins_after is not None:
+                    raise error_of(Failure.COMPACTED, lost.begins_after + 1) from lost
+                if client.cluster == cluster:
+                    raise NoAnswer(f"no answer: {lost}", "other-cluster") from lost
+                continue  # after a recovery, the replicas say from where a watch can start
+            if answer.failure is Failure.NOT_ENABLED:
+                await keyspace.enable(timeout=timeout)
+            elif answer.failure:
+                raise error_of(answer.failure, answer.revision)
+            elif events := self._progress.receive(answer):
+                return events
+
+
+def _decoded(data: bytes) -> tuple[Receipt, tuple[Page | None, ...]]:
+    receipt, pages = decode_result(data)
+    if receipt.failure:
+        raise error_of(receipt.failure)
+    return receipt, pages
+
+
+def _too_many_changes() -> NoAnswer:
+    text = "the keys change faster than the range can be read. Read a smaller range"
+    return NoAnswer(f"no answer: {text}", "slow")

@@ -1,0 +1,61 @@
+"""The errors that etcd's clients know."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
+from raftudp.limits import RESERVED_PREFIX
+from raftudp.store.keyspace_commands import Failure
+
+
+class Compacted(NotDone):
+    """The replicas no longer have the changes that a read or a watch needs."""
+
+    revision = 0
+    """For a watch: the first revision at which it can start."""
+
+
+class FutureRevision(NotDone):
+    """The revision is higher than the current one."""
+
+
+class LeaseNotFound(NotDone):
+    """There is no such lease. It may have expired."""
+
+
+class LeaseExists(NotDone):
+    """Another lease has this ID."""
+
+
+class KeyNotFound(NotDone):
+    """A write would keep the value or the lease of a key that is absent."""
+
+
+class ReservedKey(NotDone):
+    """A write names one of raftudp's own keys."""
+
+
+_ERRORS: Final[dict[Failure, tuple[type[NotDone], str]]] = {
+    Failure.COMPACTED: (Compacted, "the revision was compacted"),
+    Failure.FUTURE_REVISION: (FutureRevision, "the revision is in the future"),
+    Failure.LEASE_NOT_FOUND: (LeaseNotFound, "there is no such lease"),
+    Failure.LEASE_EXISTS: (LeaseExists, "the lease exists already"),
+    Failure.KEY_NOT_FOUND: (KeyNotFound, "the key is absent"),
+    Failure.RESERVED_KEY: (ReservedKey, f"keys below {RESERVED_PREFIX.decode()} are reserved"),
+    Failure.DIFFERENT: (NotDone, "the key has another value"),
+}
+
+
+def error_of(failure: Failure, revision: int = 0) -> ClientError:
+    """The error for a failure that a replica reported."""
+    if failure is Failure.FORGOTTEN:
+        text = "the write was committed, but the replicas no longer have its result"
+        return OutcomeUnknown(f"result unknown: {text}. Read the keys to check", "")
+    if failure is Failure.NOT_ENABLED:
+        return NoAnswer("no answer: the replica is behind the others. Try again", "slow")
+    kind, text = _ERRORS[failure]
+    error = kind(f"not done: {text}")
+    if isinstance(error, Compacted):
+        error.revision = revision
+    return error

@@ -1,0 +1,135 @@
+"""Requests and results, with the meanings that etcd's API gives them.
+
+A range is a key and an end that is not included. An empty end means only this key, and a zero byte
+means all keys from it on.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple, TypeAlias
+
+from raftudp.store.key_records import KeyValue
+from raftudp.store.keyspace_commands import Compare, Target
+
+
+class Range(NamedTuple):
+    """Read keys. For all numbers, 0 means that the option is not used."""
+
+    key: bytes
+    end: bytes = b""
+    limit: int = 0
+    revision: int = 0
+    """Read the keys as they were at this revision."""
+    keys_only: bool = False
+    count_only: bool = False
+    sort_by: Target = Target.KEY
+    descending: bool = False
+    min_mod_revision: int = 0
+    max_mod_revision: int = 0
+    min_create_revision: int = 0
+    max_create_revision: int = 0
+
+
+class PutKey(NamedTuple):
+    """Write a key."""
+
+    key: bytes
+    value: bytes = b""
+    lease: int = 0
+    with_previous: bool = False
+    ignore_value: bool = False
+    """Keep its present value. The key must exist."""
+    ignore_lease: bool = False
+    """Keep its present lease. The key must exist."""
+
+
+class DeleteRange(NamedTuple):
+    """Delete keys."""
+
+    key: bytes
+    end: bytes = b""
+    with_previous: bool = False
+
+
+class Txn(NamedTuple):
+    """Execute `success` if all comparisons hold, and otherwise `failure`."""
+
+    compares: tuple[Compare, ...] = ()
+    success: tuple[TxnPart, ...] = ()
+    failure: tuple[TxnPart, ...] = ()
+
+
+TxnPart: TypeAlias = Range | PutKey | DeleteRange | Txn
+
+
+class RangeResult(NamedTuple):
+    """The keys that were read."""
+
+    revision: int
+    items: tuple[KeyValue, ...]
+    more: bool
+    """Whether the limit has cut keys off."""
+    total: int
+    """The number of keys in the range, without filters and limit."""
+
+
+class PutResult(NamedTuple):
+    """A key was written."""
+
+    revision: int
+    previous: KeyValue | None
+
+
+class DeleteResult(NamedTuple):
+    """Keys were deleted."""
+
+    revision: int
+    deleted: int
+    previous: tuple[KeyValue, ...]
+
+
+class TxnResult(NamedTuple):
+    """The results of the branch that was executed."""
+
+    revision: int
+    succeeded: bool
+    results: tuple[PartResult, ...]
+
+
+PartResult: TypeAlias = RangeResult | PutResult | DeleteResult | TxnResult
+
+
+class LeaseInfo(NamedTuple):
+    """A shared lease."""
+
+    revision: int
+    lease: int
+    granted_s: int
+    left_s: int
+    keys: tuple[bytes, ...] = ()
+
+
+class LeaseList(NamedTuple):
+    """The IDs of all shared leases."""
+
+    revision: int
+    leases: tuple[int, ...]
+
+
+class Event(NamedTuple):
+    """A change of a key."""
+
+    is_deletion: bool
+    item: KeyValue
+    """Of a deletion, it has only the key and `mod_revision`."""
+    previous: KeyValue | None
+
+
+class Events(NamedTuple):
+    """The next changes. Those of one revision are never separated."""
+
+    revision: int
+    """All changes up to this revision were delivered."""
+    events: tuple[Event, ...]
+    is_current: bool
+    """Whether the replica had no later revision."""

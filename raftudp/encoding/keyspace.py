@@ -1,0 +1,233 @@
+"""Encodes the commands of `store.keyspace_commands`, and their results.
+
+A command is a CBOR array of its fields. A transaction is one flat array, because CBOR's depth is
+limited. Each element is an array with its kind and its fields. For a transaction these are the
+numbers of its comparisons and of the steps in each branch, which follow it in this order.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from operator import call
+from typing import Any, Final, TypeAlias
+
+from raftudp.encoding import cbor
+from raftudp.encoding.fields import array, array_up_to, boolean, each, integer, key, octets
+from raftudp.encoding.fields import stored_value as value_from
+from raftudp.errors import DecodeError
+from raftudp.limits import (
+    INTEGER_MAXIMUM,
+    KEY_BYTES_MAXIMUM,
+    LEASE_MS_MINIMUM,
+    LIST_ITEMS_MAXIMUM,
+    REVISION_BYTES,
+    REVISION_MINIMUM_MAXIMUM,
+    SHARED_LEASE_MS_MAXIMUM,
+    TRANSACTION_DEPTH_MAXIMUM,
+    TRANSACTION_KEYS_MAXIMUM,
+    VALUE_BYTES_MAXIMUM,
+)
+from raftudp.store import keyspace_commands as commands
+from raftudp.store.key_records import LONG_HEAD_BYTES, head_bytes
+from raftudp.store.keyspace_commands import (
+    Branches,
+    Compare,
+    Failure,
+    KeyspaceOperation,
+    Page,
+    Receipt,
+    Relation,
+    Step,
+    Target,
+)
+
+_Checks: TypeAlias = tuple[Callable[[object], object], ...]
+
+
+def signed(value: object) -> int:
+    """An integer of 64 bits with a sign, such as the ID of a lease."""
+    return integer(value, minimum=-INTEGER_MAXIMUM - 1)
+
+
+def bound(value: object) -> bytes:
+    """The first key or the end of a range. It may be just above the longest key."""
+    return octets(value, KEY_BYTES_MAXIMUM + 1)
+
+
+def failure_from(value: object) -> Failure:
+    """A `Failure`."""
+    return Failure(integer(value, len(Failure) - 1))
+
+
+def record_from(value: object) -> bytes:
+    """The record of a key."""
+    record = octets(value, LONG_HEAD_BYTES + VALUE_BYTES_MAXIMUM)
+    if len(record) < REVISION_BYTES or len(record) < head_bytes(record):
+        raise DecodeError("not the record of a key")
+    return record
+
+
+def _lease(value: object) -> int:
+    if value == 0:
+        raise DecodeError("0 is not the ID of a lease")
+    return signed(value)
+
+
+def _revision(value: object) -> int:
+    return integer(value, REVISION_MINIMUM_MAXIMUM)
+
+
+def _positive(value: object) -> int:
+    return integer(value, REVISION_MINIMUM_MAXIMUM, minimum=1)
+
+
+def _operand(value: object) -> int | bytes:
+    return signed(value) if type(value) is int else value_from(value)
+
+
+_FIELDS: Final[dict[type[Any], _Checks]] = {
+    Compare: (
+        bound,
+        bound,
+        lambda value: Target(integer(value, len(Target) - 1, minimum=Target.VERSION)),
+        lambda value: Relation(integer(value, len(Relation) - 1)),
+        _operand,
+    ),
+    commands.Fetch: (bound, bound, lambda v: None if v is None else integer(v), boolean),
+    commands.Assign: (key, value_from, signed, boolean, boolean),
+    commands.Erase: (bound, bound),
+    commands.Refuse: (lambda v: Failure(integer(v, Failure.FUTURE_REVISION, Failure.COMPACTED)),),
+    commands.DeletePrefix: (key,),
+    commands.GrantLease: (_lease, lambda v: integer(v, SHARED_LEASE_MS_MAXIMUM, LEASE_MS_MINIMUM)),
+    commands.KeepLease: (signed,),
+    commands.RevokeLease: (signed,),
+    commands.ExpireSharedLease: (_lease, integer),
+    commands.Compact: (signed,),
+    commands.AdvanceRevision: (_revision,),
+    commands.AdvanceEpoch: (_revision, integer),
+    commands.RestoreKey: (
+        key,
+        lambda value: None if value is None else value_from(value),
+        value_from,
+        _positive,
+        _positive,
+        signed,
+    ),
+}
+_KINDS: Final = (
+    Branches,
+    Compare,
+    commands.Fetch,
+    commands.Assign,
+    commands.Erase,
+    commands.Refuse,
+)
+"""The elements of a transaction. The position is the number of the kind."""
+
+
+def encode_operation(operation: KeyspaceOperation) -> bytes:
+    """The fields of an operation."""
+    is_flat = not isinstance(operation, Branches)
+    return cbor.encode(operation if is_flat else tuple(elements_of(operation)))
+
+
+def elements_of(element: Any) -> Iterator[tuple[Any, ...]]:
+    """A transaction as a flat sequence."""
+    if isinstance(element, Branches):
+        yield (0, *map(len, element))
+        for part in (*element.compares, *element.success, *element.failure):
+            yield from elements_of(part)
+    else:
+        yield (_KINDS.index(type(element)), *element)
+
+
+def decode_operation(kind: type[Any], data: bytes) -> KeyspaceOperation:
+    """Decode and check the fields of an operation, or raise `DecodeError`."""
+    fields = cbor.decode(data)
+    if kind is Branches:
+        elements = iter(array_up_to(fields, TRANSACTION_KEYS_MAXIMUM))
+        operation = _element_from(elements, (Branches,), TRANSACTION_DEPTH_MAXIMUM)
+        if list(elements):
+            raise DecodeError("there are elements after the end of a transaction")
+    else:
+        operation = _checked(kind, fields)
+    if cbor.encode(fields) != data:
+        raise DecodeError("a command with a longer encoding than necessary")
+    decoded: KeyspaceOperation = operation
+    return decoded
+
+
+def fetch_from(value: object) -> commands.Fetch:
+    """Check a decoded Fetch, or raise `DecodeError`."""
+    fetch: commands.Fetch = _checked(commands.Fetch, value)
+    return fetch
+
+
+def decode_reading(data: bytes) -> Branches:
+    """Decode a transaction that only reads, or raise `DecodeError`."""
+    branches = decode_operation(Branches, data)
+    assert isinstance(branches, Branches)
+    if branches.may_write:
+        raise DecodeError("a transaction that writes needs a session")
+    return branches
+
+
+def _checked(kind: type[Any], fields: object) -> Any:
+    checks = _FIELDS[kind]
+    return kind(*map(call, checks, array(fields, len(checks))))
+
+
+def _element_from(elements: Iterator[object], kinds: Sequence[type[Any]], depth_left: int) -> Any:
+    fields = next(elements, None)
+    if type(fields) is not tuple or not fields:
+        raise DecodeError("an element of a transaction is missing")
+    kind = _KINDS[integer(fields[0], len(_KINDS) - 1)]
+    if kind not in kinds or (kind is Branches and not depth_left):
+        raise DecodeError("an element of a transaction is in the wrong place")
+    if kind is not Branches:
+        element = _checked(kind, fields[1:])
+        if kind is Compare and (element.target is Target.VALUE) != (type(element.operand) is bytes):
+            raise DecodeError("the operand of a comparison has the wrong type")
+        return element
+    compares: list[type[Any]] = [Compare]
+    steps: list[type[Any]] = [each for each in _KINDS if each is not Compare]
+    parts: list[tuple[Step, ...]] = [
+        tuple([_element_from(elements, allowed, depth_left - 1) for _ in range(integer(count))])
+        for allowed, count in zip((compares, steps, steps), array(fields[1:], 3), strict=True)
+    ]
+    return Branches._make(parts)
+
+
+def encode_result(receipt: Receipt, pages: Sequence[Page | None]) -> bytes:
+    """The answer to a command: its receipt, and the first page of each Fetch that was executed.
+    None if the client must ask for it.
+    """
+    return cbor.encode((*receipt, tuple(pages)))
+
+
+def decode_result(data: bytes) -> tuple[Receipt, tuple[Page | None, ...]]:
+    """The reverse of `encode_result`. Raises `DecodeError`."""
+    failure, before, revision, succeeded, changes, numbers, pages = array(cbor.decode(data), 7)
+    most = TRANSACTION_KEYS_MAXIMUM
+    receipt = Receipt(
+        failure_from(failure),
+        integer(before),
+        integer(revision),
+        each(boolean, succeeded, most),
+        each(integer, changes, most),
+        each(integer, numbers, most),
+    )
+    return receipt, each(lambda page: None if page is None else page_from(page), pages, most)
+
+
+def page_from(value: object) -> Page:
+    """Check a decoded page, or raise `DecodeError`."""
+    total, keys, records = array(value, 3)
+    page = Page(
+        integer(total),
+        each(key, keys, LIST_ITEMS_MAXIMUM),
+        each(record_from, records, LIST_ITEMS_MAXIMUM),
+    )
+    if not len(page.keys) == len(page.records) <= page.total:
+        raise DecodeError("the numbers of keys and records differ")
+    return page

@@ -1,0 +1,60 @@
+"""The work that is left after a large range was deleted, done in small steps.
+
+The deletion only takes whole blocks of keys out of the store. Visiting and freeing a million keys
+would stop the event loop for longer than a heartbeat. None of this changes the replicated state.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+from typing import Final
+
+from raftudp.store.ordered_records import OrderedRecords
+
+
+class DeletedRange:
+    """The records of a large range that was deleted."""
+
+    def __init__(self, records: OrderedRecords) -> None:
+        self.records: Final = records
+        self.size_bytes = 0
+        """The size of the keys and records that were visited so far."""
+        self.visited_blocks = 0
+
+
+class Leftovers:
+    """Deleted ranges whose keys were not all visited yet, and records that must be freed."""
+
+    def __init__(self) -> None:
+        self.unvisited: Final[deque[DeletedRange]] = deque()
+        self.unvisited_keys = 0
+        self.unused: Final[list[OrderedRecords]] = []
+
+    def add(self, deleted: DeletedRange) -> None:
+        """A range was deleted."""
+        self.unvisited.append(deleted)
+        self.unvisited_keys += len(deleted.records)
+
+    def visit(self, blocks: int) -> Iterator[tuple[dict[bytes, bytes], int]]:
+        """The next blocks, each with the size of its keys and records."""
+        for _ in range(blocks):
+            if not self.unvisited:
+                return
+            deleted = self.unvisited[0]
+            block = deleted.records.blocks[deleted.visited_blocks]
+            size_bytes = sum(map(len, block)) + sum(map(len, block.values()))
+            deleted.size_bytes += size_bytes
+            deleted.visited_blocks += 1
+            self.unvisited_keys -= len(block)
+            if deleted.visited_blocks == len(deleted.records.blocks):
+                self.unvisited.popleft()
+            yield block, size_bytes
+
+    def free_some(self, blocks: int) -> bool:
+        """Free some blocks. Returns False if there were none."""
+        if not self.unused:
+            return False
+        if not self.unused[-1].free_some(blocks):
+            self.unused.pop()
+        return True

@@ -1,0 +1,73 @@
+"""The record of a key: its value, and the numbers that belong to it, in one bytes object.
+
+    short   log index 8 | value
+    long    log index 8, with `LONG_FLAG` | revision 8 | create revision 8 | version 8 | lease 8 |
+            value
+
+A short record means: both revisions are the log index, the version is 1, and there is no lease.
+Below the feature level `KEYSPACE` all records are short. So raising the level converts nothing.
+"""
+
+from __future__ import annotations
+
+import struct
+from typing import Final, NamedTuple
+
+from raftudp.common.quick import new_tuple
+from raftudp.limits import REVISION_BYTES
+
+LONG_FLAG: Final = 0x40
+"""In the first byte. The history of changes uses the bit above it."""
+_LONG_HEAD: Final = struct.Struct(">QQQQq")
+LONG_HEAD_BYTES: Final = _LONG_HEAD.size
+_FLAG_SHIFT: Final = 8 * (REVISION_BYTES - 1)
+_INDEX_MASK: Final = (LONG_FLAG << _FLAG_SHIFT) - 1
+
+
+class KeyValue(NamedTuple):
+    """A key as etcd describes it."""
+
+    key: bytes
+    value: bytes
+    create_revision: int
+    mod_revision: int
+    """The revision of the latest change."""
+    version: int
+    """The number of writes since the key was created."""
+    lease: int
+    """The ID of its shared lease; 0 if it has none."""
+
+
+def record_of(index: int, item: KeyValue) -> bytes:
+    """The record of a key that was written at this log index."""
+    _, value, create_revision, mod_revision, version, lease = item
+    if index == create_revision == mod_revision and version == 1 and not lease:
+        return index.to_bytes(REVISION_BYTES) + value
+    flagged = index | LONG_FLAG << _FLAG_SHIFT
+    return _LONG_HEAD.pack(flagged, mod_revision, create_revision, version, lease) + value
+
+
+def key_value_of(key: bytes, record: bytes) -> KeyValue:
+    """All that a record says about its key."""
+    if record[0] & LONG_FLAG:
+        _, modified, created, version, lease = _LONG_HEAD.unpack_from(record)
+        value = record[LONG_HEAD_BYTES:]
+        return new_tuple(KeyValue, (key, value, created, modified, version, lease))
+    index = int.from_bytes(record[:REVISION_BYTES])
+    return new_tuple(KeyValue, (key, record[REVISION_BYTES:], index, index, 1, 0))
+
+
+def head_bytes(record: bytes) -> int:
+    """The size of what comes before the value."""
+    return LONG_HEAD_BYTES if record[0] & LONG_FLAG else REVISION_BYTES
+
+
+def index_of(record: bytes) -> int:
+    """The log index of the change."""
+    return int.from_bytes(record[:REVISION_BYTES]) & _INDEX_MASK
+
+
+def lease_of(record: bytes) -> int:
+    """The ID of the key's shared lease; 0 if it has none."""
+    lease: int = _LONG_HEAD.unpack_from(record)[4] if record[0] & LONG_FLAG else 0
+    return lease

@@ -1,0 +1,261 @@
+"""The commands of the feature level `KEYSPACE`, which etcd's API needs, and their results.
+
+A range is given as in etcd: a key and an end. Revisions are those of `store.revisions`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from enum import IntEnum
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, get_args
+
+if TYPE_CHECKING:
+    from typing_extensions import TypeIs
+
+
+class Failure(IntEnum):
+    """Why a command changed nothing, or why a read has no result."""
+
+    NONE = 0
+    COMPACTED = 1
+    FUTURE_REVISION = 2
+    LEASE_NOT_FOUND = 3
+    LEASE_EXISTS = 4
+    KEY_NOT_FOUND = 5
+    RESERVED_KEY = 6
+    DIFFERENT = 7
+    """A RestoreKey found another value."""
+    NOT_ENABLED = 8
+    """Only for reads: the log does not have the feature level yet."""
+    FORGOTTEN = 9
+    """The command was executed, but this replica has only a snapshot from after it."""
+
+
+class Target(IntEnum):
+    """A field of a key, by which it is compared or sorted."""
+
+    KEY = 0
+    VERSION = 1
+    CREATE = 2
+    MOD = 3
+    VALUE = 4
+    LEASE = 5
+
+
+FIELDS: Final = (0, 4, 2, 3, 1, 5)
+"""For each target, its position in a `KeyValue`."""
+
+
+class Relation(IntEnum):
+    """How a field must relate to the operand of a comparison."""
+
+    EQUAL = 0
+    GREATER = 1
+    LESS = 2
+    NOT_EQUAL = 3
+
+
+class Compare(NamedTuple):
+    """True if it holds for all keys of the range. Without keys, the numbers are 0, and a comparison
+    of values is false.
+    """
+
+    key: bytes
+    end: bytes
+    target: Target
+    relation: Relation
+    operand: int | bytes
+    """Bytes for `Target.VALUE`."""
+
+
+class Fetch(NamedTuple):
+    """Read a range. It sees the changes of earlier steps."""
+
+    key: bytes
+    end: bytes
+    limit: int | None
+    """None: all keys. 0: only count them."""
+    keys_only: bool
+
+
+class Assign(NamedTuple):
+    """Write a key."""
+
+    key: bytes
+    value: bytes
+    lease: int
+    keeps_value: bool
+    keeps_lease: bool
+
+
+class Erase(NamedTuple):
+    """Delete a range."""
+
+    key: bytes
+    end: bytes
+
+
+class Refuse(NamedTuple):
+    """Fail the whole transaction.
+
+    It stands for a read at an earlier revision that has failed. Replicas have different histories,
+    so a command can't depend on them. The client makes such reads before it sends the command.
+    """
+
+    failure: Failure
+
+
+Step: TypeAlias = Fetch | Assign | Erase | Refuse
+
+
+class Branches(NamedTuple):
+    """etcd's transaction. All comparisons, also nested ones, see the state before it."""
+
+    compares: tuple[Compare, ...]
+    success: tuple[Step | Branches, ...]
+    failure: tuple[Step | Branches, ...]
+
+    @property
+    def may_write(self) -> bool:
+        """Whether any branch changes keys."""
+        return any(
+            step.may_write if isinstance(step, Branches) else isinstance(step, Assign | Erase)
+            for step in (*self.success, *self.failure)
+        )
+
+    def steps(self, succeeds: Callable[[Branches], bool]) -> Iterator[Step]:
+        """The steps that are executed. `succeeds` is called for each transaction on the way."""
+        for step in self.success if succeeds(self) else self.failure:
+            if isinstance(step, Branches):
+                yield from step.steps(succeeds)
+            else:
+                yield step
+
+
+class PlainAssign(NamedTuple):
+    """Like a Put, but its result has a revision in place of a log index."""
+
+    key: bytes
+    value: bytes
+
+
+class DeletePrefix(NamedTuple):
+    """Delete the keys that begin with `prefix` (`key_intervals.deletable_intervals`)."""
+
+    prefix: bytes
+
+
+class GrantLease(NamedTuple):
+    """Create a lease that keys can share."""
+
+    lease: int
+    ttl_ms: int
+
+
+class KeepLease(NamedTuple):
+    """Start the time to live of a shared lease again."""
+
+    lease: int
+
+
+class RevokeLease(NamedTuple):
+    """End a shared lease, and delete its keys."""
+
+    lease: int
+
+
+class ExpireSharedLease(NamedTuple):
+    """The same, unless the lease was renewed since. Only a leader proposes this, in no session."""
+
+    lease: int
+    renewed_at: int
+
+
+class Compact(NamedTuple):
+    """Refuse reads and new watches below this revision from now on."""
+
+    revision: int
+
+
+class AdvanceRevision(NamedTuple):
+    """Continue at `minimum` or above. A restore sends it. The leader raises the minimum by its
+    time of day.
+    """
+
+    minimum: int
+
+
+class AdvanceEpoch(NamedTuple):
+    """The same, once after each recovery. Only a leader proposes this, in no session."""
+
+    minimum: int
+    epoch: int
+
+
+class RestoreKey(NamedTuple):
+    """Write a key of a backup, if its present value is `expected`. None means that it is absent."""
+
+    key: bytes
+    expected: bytes | None
+    value: bytes
+    create_revision: int
+    version: int
+    lease: int
+
+
+KeyspaceWrite: TypeAlias = (
+    Branches
+    | PlainAssign
+    | DeletePrefix
+    | GrantLease
+    | KeepLease
+    | RevokeLease
+    | Compact
+    | AdvanceRevision
+    | RestoreKey
+)
+"""What clients send."""
+KeyspaceOperation: TypeAlias = KeyspaceWrite | ExpireSharedLease | AdvanceEpoch
+KEYSPACE_OPERATIONS: Final = frozenset(get_args(KeyspaceOperation))
+
+
+def is_keyspace_operation(operation: object) -> TypeIs[KeyspaceOperation]:
+    """In a tenth of the time of `isinstance`."""
+    return type(operation) in KEYSPACE_OPERATIONS
+
+
+class Receipt(NamedTuple):
+    """What a command did."""
+
+    failure: Failure
+    before: int
+    """The revision before it."""
+    revision: int
+    """The revision after it."""
+    succeeded: tuple[bool, ...] = ()
+    """For each transaction on the way, whether its comparisons held."""
+    changes: tuple[int, ...] = ()
+    """For each step, how many entries the command had added to the history after it."""
+    numbers: tuple[int, ...] = ()
+    """For each step, how many keys it deleted. For a KeepLease, the time to live."""
+
+
+class Page(NamedTuple):
+    """The first keys of a range."""
+
+    total: int
+    """The number of keys in the whole range."""
+    keys: tuple[bytes, ...]
+    records: tuple[bytes, ...]
+    """See `store.key_records`."""
+
+
+class StoredEvent(NamedTuple):
+    """A change, as it is sent to a watch."""
+
+    revision: int
+    key: bytes
+    record: bytes
+    """Empty if the key was deleted."""
+    previous: bytes
+    """The record before. Empty if there was none, or if it is not wanted."""

@@ -1,0 +1,62 @@
+"""Leases that several keys share, as in etcd."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from raftudp.limits import LEASE_ID_BYTES
+from raftudp.store.key_intervals import ABOVE_ALL_KEYS
+from raftudp.store.key_records import lease_of
+from raftudp.store.leases import Lease, Leases
+from raftudp.store.ordered_records import OrderedRecords
+
+
+def lease_name(lease: int) -> bytes:
+    """The ID of a shared lease as bytes."""
+    return lease.to_bytes(LEASE_ID_BYTES, signed=True)
+
+
+def lease_id(name: bytes) -> int:
+    """The reverse of `lease_name`."""
+    return int.from_bytes(name, signed=True)
+
+
+class SharedLeases:
+    """The times to live of shared leases, and an index of their keys.
+
+    The record of a key says which lease it has. The index is only a means to find these keys: it is
+    not in snapshots, and may have more entries for a moment after a large range was deleted.
+    """
+
+    def __init__(self, records: OrderedRecords) -> None:
+        """`records` are those of all keys."""
+        self._records = records
+        self.times: Final = Leases()
+        """By `lease_name`."""
+        self.index: Final = OrderedRecords()
+        """Its keys are the name of a lease, followed by a key."""
+
+    def get(self, lease: int) -> Lease | None:
+        """The time to live of a lease, or None if there is no such lease."""
+        return self.times.get(lease_name(lease))
+
+    def attach(self, lease: int, key: bytes) -> None:
+        """The key was written with this lease."""
+        self.index.put(lease_name(lease) + key, b"")
+
+    def detach(self, lease: int, key: bytes) -> None:
+        """A record of the key with this lease was replaced or deleted."""
+        if not self._has(key, lease):
+            self.index.delete(lease_name(lease) + key)
+
+    def keys_of(self, lease: int, first: bytes = b"") -> Iterator[bytes]:
+        """The keys of a lease from `first` on, in order."""
+        name = lease_name(lease)
+        for entry in self.index.keys_between(name + first, name + ABOVE_ALL_KEYS):
+            if self._has(key := entry[LEASE_ID_BYTES:], lease):
+                yield key
+
+    def _has(self, key: bytes, lease: int) -> bool:
+        record = self._records.get(key)
+        return record is not None and lease_of(record) == lease

@@ -1,0 +1,189 @@
+"""The calls for etcd's API, on real replicas."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator
+
+import pytest
+
+from raftudp import AsyncClient, LocalCluster
+from raftudp.client.keyspace import (
+    Compacted,
+    Compare,
+    DeleteRange,
+    DeleteResult,
+    Event,
+    FutureRevision,
+    KeyNotFound,
+    Keyspace,
+    KeyValue,
+    LeaseExists,
+    LeaseNotFound,
+    PutKey,
+    PutResult,
+    Range,
+    RangeResult,
+    RangeWatch,
+    Relation,
+    ReservedKey,
+    Target,
+    Txn,
+    TxnResult,
+)
+from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
+
+ALL = (b"\0", b"\0")
+Check = Callable[[Keyspace, AsyncClient], Awaitable[None]]
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with LocalCluster() as cluster:
+        yield cluster
+
+
+def run(cluster: LocalCluster, check: Check) -> None:
+    """Run a check with a new client. It sees no keys at first."""
+
+    async def main() -> None:
+        async with AsyncClient(cluster.addresses, key_file=cluster.key_file, timeout=30) as client:
+            space = Keyspace(client)
+            if (await space.range(Range(*ALL, count_only=True))).total:
+                await space.delete(DeleteRange(*ALL))
+            await check(space, client)
+
+    asyncio.run(main())
+
+
+async def events_of(watch: RangeWatch, count: int) -> list[Event]:
+    events: list[Event] = []
+    async with asyncio.timeout(60):
+        while len(events) < count:
+            events += (await watch.read()).events
+    return events
+
+
+def test_both_kinds_of_clients_share_the_keys(cluster: LocalCluster) -> None:
+    """Each sees and counts the writes of the other. raftudp's own keys are hidden."""
+
+    async def check(space: Keyspace, client: AsyncClient) -> None:
+        first = (await space.put(PutKey(b"a", b"1"))).revision
+        item = await client.get("a")
+        assert item == (b"a", b"1", first)
+        second = (await client.put("a", "2")).revision
+        async with client.lock("hidden"):
+            found = await space.range(Range(*ALL))
+        assert found[1:] == ((KeyValue(b"a", b"2", first, second, 2, 0),), False, 1)
+        assert (await space.range(Range(b"a", revision=first))).items[0].value == b"1"
+        with pytest.raises(ReservedKey):
+            await space.put(PutKey(b"raftudp/a"))
+        with pytest.raises(KeyNotFound):
+            await space.put(PutKey(b"b", ignore_value=True))
+        assert not (await space.range(Range(b"a" * 5_000, b"b" * 5_000))).total
+
+    run(cluster, check)
+
+
+def test_the_options_of_a_range(cluster: LocalCluster) -> None:
+    """The count ignores the limit and the filters."""
+
+    async def check(space: Keyspace, _: AsyncClient) -> None:
+        written = [
+            (await space.put(PutKey(key, value))).revision
+            for key, value in ((b"b", b"3"), (b"c", b"1"), (b"a", b"2"))
+        ]
+        for wanted, keys, more in (
+            (Range(*ALL, limit=2), b"ab", True),
+            (Range(*ALL, descending=True), b"cba", False),
+            (Range(*ALL, sort_by=Target.VALUE, keys_only=True), b"cab", False),
+            (Range(*ALL, limit=1, sort_by=Target.CREATE, descending=True), b"a", True),
+            (Range(*ALL, limit=2, max_create_revision=written[1]), b"bc", False),
+            (Range(*ALL, min_mod_revision=written[1]), b"ac", False),
+            (Range(*ALL, limit=1, count_only=True), b"", False),
+        ):
+            found = await space.range(wanted)
+            assert (b"".join(item.key for item in found.items), *found[2:]) == (keys, more, 3)
+            assert all(bool(item.value) != wanted.keys_only for item in found.items)
+
+    run(cluster, check)
+
+
+def test_reads_in_a_transaction_see_its_earlier_steps(cluster: LocalCluster) -> None:
+    """Comparisons see the state before it, and a failed read undoes all."""
+
+    async def check(space: Keyspace, _: AsyncClient) -> None:
+        old = (await space.put(PutKey(b"a", b"1"))).revision
+        is_old = (Compare(b"a", b"", Target.VALUE, Relation.EQUAL, b"1"),)
+        nested = Txn(is_old, (Range(b"a"), Range(b"a", revision=old)))
+        steps = (Range(b"a"), PutKey(b"a", b"2", with_previous=True), nested, DeleteRange(b"x"))
+        result = await space.txn(Txn(is_old, steps))
+        new = result.revision
+        before, after = KeyValue(b"a", b"1", old, old, 1, 0), KeyValue(b"a", b"2", old, new, 2, 0)
+        reads = (RangeResult(new, (after,), False, 1), RangeResult(new, (before,), False, 1))
+        assert result.results == (
+            RangeResult(old, (before,), False, 1),
+            PutResult(new, before),
+            TxnResult(new, True, reads),
+            DeleteResult(new, 0, ()),
+        )
+        assert await space.txn(Txn(is_old, (), (Range(b"a"),))) == (new, False, reads[:1])
+        with pytest.raises(FutureRevision):
+            await space.txn(Txn((), (PutKey(b"b"), Range(b"a", revision=new + 10**6))))
+        assert await space.compact(new) == new
+        with pytest.raises(Compacted):
+            await space.txn(Txn((), (PutKey(b"b"), Range(b"a", revision=old))))
+        with pytest.raises(Compacted) as raised:
+            await space.watch(b"a", after=old - 1).read()
+        assert raised.value.revision == new == await space.revision()
+
+    run(cluster, check)
+
+
+def test_a_lease_ends_with_all_its_keys(cluster: LocalCluster) -> None:
+    """They are deleted at one revision, except a key that was written without the lease since."""
+
+    async def check(space: Keyspace, client: AsyncClient) -> None:
+        await space.grant(600, -7)
+        with pytest.raises(LeaseExists):
+            await space.grant(600, -7)
+        await space.txn(Txn((), tuple(PutKey(key, lease=-7) for key in (b"a", b"b", b"c"))))
+        watch = space.watch(*ALL, after=(await client.put("c", "stays")).revision)
+        assert (await space.keep_alive(-7)).granted_s == 600
+        info = await space.time_to_live(-7, with_keys=True)
+        assert info.keys == (b"a", b"b") and info.left_s <= info.granted_s == 600
+        assert (await space.leases()).leases == (-7,)
+        assert await client.lifetime("a") is not None
+        revision = await space.revoke(-7)
+        deletions = [(True, KeyValue(key, b"", 0, revision, 0, 0), None) for key in (b"a", b"b")]
+        assert await events_of(watch, 2) == deletions
+        for call in (
+            space.keep_alive(-7),
+            space.time_to_live(-7),
+            space.put(PutKey(b"a", lease=-7)),
+        ):
+            with pytest.raises(LeaseNotFound):
+                await call
+
+    run(cluster, check)
+
+
+def test_results_can_be_larger_than_a_message(cluster: LocalCluster) -> None:
+    """Ranges, previous values and the changes of one revision are read in pages."""
+
+    async def check(space: Keyspace, client: AsyncClient) -> None:
+        keys = [b"k%05d" % number for number in range(3_000)]
+        await client.transact(put=dict.fromkeys(keys, b"small"))
+        large = [bytes([last]) * KEY_BYTES_MAXIMUM for last in b"xyz"]
+        for key in (*large, large[0]):
+            revision = (await space.put(PutKey(key, bytes(VALUE_BYTES_MAXIMUM)))).revision
+        items = (await space.range(Range(*ALL))).items
+        assert [item.key for item in items] == keys + large
+        watch = space.watch(*ALL, after=revision - 1, with_previous=True)
+        deleted = await space.delete(DeleteRange(*ALL, with_previous=True))
+        assert deleted[1:] == (len(items), items)
+        assert (await space.range(Range(*ALL, revision=revision))).items == items
+        events = await events_of(watch, 1 + len(items))
+        assert tuple(event.previous for event in events[1:]) == items
+
+    run(cluster, check)
