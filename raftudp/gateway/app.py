@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Mapping, Sequence
+from functools import cache
 from typing import Any, Final
 
 from starlette.exceptions import HTTPException
@@ -54,6 +55,9 @@ class Application:
         self._health = GatewayHealth(gateway)
         routes = [*self.own_routes, *self._health.routes(), *more_routes]
         self._router = Router(routes, redirect_slashes=False)
+        # Finding a metric by its labels takes longer than counting. There are few labels.
+        self._requests = cache(self._health.requests.labels)
+        self._durations = cache(self._health.durations.labels)
         self._second = 0
         self._lines_in_second = 0
 
@@ -122,8 +126,8 @@ class Application:
         """Count an answer. `state` has the `route` and the `token_name` of its request."""
         route, duration_s = state["route"], time.monotonic() - began_s
         method = method if method in _METHODS else "other"
-        self._health.requests.labels(route, method, status_code).inc()
-        self._health.durations.labels(route).observe(duration_s)
+        self._requests(route, method, status_code).inc()
+        self._durations(route).observe(duration_s)
         self._gateway.log.debug(
             "http_request",
             message=f"{method} {route}: {status_code}.",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from random import Random
 from typing import Any
 
 import pytest
@@ -122,3 +123,29 @@ def test_http_1_0(http: Served) -> None:
     call = http.connect(b"GET /livez HTTP/1.0\r\n\r\n")
     assert call.answer().body == b"live\n"
     call.until(lambda: call.is_closed)
+
+
+def test_damaged_requests_cause_no_failure(http: Served, world: World) -> None:
+    """Each connection ends with its caller, and the gateway still answers."""
+    random = Random(1)
+    offer = b"Connection: Upgrade\r\nUpgrade: h2c\r\nExpect: 100-continue\r\n"
+    parts = [
+        b"PUT /v1/keys/a?ttl=5 HTTP/1.1\r\n" + HEAD + offer + b"Content-Length: 1\r\n\r\na",
+        b"POST /v1/locks/a HTTP/1.1\r\n" + HEAD + b"Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
+        b"POST /v1/codes HTTP/1.0\r\nConnection: close\r\n" + HEAD + b"\r\n",
+        b"HEAD /v1/watch HTTP/1.1\r\n" + HEAD + b"\r\n",
+        b"CONNECT localhost:1 HTTP/1.1\r\n\r\n",
+        b"OPTIONS * HTTP/1.1\r\n\r\n",
+    ]
+    for _ in range(200):
+        data = bytearray(b"".join(random.choices(parts, k=2)))
+        at = random.randrange(len(data))
+        data[at : at + random.randrange(3)] = random.choice(
+            [b"", b"\r\n", b"\xff", b"[", b" ", b"9"]
+        )
+        call = http.connect(bytes(data))
+        probe = http.begin("GET /livez")
+        assert probe.answer().status == 200
+        call.socket.close()
+        probe.socket.close()
+    world.until(lambda: not http.connections.open and not http.connections.tasks)

@@ -160,7 +160,10 @@ def test_a_lock_belongs_to_no_gateway(http: Http, cluster: LocalCluster, client:
     assert http("POST /v1/locks/job").status == 409
     assert http(f"DELETE /v1/locks/job?token={token + 1}").status == 409
     assert http(f"PUT /v1/locks/job?token={token}&ttl=1h").status == 200
-    assert client.lifetime("raftudp/lock/job") > 200
+    before_s = client.lifetime("raftudp/lock/job")
+    assert http(f"PUT /v1/locks/job?token={token}&ttl=2").status == 200
+    assert client.lifetime("raftudp/lock/job") == pytest.approx(before_s, abs=120)
+    assert before_s > 3_000
     guarded = {"put": {"result": "1"}, "lock": {"name": "job", "token": token}}
     assert http("POST /v1/transaction", guarded).status == 200
     assert http("POST /v1/transaction", {**guarded, "expect": {"result": None}}).status == 412
