@@ -265,7 +265,7 @@ class _Recovery(AdministrativeCommand):
                 raise self._refusal(advice.RECOVERY_TIMEOUT, survivor=member.name, epoch=epoch)
         if not self._write_state(content, MarkerState.RECOVERED):
             raise self._marker_changed()
-        self._say("the cluster is recovered; opening it to clients")
+        self._say("opening the cluster to clients")
         self._open(content.cluster, "recovered")
         return Recovered(
             content.cluster, member.name, is_new=True, notices=self._notices(member.name)

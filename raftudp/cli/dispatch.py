@@ -16,7 +16,8 @@ from raftudp_shell.program_arguments import separate
 
 def is_for_shell(word: str) -> bool:
     """Whether this is the whole name of a shell command. `init` and `recover` are subcommands."""
-    return word in command_tree(with_start=True).children and word not in ("init", "recover")
+    root = command_tree(with_start=True)
+    return word in (*root.children, *root.synonyms) and word not in ("init", "recover")
 
 
 def _explain_subcommand(name: str) -> None:

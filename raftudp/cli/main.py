@@ -51,7 +51,7 @@ class Commands(click.Group):
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """List the most used commands of the shell, and then the subcommands."""
         nodes = command_tree(with_start=False).children
-        texts = {name: nodes[name].commands()[0].help.partition(";")[0] for name in SHOWN_OF_SHELL}
+        texts = {name: nodes[name].commands()[0].help for name in SHOWN_OF_SHELL}
         texts["help"] = "list all commands of the shell"
         with formatter.section("Commands of the shell"):
             formatter.write_dl(
@@ -64,10 +64,10 @@ class Commands(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         """The subcommand and its arguments. For a misspelt one, the error names a similar one."""
         if args[0] not in COMMANDS and not args[0].startswith("-") and not ctx.resilient_parsing:
-            if near := get_close_matches(
-                args[0], [*COMMANDS, *command_tree(with_start=False).children], n=1
-            ):
-                ctx.fail(f"{args[0]!r} is unknown. Did you mean {near[0]!r}?")
+            root = command_tree(with_start=False)
+            near = get_close_matches(args[0], [*COMMANDS, *root.children], n=1)
+            if meant := root.suggestions.get(args[0], near[0] if near else None):
+                ctx.fail(f"{args[0]!r} is unknown. Did you mean {meant!r}?")
         return super().resolve_command(ctx, args)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:  # noqa: ARG002  # likewise

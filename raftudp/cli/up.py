@@ -14,7 +14,7 @@ from raftudp import native
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.cluster_creation import create_cluster
 from raftudp.client.udp_client import Client
-from raftudp.common.connection import recorded
+from raftudp.common.connection import find_connection, recorded
 from raftudp.common.program import examples, option, possible_path
 from raftudp.diagnosis.advice import SET_ASIDE
 from raftudp.diagnosis.commands import Places, Prompt, shell_command
@@ -349,8 +349,10 @@ def _start_gateway(cluster: LocalCluster, port: int, until_end: ExitStack, outpu
         output.note(f"The HTTP gateway does not run: {error}")
         return
     taken = "" if port in (0, gateway.port) else f" (port {port} is not free)"
-    output.note(f"HTTP gateway: {gateway.url}{taken}, with the token in {gateway.token_file}")
-    output.note(f"To open it in a browser, once:\n{gateway.sign_in_url()}")
+    output.note(
+        f"HTTP gateway and live page{taken}, token in {gateway.token_file}:\n"
+        f"{gateway.sign_in_url()}"
+    )
 
 
 def _record(cluster: LocalCluster, until_end: ExitStack, output: Output) -> bool:
@@ -365,16 +367,32 @@ def _record(cluster: LocalCluster, until_end: ExitStack, output: Output) -> bool
 
 
 def _second_terminal(cluster: LocalCluster, *, is_recorded: bool) -> str:
-    """How to open one more shell, or run one command. A new terminal may not find the program."""
-    places = Places(str(cluster.marker_file), str(cluster.key_file))
-    command: str = shell_command(list(cluster.addresses.items()), places)
+    """How to open one more shell. A new terminal may not find the program."""
     path = f"{shlex.quote(programs)}/" if (programs := programs_directory()) else ""
-    single = f"\nOr run single commands there:\n{path}raftudp get KEY" if is_recorded else ""
-    return f"To use this cluster in another terminal:\n{path}{command}{single}"
+    if is_recorded and _is_found(cluster):
+        return f"In another terminal: {path}raftudp shell"
+    places = Places(str(cluster.marker_file), str(cluster.key_file))
+    command = shell_command(list(cluster.addresses.items()), places)
+    return f"In another terminal:\n{path}{command}"
+
+
+def _is_found(cluster: LocalCluster) -> bool:
+    """Whether a command without options uses this cluster. Variables may name another one, or a
+    second `raftudp up` may run.
+    """
+    try:
+        found = find_connection()
+    except ConfigurationError:
+        return False
+    servers = {part.rpartition("=")[2] for part in found.servers.split(",")}
+    is_own_key = found.key_file == str(cluster.key_file.absolute())
+    return is_own_key and servers == {*cluster.addresses.values()}
 
 
 def _places(cluster: LocalCluster) -> str:
-    return ", ".join(f"{name} at {address}" for name, address in cluster.addresses.items())
+    """`127.0.0.1:6000-6002`: the ports follow each other."""
+    first, *others = cluster.addresses.values()
+    return f"{first}-{others[-1].rpartition(':')[2]}" if others else first
 
 
 def _watch(cluster: LocalCluster, output: Output) -> None:

@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
+from itertools import islice
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
@@ -101,6 +102,7 @@ TRANSACTIONS_TIMEOUT_S: Final = 3.0
 """How long to wait for members whose version is not known."""
 CHANGES_AT_A_TIME: Final = 256
 CHANGES_BYTES_AT_A_TIME: Final = 4 * MIB
+LIFETIMES_AT_A_TIME: Final = 64
 RESTORED_BYTES_AT_A_TIME: Final = 512 * KIB
 
 
@@ -227,6 +229,15 @@ class Client(ClientBase):
         """
         found = self._call(calls.lifetime(key), LifetimeAnswer, timeout)
         return None if found.left_us is None else found.left_us / 1_000_000
+
+    def lifetimes(self, keys: Iterable[bytes]) -> Iterator[tuple[bytes, float | None]]:
+        """Each key with its `lifetime`, faster than one call for each. For the shell."""
+        remaining = iter(keys)
+        while some := [*islice(remaining, LIFETIMES_AT_A_TIME)]:
+            outcomes = [self._begin(calls.lifetime(key), self._timeout_s) for key in some]
+            for key, outcome in zip(some, outcomes, strict=True):
+                left_us = calls.value_or_raise(outcome.get(), LifetimeAnswer).left_us
+                yield key, None if left_us is None else left_us / 1_000_000
 
     def transact(
         self,

@@ -12,10 +12,11 @@ import os
 import re
 import stat
 from pathlib import Path
-from typing import Final
+from typing import BinaryIO, Final
 
 from raftudp.common.sizes import size_text
 
+_CHUNK_BYTES: Final = 1 << 20
 _ODD: Final = (
     (re.compile(r"\s#"), "contains a comment, which is not removed here"),
     (
@@ -60,10 +61,21 @@ def _why_odd(path: str, part: str) -> str:
 def read_limited(path: str | Path, bytes_maximum: int) -> bytes:
     """All of a file. Raises OSError, also if it has more than `bytes_maximum` bytes."""
     with Path(path).open("rb") as file:
-        data = file.read(bytes_maximum + 1)
+        data = read_at_most(file, bytes_maximum + 1)
     if len(data) > bytes_maximum:
         raise OSError(errno.EFBIG, f"it has more than {size_text(bytes_maximum)}", str(path))
     return data
+
+
+def read_at_most(file: BinaryIO, size: int) -> bytes:
+    """Like `file.read(size)`, which reserves `size` bytes first and fails under `ulimit -v`."""
+    chunks = []
+    while size and (chunk := file.read(wanted := min(size, _CHUNK_BYTES))):
+        chunks.append(chunk)
+        size -= len(chunk)
+        if len(chunk) < wanted:  # at a terminal, another read would wait for a second Ctrl-D
+            break
+    return b"".join(chunks)
 
 
 def stamp_of(path: Path) -> tuple[int, int, int] | None:

@@ -48,6 +48,7 @@ class ArgumentKind(Enum):
     """A part of a transaction."""
     TOPIC = "topic"
     FILE = "file"
+    LOCK = "lock"
     NUMBER = "number"
 
 
@@ -128,6 +129,8 @@ class ShellCommand(NamedTuple):
     """Whether the overview has a line for it. Otherwise it is only named."""
     alias_of: tuple[str, ...] = ()
     """The words of the full command, if this is a shorter name for it."""
+    other_names: tuple[str, ...] = ()
+    """For help: `get` for `submit read`, and `submit read` for `get`."""
 
     def module(self) -> ModuleType:
         """Load the command's file."""
@@ -138,6 +141,13 @@ class ShellCommand(NamedTuple):
         found: Callable[..., CommandResult]
         found = getattr(self.module(), self.code.partition(":")[2] or "run")
         return found
+
+    @property
+    def description(self) -> str:
+        """Its line of help, with its other names."""
+        return (
+            f"{self.help}; also: {', '.join(self.other_names)}" if self.other_names else self.help
+        )
 
     @property
     def full_words(self) -> tuple[str, ...]:
@@ -169,6 +179,10 @@ class Node:
         self.children: dict[str, Node] = {}
         self.elsewhere: dict[str, str] = {}
         """Words that are commands elsewhere, and the end of a sentence that says where."""
+        self.synonyms: dict[str, str] = {}
+        """Words that are accepted in place of a child's name. They can't be abbreviated."""
+        self.suggestions: dict[str, str] = {}
+        """Commands of other programs, and the similar one here. It is named, but not run."""
 
     def commands(self) -> list[ShellCommand]:
         """All commands below this node, in the order of the table."""
@@ -325,7 +339,7 @@ def _option(command: ShellCommand, text: str) -> CommandOption | None:
 
 def _child(root: Node, node: Node, letters: str, *, has_more_words: bool) -> Node:
     """The word after `node` that `letters` mean."""
-    found = candidates(node.children, letters.lower())
+    found = candidates(node.children, node.synonyms.get(letters.lower(), letters.lower()))
     children = [node.children[word] for word in found]
     preferred = [
         child for child in children if child.command is None or not child.command.has_low_priority
@@ -398,7 +412,7 @@ def _call(root: Node, texts: Sequence[str], *, has_options: bool = False) -> Com
     if wrong is not None:
         raise WrongUsage(wrong, command.full_words, position.values)
     values = position.values
-    if values and command.arguments[0].kind is ArgumentKind.KEY:
+    if values and command.arguments[0].kind in (ArgumentKind.KEY, ArgumentKind.LOCK):
         values = (text_of(bytes_of(values[0])), *values[1:])  # keys are UTF-8 in every locale
     return CommandCall(command, values, position.options)
 
@@ -409,7 +423,8 @@ def _with_escapes_read(call: CommandCall) -> CommandCall:
     def replaced(text: str, kind: ArgumentKind) -> str:
         if kind is ArgumentKind.PART:
             return " ".join(quoted(unescaped(word.text)) for word in split(text).words)
-        return unescaped(text) if kind in (ArgumentKind.KEY, ArgumentKind.VALUE) else text
+        is_data = kind in (ArgumentKind.KEY, ArgumentKind.VALUE, ArgumentKind.LOCK)
+        return unescaped(text) if is_data else text
 
     kinds = [argument.kind for argument in call.command.arguments]
     kinds += kinds[-1:] * (len(call.values) - len(kinds))
@@ -488,12 +503,15 @@ def _no_such_word(root: Node, node: Node, text: str, found: Sequence[str]) -> st
     meant = _meant(root, node, text.lower())
     if meant:
         return f"'{text}' is unknown{after}. Did you mean {listed(meant, 'or')}?"
-    hint = "; 'help' lists the commands" if not node.path else ""
-    return f"'{text}' is unknown{after}: try {listed(node.children, 'or')}{hint}"
+    if not node.path:
+        return f"'{text}' is unknown; 'help' lists the commands"
+    return f"'{text}' is unknown{after}: try {listed(node.children, 'or')}"
 
 
 def _meant(root: Node, node: Node, text: str) -> list[str]:
     """Commands that a misspelt or incomplete one may mean."""
+    if text in node.suggestions:
+        return [f"'{' '.join((*node.path, node.suggestions[text]))}'"]
     if not node.path:
         meant = [command.words for command in root.commands() if command.words[-1] == text]
         if meant:

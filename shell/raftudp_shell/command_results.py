@@ -55,6 +55,8 @@ class CommandResult(NamedTuple):
     reports: Sequence[ServerReport] = ()
     """What the servers answered. It shows whether another cluster has replaced this one."""
     ends_shell: bool = False
+    hint: str | None = None
+    """Printed last, on standard error. Not with `--json`."""
 
 
 class TableLayout(NamedTuple):

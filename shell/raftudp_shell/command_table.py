@@ -108,17 +108,17 @@ _LOCAL: Final = (_START, _FORGET, _RECOVER, _INIT)
 _READ = ShellCommand(
     ("submit", "read"),
     (_KEY,),
-    "read a key; also: get",
+    "read a key",
     "single_key:read",
     options=(
         CommandOption("--raw", "print the value only, byte for byte"),
-        _detail("--ttl", "also show how long it lives at most"),
+        _detail("--ttl", "also show when it expires"),
     ),
 )
 _WRITE = ShellCommand(
     ("submit", "write"),
     (_KEY, _value("VALUE", "the new value")),
-    "write a key; also: put, set",
+    "write a key",
     "single_key:write",
     options=(
         _file("VALUE"),
@@ -131,7 +131,7 @@ _WRITE = ShellCommand(
 _DELETE = ShellCommand(
     ("submit", "delete"),
     (_KEY,),
-    "delete a key; also: del",
+    "delete a key",
     "single_key:delete",
     options=(
         CommandOption("--prefix", "delete all keys that begin with KEY", argument_name="PREFIX"),
@@ -142,7 +142,7 @@ _DELETE = ShellCommand(
 _LIST = ShellCommand(
     ("submit", "list"),
     (_PREFIX,),
-    "list keys in order; also: ls",
+    "list keys in order",
     "key_list",
     options=(
         _detail("--keys", "print only the keys, one on each line"),
@@ -162,6 +162,7 @@ _MORE = (
             _FORMAT,
             CommandOption("--file", "write to this file", "FILE"),
             _detail(YES, "replace FILE if it exists"),
+            _detail("--strip-prefix", "write the keys without PREFIX: app/HOST becomes HOST"),
         ),
     ),
     ShellCommand(
@@ -192,6 +193,14 @@ _MORE = (
         changes_state=True,
     ),
     ShellCommand(
+        ("unlock",),
+        (Argument("NAME", ArgumentKind.LOCK, "a lock, as 'locks' shows it"),),
+        "free a lock that another client holds",
+        "held_locks:unlock",
+        options=(_YES,),
+        changes_state=True,
+    ),
+    ShellCommand(
         ("call",),
         (_value("COMMAND", "what the state machine applies"),),
         "run a command of your own state machine",
@@ -208,7 +217,7 @@ _MORE = (
     ),
 )
 """`help` only names these, and abbreviations mean the other commands first."""
-_EXIT = ShellCommand(("exit",), (), "leave the shell; also: quit, Ctrl-D", "leave")
+_EXIT = ShellCommand(("exit",), (), "leave the shell, like Ctrl-D", "leave")
 _REST = (
     ShellCommand(
         ("store",),
@@ -260,7 +269,9 @@ _REST = (
         changes_state=True,
     ),
     _LIST,
-    ShellCommand(("locks",), (), "who holds which lock", "held_locks", has_low_priority=True),
+    ShellCommand(
+        ("locks",), (), "who holds which lock, and until when", "held_locks", has_low_priority=True
+    ),
     ShellCommand(
         ("watch",),
         (_PREFIX,),
@@ -320,8 +331,27 @@ _ALIASES: Final = {
     "ls": _LIST,
     "quit": _EXIT,
 }
-"""Names that users of other databases and shells expect."""
-
+"""Names that users of other databases and shells expect. `help` shows the first one."""
+_SYNONYMS: Final = {"read": "get", "write": "put", "delete": "del", "list": "ls"}
+"""The words after `submit` work alone too, and the short names work after `submit`."""
+_SUGGESTIONS: Final = {
+    **dict.fromkeys(("rm", "remove", "unset", "erase", "drop"), "del"),
+    **dict.fromkeys(("keys", "scan", "dir", "ll", "find", "range"), "ls"),
+    **dict.fromkeys(("cat", "show", "print", "exists"), "get"),
+    **dict.fromkeys(("insert", "update", "create", "touch"), "put"),
+    **dict.fromkeys(("kill", "shutdown", "halt"), "stop"),
+    **dict.fromkeys(("ps", "info", "health", "ping"), "status"),
+    **dict.fromkeys(("dump", "save"), "export"),
+    **dict.fromkeys(("txn", "multi"), "submit transaction"),
+    "cas": "submit compare",
+    "ttl": "get KEY --ttl",
+    "expire": "put KEY VALUE --ttl TIME",
+    "load": "import",
+    "release": "unlock",
+    "undo": "revert",
+    "man": "help",
+}
+"""Commands of Unix, Redis, etcd and Consul."""
 
 _FOR_TERMINAL: Final = (
     "is not a command of this shell: keep the shell open, and run the line in another terminal."
@@ -329,14 +359,29 @@ _FOR_TERMINAL: Final = (
 )
 
 
+def _names_of(command: ShellCommand) -> tuple[str, ...]:
+    """Its full name, and then its short ones."""
+    return " ".join(command.words), *(name for name, one in _ALIASES.items() if one is command)
+
+
 def command_tree(*, with_start: bool) -> Node:
     """The tree of all commands. `with_start`: include those that need `raftudp up`."""
+    rest = (command._replace(other_names=_names_of(command)[1:]) for command in _REST)
     aliases = (
-        command._replace(words=(name,), alias_of=command.words, has_low_priority=True)
+        command._replace(
+            words=(name,),
+            alias_of=command.words,
+            has_low_priority=True,
+            other_names=tuple(other for other in _names_of(command) if other != name),
+        )
         for name, command in _ALIASES.items()
     )
     more = (command._replace(has_low_priority=True, is_in_overview=False) for command in _MORE)
-    root = tree_of((_STATUS, _WHY, *(_LOCAL if with_start else ()), *_REST, *more, *aliases))
+    root = tree_of((_STATUS, _WHY, *(_LOCAL if with_start else ()), *rest, *more, *aliases))
+    root.synonyms, root.suggestions = _SYNONYMS, _SUGGESTIONS
+    submit = root.children["submit"]
+    submit.synonyms = {name: _ALIASES[name].words[1] for name in ("get", "put", "set", "ls")}
+    submit.suggestions = {"rm": "delete", "keys": "list"}
     root.elsewhere = dict.fromkeys(("raftudp", "raftudp-shell", "kubectl"), _FOR_TERMINAL)
     root.elsewhere["clear"] = "works only at a terminal"
     for name in ("backup", "restore", "init", "inspect", "benchmark"):

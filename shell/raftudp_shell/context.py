@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from raftudp_shell.screen import Screen
 
 _CONFIRMATION = "type yes to continue: "
+_WHOLE_WORD = "type the whole word yes, or press Enter to cancel: "
 
 
 def _say_nothing(_line: object) -> None:
@@ -85,5 +86,10 @@ class CommandContext(NamedTuple):
                 f" it{how}"
             )
         self.say(warning)
-        if self.ask(_CONFIRMATION).strip().lower() != "yes":
+        answer = self.ask(_CONFIRMATION).strip().lower()
+        if answer in ("y", "ye"):
+            answer = self.ask(_WHOLE_WORD).strip().lower()
+        if answer in ("", "n", "no"):
             raise NotDone("nothing was changed")
+        if answer != "yes":
+            raise NotDone("nothing was changed: only the answer 'yes' confirms it")

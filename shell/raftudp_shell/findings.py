@@ -45,16 +45,21 @@ def stopped_servers(context: CommandContext) -> list[str]:
     return [name for name in context.servers.known() if not context.processes.is_running(name)]
 
 
-def urgent_advice(context: CommandContext, emptied: Collection[str] = ()) -> str | None:
+def urgent_advice(
+    context: CommandContext, emptied: Collection[str] = (), *, is_brief: bool = False
+) -> str | None:
     """What `status` advises, unless a majority answers with its data.
 
     `emptied` were just started empty: the replicas get some time to find out what that means.
+    `is_brief`: leave out what `recover` explains before it asks. For the error of each command.
     """
     deadline = time.monotonic() + (LOSS_TIMEOUT_S if emptied else 0)
     while not Voters(evidence := evidence_of(context)).have_majority():
         found = judge(evidence)
         is_clear = found.is_urgent and evidence.answers.keys() >= {*emptied}
         if is_clear or time.monotonic() >= deadline:
+            if is_brief and found.cause == "quorum-lost" and found.survivor and found.command:
+                return f"{found.problem} Next, run:\n{found.command}"
             return str(found) if found.is_urgent else None
         time.sleep(PAUSE_S)
     return None

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
+from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp_shell.arguments import ArgumentKind, Node, WrongUsage, locate
 from raftudp_shell.commands import key_transaction
-from raftudp_shell.key_formats import FORMATS
+from raftudp_shell.key_files.formats import FORMATS
 from raftudp_shell.value_files import paths_beginning
 from raftudp_shell.words import Word, in_double_quotes, quoted, split
 
@@ -50,6 +51,9 @@ def next_words(root: Node, before: list[str], letters: str, names: Names, keys: 
             return key_transaction.complete(letters, keys)
         case ArgumentKind.KEY:
             found = [key for key in keys(letters) if key.startswith(letters)]
+        case ArgumentKind.LOCK:
+            prefix = LOCK_PREFIX.decode()
+            found = [key.removeprefix(prefix) for key in keys(prefix + letters)]
         case ArgumentKind.FILE:
             found = paths_beginning(letters)
         case _:

@@ -12,6 +12,7 @@ from raftudp_shell.arguments import ArgumentKind, CommandCall, HelpWanted, Wrong
 from raftudp_shell.command_lines import is_remark
 from raftudp_shell.command_results import CommandResult, ExitStatus, FailedCommand
 from raftudp_shell.context import CommandContext
+from raftudp_shell.operators import about_operator
 from raftudp_shell.output import Output
 from raftudp_shell.replaced_cluster import replacement
 from raftudp_shell.signals import Ended
@@ -49,6 +50,8 @@ class Runner:
                 outcome = self._helped(parsed) if isinstance(parsed, HelpWanted) else parsed
             result = self._error(outcome) if isinstance(outcome, FailedCommand) else outcome
             self.status = max(self.status, result.status)
+            if isinstance(parsed, CommandCall) and parsed.command.words == ("recover",):
+                self._note_own_recovery(result)
             self._tell_recovery()  # first, because the result may end with the next command
             self._output.show(result, place=place)
         if not self.was_interrupted:
@@ -73,6 +76,11 @@ class Runner:
         message = replacement(self._context.client, result)
         if message is not None:
             self._output.note(message)
+            self._epoch = None
+
+    def _note_own_recovery(self, result: CommandResult) -> None:
+        """The result of `recover` tells the new epoch already."""
+        if result.status is ExitStatus.DONE:
             self._epoch = None
 
     def _tell_recovery(self) -> None:
@@ -119,6 +127,8 @@ class Runner:
         except WrongUsage as error:
             text = line if isinstance(line, str) else " ".join(word.text for word in line.words)
             message = f"{error}{unusual_characters(text)}"
+            if isinstance(line, str):  # the user's own shell has split all other lines
+                message = about_operator(self._context.command_tree, line) or message
             failed = FailedCommand(message, ExitStatus.WRONG_USAGE, error.words, error.values)
             return failed._replace(as_json=error.as_json)
         except (KeyboardInterrupt, Ended) as interruption:
@@ -159,8 +169,10 @@ class Runner:
             return self._failed(call, text, ExitStatus.FAILED)
         except WrongUsage as error:
             return self._failed(call, str(error), ExitStatus.WRONG_USAGE)
-        except Exception as error:  # a bug: one line for the user, and the shell continues
+        except Exception as error:  # one line for the user, and the shell continues
             text = f"'{words}' failed because of a bug in raftudp ({type(error).__name__}: {error})"
+            if isinstance(error, MemoryError):
+                text = f"'{words}' failed: this process has too little memory. Check `ulimit -v`"
             status = ExitStatus.UNKNOWN if call.command.changes_state else ExitStatus.FAILED
             return self._failed(call, text, status)
 

@@ -26,10 +26,9 @@ def make_changes(context: CommandContext, changes: Sequence[ConditionalChange]) 
     made = 0
     kept: list[bytes] = []
 
-    def incomplete(reason: str) -> OutcomeUnknown:
+    def incomplete(reason: str, advice: str) -> OutcomeUnknown:
         return OutcomeUnknown(
-            f"incomplete: {made:,} of {len(changes):,} changes are confirmed. To continue, run"
-            f" the same command again.\n{reason}",
+            f"incomplete: {made:,} of {len(changes):,} changes are confirmed. {reason}\n{advice}",
             NO_REQUEST_ID,
         )
 
@@ -40,9 +39,13 @@ def make_changes(context: CommandContext, changes: Sequence[ConditionalChange]) 
             elif (made := made + 1) % TELL_CHANGES == 0:
                 context.say(f"{made:,} of {len(changes):,} changes")
     except ClientError as error:
-        raise incomplete(f"One change failed: {error}") from error
+        raise incomplete(
+            f"One change failed: {error}",
+            "When the cause is corrected, run the same command again to continue.",
+        ) from error
     if kept:
         raise incomplete(
             f"Other clients changed {counted(len(kept))} at the same time, for example"
-            f" {visible(text_of(kept[0]))}. Their values were kept."
+            f" {visible(text_of(kept[0]))}. Their values were kept.",
+            "To change them too, run the same command again.",
         )

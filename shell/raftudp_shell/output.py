@@ -97,6 +97,8 @@ class Output:
         elif not self._as_json and result.text is not None:
             for part in result.text if isinstance(result.text, list) else [result.text]:
                 self._print(part)
+        if result.hint is not None and not self._as_json:
+            self.note(result.hint)
 
     def _print_json(self, fields: JsonObject) -> None:
         """Print one line. It is ASCII, so that programs can read it in every locale."""

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeAlias
 
+from raftudp.common.user_files import read_at_most
 from raftudp.common.user_text import decode
 from raftudp.errors import NotDone, TextError
 from raftudp.limits import VALUE_BYTES_MAXIMUM
@@ -31,7 +32,7 @@ def input_once() -> ReadInput:
         if is_read:
             raise NotDone("standard input was read by an earlier command; nothing was written")
         is_read = True
-        return sys.stdin.buffer.read(size)
+        return read_at_most(sys.stdin.buffer, size)
 
     return read
 
@@ -50,7 +51,7 @@ def read_file(name: str, read_input: ReadInput | None, size: int) -> bytes:
         if name == STANDARD_INPUT and read_input is not None:
             return read_input(size)
         with Path(name).expanduser().open("rb") as file:
-            return file.read(size)
+            return read_at_most(file, size)
     except (OSError, RuntimeError, ValueError) as error:  # no home directory; a null character
         why = error.strerror if isinstance(error, OSError) else str(error)
         raise NotDone(f"{name} can't be read ({why}); nothing was written") from None

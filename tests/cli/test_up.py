@@ -11,6 +11,7 @@ import pytest
 
 from raftudp import native
 from raftudp.cli import up
+from raftudp.common.connection import Connection
 from raftudp_shell.output import Output
 
 
@@ -35,17 +36,23 @@ def test_a_native_module_that_was_not_built_is_reported(
 
 
 def test_the_command_for_a_second_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It works in a terminal that does not find the program."""
+    """It works in a terminal that does not find the program. It has options only if
+    `raftudp shell` would not find this cluster.
+    """
     cluster: Any = SimpleNamespace(
         addresses={"ss-0": "127.0.0.1:6000", "ss-1": "127.0.0.1:6001"},
         marker_file=Path("/a b/marker"),
         key_file=Path("/a b/key"),
     )
     monkeypatch.setattr(up, "programs_directory", lambda: "/my venv/bin")
-    first, command, _, single = up._second_terminal(cluster, is_recorded=True).splitlines()
-    assert up._second_terminal(cluster, is_recorded=False).splitlines() == [first, command]
-    assert shlex.split(single) == ["/my venv/bin/raftudp", "get", "KEY"]
-    assert first == "To use this cluster in another terminal:"
+    own = Connection("ss-0=127.0.0.1:6000,ss-1=127.0.0.1:6001", "/a b/key", None)
+    monkeypatch.setattr(up, "find_connection", lambda: own)
+    short = up._second_terminal(cluster, is_recorded=True)
+    assert short == "In another terminal: '/my venv/bin'/raftudp shell"
+    first, command = up._second_terminal(cluster, is_recorded=False).splitlines()
+    monkeypatch.setattr(up, "find_connection", lambda: own._replace(servers="other:6000"))
+    assert up._second_terminal(cluster, is_recorded=True).splitlines() == [first, command]
+    assert first == "In another terminal:"
     assert shlex.split(command) == [
         *("/my venv/bin/raftudp-shell", "--servers", "127.0.0.1:6000,127.0.0.1:6001"),
         *("--key-file", "/a b/key", "--marker", "/a b/marker"),

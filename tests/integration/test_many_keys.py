@@ -13,10 +13,16 @@ from typing import Any
 import pytest
 
 from raftudp import Client, LocalCluster
-from raftudp.limits import HISTORY_BYTES_MAXIMUM, SYSTEM_PREFIX, VALUE_BYTES_MAXIMUM
+from raftudp.limits import (
+    HISTORY_BYTES_MAXIMUM,
+    KEY_MEMORY_BYTES,
+    SYSTEM_PREFIX,
+    VALUE_BYTES_MAXIMUM,
+)
 from raftudp.wire.keys import application_key_text
-from raftudp_shell.key_formats import FORMATS
+from raftudp_shell.key_files.formats import FORMATS
 from raftudp_shell.shell_session import run_shell
+from tests.integration.replicas import RealCluster
 from tests.integration.test_own_machines import BANK
 
 Captured = pytest.CaptureFixture[str]
@@ -89,9 +95,70 @@ def test_import_compares_keys_on_many_pages(client: Client, capsys: Captured) ->
     assert capsys.readouterr().out.endswith("done: 0 added, 1 changed, 1,999 unchanged\n")
 
 
+def test_a_star_after_a_prefix_deletes_nothing(client: Client, capsys: Captured) -> None:
+    """The hint has the command without it."""
+    client.put("app/a", "1")
+    assert shell(client, "del --prefix app/*") == 0
+    assert capsys.readouterr().err.endswith("run:\ndel --prefix app/\n")
+    assert contents(client) == {b"app/a": b"1"}
+
+
+def test_an_imported_key_stays(client: Client, capsys: Captured) -> None:
+    """It loses its time to live also if its value is the same. A lock keeps its time."""
+    keys = {f"k{number:03}": "1" for number in range(200)} | {LOCK.decode(): "1 me"}
+    client.transact(put={key: value for key, value in keys.items() if key < "k100"})
+    client.transact(put={key: value for key, value in keys.items() if key >= "k100"})
+    client.put("k150", "1", ttl=600)
+    client.put(LOCK, "1 me", ttl=600)
+    Path("f").write_text(json.dumps(keys))
+    assert shell(client, "import f --yes --system") == 0
+    assert capsys.readouterr().out == "done: 0 added, 1 changed, 200 unchanged\n"
+    assert client.lifetime("k150") is None
+    assert client.lifetime(LOCK) is not None
+
+
+def test_a_small_import_needs_little_address_space(cluster: LocalCluster, client: Client) -> None:
+    """No room is reserved for the largest possible file."""
+    options = ("--servers", ",".join(cluster.addresses.values()), "--key-file", cluster.key_file)
+    limited = ("sh", "-c", 'ulimit -v 300000; exec "$@"', "sh", sys.executable, "-m", "raftudp")
+    subprocess.run([*limited, "import", "-", "--yes", *options], input=b"a=1", check=True)
+    assert contents(client) == {b"a": b"1"}
+
+
+def test_an_import_that_does_not_fit_changes_nothing(tmp_path: Path, capsys: Captured) -> None:
+    """One that fits exactly is made, also if shorter values must make the room first."""
+    small = RealCluster(tmp_path, 1, options=["--data-bytes-maximum", "100kB"])
+    with chdir(tmp_path), small, small.client() as client:
+        client.put("z", "v" * 90_000)
+        assert shell(client, "status --json") == 0
+        room = 100_000 - last_object(capsys)["data_memory_bytes"] + 90_000 - KEY_MEMORY_BYTES - 1
+        Path("f").write_text(f"a={'v' * (room + 1)}\nz=")
+        for line in ("import f --dry-run", "import f --yes"):
+            assert shell(client, line) == 1
+            assert "nothing was imported from f: it needs" in capsys.readouterr().err
+        assert contents(client) == {b"z": b"v" * 90_000}
+        Path("f").write_text(f"a={'v' * room}\nz=")
+        assert shell(client, "import f --yes") == 0
+
+
+def test_unlock_ends_a_hold(client: Client, capsys: Captured) -> None:
+    """The block has ended, and `locks` shows how long the hold lasts."""
+    with client.lock("a", ttl=5, hold=600, owner="job"):
+        pass
+    assert shell(client, "locks --json") == 0
+    assert 500 < last_object(capsys)["left_s"] <= 721
+    assert shell(client, "unlock a --yes") == 0
+    with client.lock("a", wait=False):
+        pass
+
+
 @pytest.mark.parametrize(
     ("line", "error"),
-    [(b"k" * 1025 + b"=1", "key 'kkk"), (b"b=\xe9", "--encoding cp1252"), (b"''=1", "empty")],
+    [
+        (b"k" * 1025 + b"=1", "line 2, key 'kkk"),
+        (b"b=\xe9", "--encoding cp1252"),
+        (b"''=1", "empty"),
+    ],
     ids=["long key", "encoding", "empty key"],
 )
 def test_a_bad_file_changes_nothing(
@@ -199,6 +266,13 @@ def test_history_and_revert(client: Client, capsys: Captured) -> None:
     assert [item["value"] for item in last_object(capsys)["items"]] == ["1", None, "1", None]
     assert shell(client, "revert h 1") == 1
     assert shell(client, "revert h last") == 2
+
+
+def test_a_complete_history_is_only_a_table(capsys: Captured) -> None:
+    """The note on how far it reaches is for histories that lack changes."""
+    with LocalCluster(1) as new, new.client(timeout=30) as client:
+        assert shell(client, "put a 1", "history a") == 0
+    assert capsys.readouterr().out.splitlines()[-1].split()[:2] == ["write", "1"]
 
 
 def test_history_says_how_far_it_reaches(client: Client, capsys: Captured) -> None:

@@ -160,6 +160,10 @@ class FakeCluster:
         """Return the whole time to live."""
         return self.times_to_live.get(key)
 
+    def lifetimes(self, keys: Iterable[bytes]) -> Iterator[tuple[bytes, float | None]]:
+        """The same for many keys."""
+        return ((key, self.lifetime(key)) for key in keys)
+
     def delete(self, key: bytes) -> Deleted:
         """Delete."""
         revision = self._change()
@@ -191,7 +195,7 @@ class FakeCluster:
         self.values[key] = (value, revision)
         return Swapped(True, revision, "request")
 
-    def list(self, prefix: bytes, *, limit: int | None = None, stale: bool = False) -> list[Item]:
+    def list(self, prefix: bytes, *, limit: int | None = None, **_: object) -> list[Item]:
         """The keys that begin with `prefix`."""
         if self.failure is not None:
             raise self.failure

@@ -11,22 +11,27 @@ from hypothesis import strategies as st
 
 from raftudp.store.commands import Item
 from raftudp_shell.commands import key_import
-from raftudp_shell.key_formats import FORMATS, lines_in, read_keys
+from raftudp_shell.key_files.formats import FORMATS, lines_in, read_keys
 from tests.shell.fakes import Captured, FakeCluster, run
 
 SYNTAX = st.text("\\\"'$`#= \t\r\nnxu0{}[]:,é\xa0")
 BYTES = st.binary() | (st.text() | SYNTAX).map(str.encode)
 
 
+def encoded(keys: dict[str, str]) -> dict[bytes, bytes]:
+    return {key.encode(): value.encode() for key, value in keys.items()}
+
+
 @pytest.mark.parametrize("name", FORMATS)
 @given(st.dictionaries(BYTES, BYTES, max_size=4))
 @example({b"key": b"a", b"value": b"b"})
+@example({b"flags": b"0", b"key": b"a", b"value": b"ZGI="})
 @example({b"key": b"a", b"value": b"b", b"z": b"c"})
 @example({b"header": b"\xff", b"kvs": b"[]", b"base64": b'{"base64": ""}', b"export": b"a"})
 def test_any_keys_come_back(name: str, keys: dict[bytes, bytes]) -> None:
     """The format need not be named."""
     text = "".join(lines_in(name, (Item(*pair, 1) for pair in keys.items())))
-    assert read_keys(text.encode().decode()) == read_keys(text, name) == keys
+    assert read_keys(text.encode().decode()).values == read_keys(text, name).values == keys
 
 
 @pytest.mark.parametrize(
@@ -42,22 +47,45 @@ def test_any_keys_come_back(name: str, keys: dict[bytes, bytes]) -> None:
         ('[\n\t{\n\t\t"key": "a/",\n\t\t"flags": 0,\n\t\t"value": "MQ=="\n\t}\n]', {"a/": "1"}),
         ('{"header":{"revision":2},"kvs":[{"key":"YQ==","version":1}],"count":1}', {"a": ""}),
         ('{"header":{"cluster_id":1,"member_id":2,"revision":1,"raft_term":2}}', {}),
+        (
+            '{"key":"a","flags":0,"value":"ZGI="}\n{"key":"b/","flags":0,"value":null}',
+            {"a": "db", "b/": ""},
+        ),
+        ('{\n "key": "a",\n "flags": 0,\n "value": "ZGI="\n}', {"a": "db"}),
+        ('[{"key": "a", "flags": "0", "value": "ZGI="}]', {"a": "db"}),
+        ('[{"LockIndex": 0, "Key": "a", "Flags": 0, "Value": "ZGI="}]', {"a": "db"}),
+        ('{"key":"YQ==","create_revision":2,"mod_revision":2,"value":"ZGI="}', {"a": "db"}),
     ],
 )
 def test_files_of_other_programs(text: str, keys: dict[str, str]) -> None:
     """Numbers keep their digits, and variables are not replaced."""
-    assert read_keys(text) == {key.encode(): value.encode() for key, value in keys.items()}
+    assert read_keys(text).values == encoded(keys)
 
 
 @pytest.mark.parametrize(
     ("text", "error"),
     [
-        ("A=1\nB='x\n", "line 2: a quote is not closed"),
+        ("A=1\nB='x\n", "line 2, key 'B': the quote ' is not closed"),
+        ('A="x"y', "line 1, key 'A': .* text follows it"),
+        ('A="C:\\temp\\"', "path that ends in a backslash"),
+        ("A=1\nKEY=-----BEGIN\nabc+/\n", "line 3: .* several lines needs quotes"),
+        ("host\n\nport\n", "line 1: NAME=VALUE is expected"),
+        ("# settings\ndb:\n  host: x\n", "line 2: this looks like YAML"),
+        ("---\na: 1\n", "line 1: this looks like YAML"),
+        ("key,value\na,1\n", "line 1: this looks like CSV"),
+        ('"key";"value"\n', "line 1: this looks like CSV"),
+        ("[db]\nhost=x\n", "line 1: this looks like INI"),
+        ("a=1\n[db.main]\nhost=x\n", "line 2: this looks like INI"),
+        ('<?xml version="1.0"?>', "line 1: this looks like XML"),
+        ("```env\nA=1\n```", "line 1: this is a code fence"),
+        ('// note\n{"a": "1"}', "line 1: this looks like JSON with comments"),
         ('{"key": "a", "value": "1"}\n{"key": ', "line 2, column 9"),
-        ('{"a": "1", "b": null}', "entry 2 .*null"),
-        ('[{"key": "a", "value": "true"}]', '"flags" .* one object on each line'),
-        ('{"a": "\\ud83d"}', "entry 1 .*ud83d' is only half"),
-        ('[{"key": "a", "flags": 0, "value": "?"}]', "base64"),
+        ('{\n "a": {"b": [1]},\n "b": null\n}', "line 3, key 'b': the value is null"),
+        ('{"key": "a", "value": "1"}\n\n{"key": "b"}', "line 3, key 'b': an object with"),
+        ('{"header": {},\n"kvs": [\n{"key": "YQ==", "value": "?"}]}', "line 3, key 'a': .*base64"),
+        ('[{"key": "a", "value": "true"}]', '"flags" .* --format consul.* --format jsonl'),
+        ('{"a": "\\ud83d"}', "line 1, key 'a': .*ud83d' is only half"),
+        ('[{"key": "a", "flags": 0, "value": "?"}]', "line 1, key 'a': the value is not base64"),
         pytest.param("[" * 1_000_000, "nested too deeply", id="deep"),
     ],
 )
@@ -65,6 +93,68 @@ def test_an_error_names_the_place(text: str, error: str) -> None:
     """And what is wrong there."""
     with pytest.raises(ValueError, match=error):
         read_keys(text)
+
+
+@pytest.mark.parametrize(("name", "value"), [("consul", b"db"), ("jsonl", b"ZGI=")])
+def test_the_user_says_whether_a_list_has_base64(name: str, value: bytes) -> None:
+    """Both options that the error advises work."""
+    assert read_keys('[{"key": "a", "value": "ZGI="}]', name).values == {b"a": value}
+
+
+@pytest.mark.parametrize(
+    ("text", "keys", "warning"),
+    [
+        ("A='it\\'s'\nB='x'", {"A": "it's", "B": "x"}, ""),
+        ("A='it'\\''s'\nB='it'\"'\"'s'", {"A": "it's", "B": "it's"}, ""),
+        ("A='C:\\temp\\'\nB='\\\\host'", {"A": "C:\\temp\\", "B": "\\\\host"}, ""),
+        ("A=-Da=1 \\\n  -Db=2\nB=x:\\\ny", {"A": "-Da=1   -Db=2", "B": "x:y"}, ""),
+        ('A="one \\\ntwo"', {"A": "one two"}, ""),
+        ("A=1 # see C:\\\n  B=C:\\\n", {"A": "1", "B": "C:\\"}, ""),
+        ('; note\ndeclare -x A="1"\nB=2\nexport B', {"A": "1", "B": "2"}, ""),
+        ("A=`x\nB=pa$$word", {"A": "`x", "B": "pa$$word"}, ""),
+        ("A=`red #1`\nB=`x\nC=y`", {"A": "red #1", "B": "x\nC=y"}, "'A', 'B': the backticks"),
+        ("A=C:\\temp\\\nB=1", {"A": "C:\\temp\\", "B": "1"}, "'A': the backslash at the end"),
+        ("A=1\nDEBUG\n", {"A": "1"}, "'DEBUG': left out"),
+        ('A="C:\\temp\\new"', {"A": "C:\temp\new"}, "'A': in double quotes, \\t is read as a tab"),
+        ("A=${HOST}:80\nB='${HOST}'", {"A": "${HOST}:80", "B": "${HOST}"}, "'A': the value is"),
+        ("A=$'x\\n'", {"A": "$'x\\n'"}, "'A': $'...' of bash"),
+        ("A=1\nA=2\nB=1\nB=1", {"A": "2", "B": "1"}, "'A': the file has different values"),
+        ('{"key":"a","value":"1","region":"eu"}', {"a": "1"}, "'region': not imported"),
+        ('[{"key":"a","flags":7,"value":""}]', {"a": ""}, "'a': the flags of Consul"),
+        (
+            '{"header":{},"kvs":[{"key":"YQ==","value":"","lease":7}]}',
+            {"a": ""},
+            "'a': the key has",
+        ),
+        ("A=1\nB\nC\nD\nE\nF", {"A": "1"}, "'B', 'C', 'D' and 2 more: left out"),
+    ],
+)
+def test_a_file_is_read_as_it_was_meant_or_with_a_warning(
+    text: str, keys: dict[str, str], warning: str
+) -> None:
+    """A warning names the key. A file that all programs read in one way has none."""
+    found = read_keys(text)
+    assert found.values == encoded(keys)
+    assert len(found.warnings) == bool(warning)
+    assert all(line.startswith(f"Warning: {warning}") for line in found.warnings)
+
+
+def test_an_env_file_of_version_0_4_is_read_as_before() -> None:
+    """That version wrote escape sequences in double quotes."""
+    lines = (
+        r'PEM="a\nb\tc"',
+        r'WIN="C:\\temp\\new\\"',
+        r'"a\x00"="\$A \`b\` \"\xff"',
+        "'a b'='$A'",
+    )
+    found = read_keys("\n".join(lines))
+    assert not found.warnings
+    assert found.values == {
+        b"PEM": b"a\nb\tc",
+        b"WIN": b"C:\\temp\\new\\",
+        b"a\0": b'$A `b` "\xff',
+        b"a b": b"$A",
+    }
 
 
 @given(SYNTAX, st.sampled_from([None, *FORMATS]))
@@ -106,3 +196,47 @@ def test_an_incomplete_file_of_etcd_is_reported(
     (tmp_path / "f").write_text(f'{{"header": {{}}, "kvs": [{{"key": "YQ=="}}], "more": {more}}}')
     assert run(FakeCluster(), f"import '{tmp_path}/f' --dry-run") == 0
     assert ("etcd left out keys" in capsys.readouterr().err) == (more == "true")
+
+
+@pytest.mark.parametrize(("text", "status"), [("", 1), ("\ufeff \n", 1), ("{}", 0), ("# none", 0)])
+def test_empty_input_is_an_error(tmp_path: Path, text: str, status: int) -> None:
+    """Otherwise `failed-command | raftudp import -` would succeed."""
+    (tmp_path / "f").write_text(text)
+    assert run(FakeCluster(), f"import '{tmp_path}/f' --yes") == status
+
+
+def test_keys_without_values_from_etcd_empty_no_value(tmp_path: Path, capsys: Captured) -> None:
+    """`etcdctl get --keys-only` writes the same as for empty values. New keys get a warning."""
+    (tmp_path / "f").write_text('{"header": {}, "kvs": [{"key": "YQ==", "version": 1}]}')
+    assert run(FakeCluster(values={b"a": (b"1", 1)}), f"import '{tmp_path}/f' --yes") == 1
+    assert "would empty 1 key, such as 'a'" in capsys.readouterr().err
+    assert run(FakeCluster(), f"import '{tmp_path}/f' --dry-run") == 0
+    assert "--keys-only" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("name", "start"),
+    [
+        *((name, "A=1") for name in (".env", ".env.local", "prod.env", "PROD.ENV", "a.env.bak")),
+        *((name, '{\n  "A"') for name in ("keys.json", "env.json", "keys.json.old")),
+        *((name, '{"key"') for name in ("keys", "environment.txt", "keys.yaml")),
+    ],
+)
+def test_the_name_of_a_file_chooses_the_format(
+    tmp_path: Path, capsys: Captured, name: str, start: str
+) -> None:
+    """A name that promises a format that is not written gets a warning."""
+    assert run(FakeCluster(values={b"A": (b"1", 1)}), f"export --file '{tmp_path / name}'") == 0
+    assert (tmp_path / name).read_text().startswith(start)
+    assert ("has JSON lines" in capsys.readouterr().err) == name.endswith(".yaml")
+
+
+def test_export_without_the_prefix(capsys: Captured) -> None:
+    """It undoes `import --prefix`. With the prefix, the names are no names of variables."""
+    cluster = FakeCluster(values={b"app/": (b"", 1), b"app/A": (b"1", 2), b"b": (b"2", 3)})
+    assert run(cluster, "export app/ --format env --strip-prefix") == 0
+    out, err = capsys.readouterr()
+    assert out == "A=1\n" and err.startswith("Warning: 'app/': left out")
+    assert run(cluster, "export app/ --format env") == 0
+    assert "'app/', 'app/A': other programs skip or refuse" in capsys.readouterr().err
+    assert run(cluster, "export --strip-prefix") == 2

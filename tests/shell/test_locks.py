@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from textwrap import dedent
+from unittest.mock import Mock
 
 import pytest
 
 from raftudp.client.locks.lock_progress import key_of
+from raftudp.errors import NoAnswer
 from raftudp.store.commands import Item
 from raftudp_shell.command_results import ExitStatus, TableLayout
+from raftudp_shell.line_completion import complete
 from raftudp_shell.long_results import item_texts
-from tests.shell.fakes import Captured, FakeCluster, printed_json, run
+from tests.shell.fakes import Captured, FakeCluster, context_for, printed_json, run
 
 
 def cluster() -> FakeCluster:
@@ -20,21 +23,71 @@ def cluster() -> FakeCluster:
         key_of("b\udcff\n"): (b"18 me\x1b", 4),
         key_of("no lock"): (b"text", 5),
     }
-    return FakeCluster(values=values)
+    return FakeCluster(values=values, times_to_live={key_of("nightly"): 700.2})
 
 
 def test_locks_are_listed_with_their_holders(capsys: Captured) -> None:
     """The names come from users, so they are escaped. Other keys are left out."""
     assert run(cluster(), "locks") is ExitStatus.DONE
     assert capsys.readouterr().out == dedent("""\
-        LOCK     HOLDER       TOKEN
-        b\\xff\\n  me\\x1b          18
-        nightly  host-1:4021     17
+        LOCK     HOLDER       TOKEN  ENDS IN
+        b\\xff\\n  me\\x1b          18        -
+        nightly  host-1:4021     17   11m41s
     """)
     assert printed_json(capsys, cluster(), "locks") == [
-        {"name": {"base64": "Yv8K"}, "owner": "me\x1b", "token": 18},
-        {"name": "nightly", "owner": "host-1:4021", "token": 17},
+        {"name": {"base64": "Yv8K"}, "owner": "me\x1b", "token": 18, "left_s": None},
+        {"name": "nightly", "owner": "host-1:4021", "token": 17, "left_s": 700.2},
     ]
+
+
+def test_locks_are_listed_by_a_leader_that_tells_no_times(
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Version 0.3.0 does not answer that question."""
+    monkeypatch.setattr(FakeCluster, "lifetimes", Mock(side_effect=NoAnswer("no", "slow")))
+    assert [lock["left_s"] for lock in printed_json(capsys, cluster(), "locks")] == [None, None]
+
+
+@pytest.mark.parametrize(
+    ("answer", "status"),
+    [("yes", ExitStatus.DONE), ("no", ExitStatus.FAILED), (None, ExitStatus.WRONG_USAGE)],
+)
+def test_unlock_asks_first(capsys: Captured, answer: str | None, status: ExitStatus) -> None:
+    """The question names the holder and the end. Without a terminal, it needs --yes."""
+    locked = cluster()
+    assert run(locked, "unlock nightly", ask=None if answer is None else lambda _: answer) is status
+    question = "host-1:4021 holds the lock nightly. Without a renewal, it ends in 11m41s."
+    assert question in capsys.readouterr().err
+    assert (key_of("nightly") not in locked.values) == (answer == "yes")
+
+
+def test_unlock_keeps_the_lock_of_a_later_holder(capsys: Captured) -> None:
+    """The user has agreed to free only the lock that the question named."""
+    locked = cluster()
+
+    def answer_late(_question: str) -> str:
+        locked.values[key_of("nightly")] = (b"19 host-1:4021", 9)
+        return "yes"
+
+    assert run(locked, "unlock nightly", ask=answer_late) is ExitStatus.FAILED
+    assert "no longer holds the lock nightly" in capsys.readouterr().err
+    assert key_of("nightly") in locked.values
+
+
+def test_unlock_in_a_script(capsys: Captured) -> None:
+    """It can be repeated: a free lock is not an error."""
+    fields = {"operation": "unlock", "name": "nightly", "outcome": "done"}
+    assert printed_json(capsys, cluster(), "unlock nightly --yes", "unlock nightly --yes") == [
+        {**fields, "owner": "host-1:4021", "token": 17, "found": True},
+        {**fields, "owner": None, "token": None, "found": False},
+    ]
+
+
+def test_the_names_of_locks_are_completed() -> None:
+    """Without the prefix of their keys."""
+    context = context_for(cluster())
+    _, words = complete(context.command_tree, "unlock ni", list, context.lookups.keys)
+    assert words == ["nightly "]
 
 
 def test_no_lock_is_held(capsys: Captured) -> None:

@@ -219,7 +219,7 @@ class Recovering(FakeCluster):
 
 
 def test_the_command_after_a_recovery_comes_last() -> None:
-    """Nothing is printed below it."""
+    """Nothing is printed below it. Only the result reports the recovery."""
     told: list[str] = []
 
     class Recorder(Output):
@@ -236,10 +236,9 @@ def test_the_command_after_a_recovery_comes_last() -> None:
 
     cluster = FakeCluster(epoch=1)
     runner = Runner(context_for(cluster, Processes()), Recorder())
-    runner.run_all(["get a", f"recover ss-0 --yes {ID}"], "line")
-    *_, recovered, result = told
-    assert recovered.startswith("the cluster was recovered: epoch 2")
-    assert result == "CommandResult"
+    runner.run_all(["get a", f"recover ss-0 --yes {ID}", "get a"], "line")
+    assert told[-2:] == ["CommandResult", "CommandResult"]
+    assert not [text for text in told if "recovered" in text]
 
 
 def test_a_recovery_is_reported_once(capsys: Captured) -> None:

@@ -7,6 +7,7 @@ import json
 import pytest
 
 from raftudp_shell.command_results import ExitStatus
+from raftudp_shell.lifetimes import MARGIN_NOTE
 from tests.shell.fakes import Captured, FakeCluster, printed, run
 from tests.shell.test_completion import offered
 
@@ -93,7 +94,7 @@ def test_a_read_can_show_the_time_to_live(capsys: Captured) -> None:
         run(cluster, line)
     assert capsys.readouterr().out.splitlines() == [
         "a = 1  (revision 5)",
-        "a = 1  (revision 5)  (lives at most 30 s)",
+        f"a = 1  (revision 5)  (expires in 30s; {MARGIN_NOTE})",
         "b = 1  (revision 6)",
     ]
     assert json.loads(printed(capsys, cluster, "get a --ttl", as_json=True))["left_s"] == 30

@@ -8,7 +8,15 @@ from rich.cells import cell_len
 from rich.padding import Padding
 from rich.text import Text
 
-from raftudp_shell.arguments import ArgumentKind, HelpWanted, LinePosition, Node, WrongUsage, locate
+from raftudp_shell.arguments import (
+    ArgumentKind,
+    HelpWanted,
+    LinePosition,
+    Node,
+    ShellCommand,
+    WrongUsage,
+    locate,
+)
 from raftudp_shell.command_results import CommandResult, TextPart
 from raftudp_shell.context import CommandContext
 from raftudp_shell.rendering import labelled
@@ -31,7 +39,7 @@ def about(node: Node, width: int) -> CommandResult:
     if not node.path:
         return _overview(node, width)
     commands = node.commands()
-    rows = [(command.usage, command.help) for command in commands]
+    rows = [(command.usage, command.description) for command in commands]
     if len(commands) == 1:
         rows += [(argument.name, argument.help) for argument in commands[0].arguments]
         rows += [(option.usage, option.help) for option in commands[0].options]
@@ -41,12 +49,23 @@ def about(node: Node, width: int) -> CommandResult:
 def _overview(root: Node, width: int) -> CommandResult:
     """The list fits a terminal of 24 lines and 80 columns. JSON has all commands."""
     commands = [command for command in root.commands() if not command.alias_of]
-    rows = [(command.usage, command.help) for command in commands if command.is_in_overview]
-    objects = [{"usage": command.usage, "help": command.help} for command in commands]
+    rows = [_overview_row(command) for command in commands if command.is_in_overview]
+    objects = [{"usage": command.usage, "help": command.description} for command in commands]
     more = [one.words[0] for one in commands if not one.is_in_overview and one.has_low_priority]
     return _result(width, rows, (f"More commands: {', '.join(more)}.", *_HINTS))._replace(
         objects=objects
     )
+
+
+def _overview_row(command: ShellCommand) -> tuple[str, str]:
+    """`get, submit read KEY`: the short name of the manual beside the full one."""
+    if len(command.words) == 1 or not command.other_names:
+        return command.usage, command.description
+    short, *others = command.other_names
+    arguments = (argument.usage for argument in command.arguments)
+    options = [f"[{one.usage}]" for one in command.options if one.is_in_usage and not one.replaces]
+    usage = " ".join([f"{short},", *command.words, *arguments, *options])
+    return usage, command._replace(other_names=tuple(others)).description
 
 
 def at(context: CommandContext, wanted: HelpWanted) -> CommandResult:
@@ -58,7 +77,7 @@ def at(context: CommandContext, wanted: HelpWanted) -> CommandResult:
     rows: list[tuple[str, str]] = []
     for word, child in node.children.items():
         if word.startswith(wanted.letters.lower()):
-            rows += [(command.usage, command.help) for command in child.commands()]
+            rows += [(command.usage, command.description) for command in child.commands()]
     argument = position.argument
     if argument is not None and argument.kind is ArgumentKind.SERVER:
         known = [(name, "a server") for name in names() if name.startswith(wanted.letters)]

@@ -10,9 +10,12 @@ from pathlib import Path
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.errors import NotDone, RaftudpError
 from raftudp.store.commands import Item
+from raftudp_shell.arguments import WrongUsage
 from raftudp_shell.command_results import CommandResult, FailedCommand, LongResult
 from raftudp_shell.context import CommandContext
-from raftudp_shell.key_formats import FORMATS, check_format, lines_in
+from raftudp_shell.key_files.file_warnings import FileWarnings
+from raftudp_shell.key_files.formats import check_format, format_for, lines_in
+from raftudp_shell.key_hints import star_hint
 from raftudp_shell.long_results import joined, read_items
 from raftudp_shell.reserved_keys import check_printable, is_protected
 from raftudp_shell.texts import bytes_of, counted
@@ -26,30 +29,51 @@ def run(
     format: str | None = None,  # noqa: A002 (the name of the option)
     file: str = STANDARD_INPUT,
     yes: str = "",
+    strip_prefix: str = "",
 ) -> CommandResult:
-    """`export [PREFIX] [--format FORMAT] [--file FILE] [--yes]`."""
+    """`export [PREFIX] [--format FORMAT] [--file FILE] [--yes] [--strip-prefix]`."""
     check_format(format)
+    if strip_prefix and not prefix:
+        raise WrongUsage("--strip-prefix needs a prefix, for example: export app/ --strip-prefix")
     start, count = bytes_of(prefix), 0
+    warnings = FileWarnings()
 
     def items() -> Iterator[Item]:
         nonlocal count
         for item in read_items(context.client, start):
-            if not is_protected(item.key, start):
-                count += 1
-                yield item
+            if is_protected(item.key, start):
+                continue
+            if strip_prefix and item.key == start:
+                warnings.add("left out, because its name is empty without the prefix.", prefix)
+                continue
+            count += 1
+            yield item._replace(key=item.key.removeprefix(start)) if strip_prefix else item
 
-    suffix = file.rpartition(".")[2]
-    texts = joined(lines_in(format or (suffix if suffix in FORMATS else "jsonl"), items()))
+    texts = joined(lines_in(format or format_for(file, warnings), items(), warnings))
+    result = CommandResult()
     if file == STANDARD_INPUT:
         check_printable(start)
         context.show(LongResult(lambda _: texts, joined(lines_in("jsonl", items())), is_raw=True))
-        if prefix and not count:
-            context.say(f"No key begins with '{prefix}'. To name a file, use --file.")
-        return CommandResult()
+    else:
+        _write_file(context, file, texts, is_confirmed=bool(yes))
+        text = f"done: {counted(count)} exported to {file}"
+        result = CommandResult(text, [{"file": file, "keys": count}])
+    for line in warnings.lines():
+        context.say(line)
+    if hint := star_hint(context, start, "export", "export"):
+        return result._replace(hint=hint)
+    if prefix and not count and file == STANDARD_INPUT and not warnings.lines():
+        context.say(f"No key begins with '{prefix}'. To name a file, use --file.")
+    return result
+
+
+def _write_file(
+    context: CommandContext, file: str, texts: Iterable[str], *, is_confirmed: bool
+) -> None:
     try:
         path = Path(file).expanduser().resolve()
         if path.is_file():
-            context.confirm(f"{file} exists, and will be replaced.", None, is_given=bool(yes))
+            context.confirm(f"{file} exists, and will be replaced.", None, is_given=is_confirmed)
         elif path.exists():
             raise NotDone(f"{file} is not a regular file; name another one, or leave out --file")
         _save(path, texts)
@@ -58,9 +82,6 @@ def run(
     except (OSError, RuntimeError, ValueError) as error:  # no home directory; a null character
         why = error.strerror if isinstance(error, OSError) else str(error)
         raise NotDone(f"{file} can't be written ({why}); name another file") from None
-    return CommandResult(
-        f"done: {counted(count)} exported to {file}", [{"file": file, "keys": count}]
-    )
 
 
 def _save(path: Path, texts: Iterable[str]) -> None:

@@ -24,6 +24,7 @@ from raftudp_shell.command_results import (
 from raftudp_shell.commands.key_watch import watch_position
 from raftudp_shell.context import CommandContext
 from raftudp_shell.item_table import table_texts
+from raftudp_shell.key_hints import looks_like_folder, prefix_hint
 from raftudp_shell.long_results import with_items
 from raftudp_shell.reserved_keys import check_printable
 from raftudp_shell.texts import beginning_of, bytes_of, read_command, typed_key, visible
@@ -42,11 +43,10 @@ class KeyHistory(NamedTuple):
 
     @property
     def reach(self) -> str:
-        """How far back it reaches, in words."""
-        start = f"revision {self.begins_after + 1}" if self.begins_after else "the first revision"
+        """How far back it reaches, if changes may be missing."""
         return (
-            f"The history reaches back to {start}. Replicas keep only the latest changes of all"
-            " keys: those of a few seconds in a busy cluster, and none from before their start."
+            f"The history reaches back to revision {self.begins_after + 1}: replicas keep only the"
+            " latest changes."
         )
 
 
@@ -67,7 +67,9 @@ def run(context: CommandContext, key: str) -> CommandResult:
 
     fields = {"key": text_or_base64(bytes_of(key)), "begins_after": history.begins_after}
     context.show(LongResult(texts, with_items(fields, map(item_fields, history.changes), {})))
-    return CommandResult(history.reach)
+    is_folder = not history.changes and looks_like_folder(bytes_of(key))
+    hint = prefix_hint(context, bytes_of(key), "list", "ls") if is_folder else None
+    return CommandResult(history.reach if history.begins_after else None, hint=hint)
 
 
 def revert(context: CommandContext, key: str, revision: str) -> CommandResult:
@@ -79,7 +81,7 @@ def revert(context: CommandContext, key: str, revision: str) -> CommandResult:
     values = {change.revision: change.value for change in history.changes}
     to_see = "To see the revisions, run:\n" + context.to_copy(f"history {typed_key(name)}")
     if int(revision) not in values:
-        reach = f" {history.reach}" if history.begins_after >= int(revision) else ""
+        reach = f" {history.reach}" if history.begins_after >= max(int(revision), 1) else ""
         raise NotDone(
             f"not done: no change of {visible(key)} at revision {revision} is known.{reach}"
             f" {to_see}"

@@ -2,23 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from raftudp.administration.backup_file import FIRST_BYTES
+from raftudp.client.inspection.data_use import DataUse, data_use
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.requests import ConditionalChange
 from raftudp.common.sizes import size_text
 from raftudp.common.user_text import decode, is_encoding
-from raftudp.errors import NotDone, TextError
-from raftudp.limits import IMPORT_BYTES_MAXIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
+from raftudp.errors import ClientError, NoAnswer, NotDone, TextError
+from raftudp.limits import (
+    IMPORT_BYTES_MAXIMUM,
+    KEY_BYTES_MAXIMUM,
+    KEY_MEMORY_BYTES,
+    VALUE_BYTES_MAXIMUM,
+)
 from raftudp_shell.arguments import CommandCall, WrongUsage
 from raftudp_shell.command_results import DONE, NOT_DONE, CommandResult, FailedCommand
 from raftudp_shell.context import CommandContext
-from raftudp_shell.key_formats import check_format, read_keys
+from raftudp_shell.key_files.file_warnings import shown_name
+from raftudp_shell.key_files.formats import KeyFile, check_format, read_keys
 from raftudp_shell.many_changes import make_changes, summary
 from raftudp_shell.reserved_keys import is_protected
-from raftudp_shell.texts import bytes_of, counted, text_of, visible
+from raftudp_shell.texts import bytes_of, counted, text_of
 from raftudp_shell.value_files import ENCODING_ADVICE, STANDARD_INPUT, read_file
 from raftudp_shell.words import quoted
 
@@ -44,20 +52,31 @@ def run(
     if encoding is not None and not is_encoding(encoding):
         raise WrongUsage(f"--encoding: '{encoding}' is unknown; write for example cp1252")
     source = "standard input" if file == STANDARD_INPUT else file
+    start = bytes_of(prefix)
     try:
-        found = read_keys(_text(context, file, encoding), format, context.say)
-        wanted = {bytes_of(prefix) + key: value for key, value in found.items()}
-        _check_sizes(wanted)
+        found = read_keys(_text(context, file, encoding), format, partial(_check_sizes, start))
+        wanted = {start + key: value for key, value in found.values.items()}
     except ValueError as error:
         raise NotDone(f"nothing was imported from {source}: {error}") from None
+    except MemoryError:
+        raise NotDone(
+            f"nothing was imported from {source}: this process has too little memory for it. Split"
+            " the file, or raise the limit (ulimit -v)"
+        ) from None
+    for warning in found.warnings:
+        context.say(warning)
     keys = sorted(key for key in wanted if system or not is_protected(key, b""))
     if left_out := len(wanted) - len(keys):
         context.say(f"Left out: {counted(left_out)} of locks or tokens. --system imports them too.")
+    present = dict(_present_values(context.client, keys))
+    expiring = _expiring(context, [key for key in keys if present[key] == wanted[key]])
     changes = [
         ConditionalChange(key, before, wanted[key])
-        for key, before in _present_values(context.client, keys)
-        if before != wanted[key]
+        for key, before in present.items()
+        if before != wanted[key] or key in expiring
     ]
+    _check_values_exist(context, source, found, changes)
+    steps = _steps_that_fit(context, source, changes)
     added = sum(change.before is None for change in changes)
     counts = dict(
         zip(_COUNTS, (added, len(changes) - added, len(keys) - len(changes)), strict=True)
@@ -73,12 +92,15 @@ def run(
     plan = summary(
         f"Importing {source} {'would' if dry_run else 'will'} change this cluster:", changes
     )
+    if expiring:
+        plan += f"\n  Of these, only the time to live is removed from {counted(len(expiring))}."
     if dry_run:
         return CommandResult(plan, objects)
     if yes:
         context.say(plan)
     context.confirm(plan, None, is_given=bool(yes))
-    make_changes(context, changes)
+    for step in steps:
+        make_changes(context, step)
     text = ", ".join(f"{count:,} {name}" for name, count in counts.items())
     return CommandResult(f"done: {text}", objects)
 
@@ -91,20 +113,92 @@ def _text(context: CommandContext, file: str, encoding: str | None) -> str:
         maximum = size_text(IMPORT_BYTES_MAXIMUM)
         raise ValueError(f"it has more than {maximum}; split it, or use `raftudp restore`")
     try:
-        return decode(data, encoding)
+        text = decode(data, encoding)
     except TextError as error:
         raise ValueError(f"{error}; {ENCODING_ADVICE}") from None
+    if not text or text.isspace():  # in `export | import -`, this is the only sign of a failure
+        raise ValueError("it is empty. Check the command that wrote it")
+    return text
 
 
-def _check_sizes(wanted: Mapping[bytes, bytes]) -> None:
-    if b"" in wanted:
-        raise ValueError("a key is empty; remove that entry")
-    for key, value in wanted.items():
-        if len(key) > KEY_BYTES_MAXIMUM or len(value) > VALUE_BYTES_MAXIMUM:
-            raise ValueError(
-                f"key '{visible(text_of(key[:60]))}' has {len(key):,} bytes, and its value"
-                f" {len(value):,}; the limits are {KEY_BYTES_MAXIMUM:,} and {VALUE_BYTES_MAXIMUM:,}"
-            )
+def _check_sizes(prefix: bytes, key: bytes, value: bytes) -> None:
+    key_bytes = len(prefix) + len(key)
+    if not key_bytes:
+        raise ValueError("the key is empty; remove that entry")
+    if key_bytes > KEY_BYTES_MAXIMUM:
+        which = "the key with its prefix" if prefix else "the key"
+        raise ValueError(f"{which} has {key_bytes:,} bytes; the limit is {KEY_BYTES_MAXIMUM:,}")
+    if len(value) > VALUE_BYTES_MAXIMUM:
+        raise ValueError(
+            f"the value has {len(value):,} bytes; the limit is {VALUE_BYTES_MAXIMUM:,}"
+        )
+
+
+def _expiring(context: CommandContext, keys: Iterable[bytes]) -> set[bytes]:
+    """The keys with a time to live. Imported keys stay, so these are written although their values
+    are equal. Locks and sign-ins keep their time: they must end.
+    """
+    try:
+        times = context.client.lifetimes(key for key in keys if not is_protected(key, b""))
+        return {key for key, left_s in times if left_s is not None}
+    except NoAnswer:  # a leader of version 0.3.0 does not know the question
+        context.say("Warning: the leader did not tell times to live. Unchanged keys keep theirs.")
+        return set()
+
+
+def _check_values_exist(
+    context: CommandContext, source: str, found: KeyFile, changes: Sequence[ConditionalChange]
+) -> None:
+    """A warning alone would come too late for a script with --yes."""
+    if not found.lacks_values:
+        return
+    cause = "no key in it has a value, as after `etcdctl get --keys-only`"
+    if emptied := [change.key for change in changes if change.before]:
+        raise NotDone(
+            f"nothing was imported from {source}: {cause}. The import would empty"
+            f" {counted(len(emptied))}, such as {shown_name(text_of(emptied[0]))}. Run `etcdctl"
+            " get` without --keys-only"
+        )
+    context.say(f"Warning: {source}: {cause}. The keys get empty values.")
+
+
+def _steps_that_fit(
+    context: CommandContext, source: str, changes: Sequence[ConditionalChange]
+) -> list[Sequence[ConditionalChange]]:
+    """The changes, in groups that must be made one after the other. Raises NotDone if the store has
+    too little room for them.
+    """
+    added_bytes = sum(max(_growth(change), 0) for change in changes)
+    use = _data_use(context) if added_bytes else None
+    if use is None or added_bytes <= (room := use.data_bytes_maximum - use.data_memory_bytes):
+        return [changes]
+    needed = sum(map(_growth, changes))
+    if needed > room:
+        raise NotDone(
+            f"nothing was imported from {source}: it needs {size_text(needed)}, and the store has"
+            f" room for {size_text(max(room, 0))} ({use.text}). Delete keys that are not needed,"
+            " or give all replicas more memory (--data-bytes-maximum)"
+        )
+    # Values that become shorter make the room for the others.
+    shorter = [change for change in changes if _growth(change) <= 0]
+    return [shorter, [change for change in changes if _growth(change) > 0]]
+
+
+def _growth(change: ConditionalChange) -> int:
+    """How many bytes a write adds, as the leader counts them for its limit."""
+    old = -KEY_MEMORY_BYTES - len(change.key) if change.before is None else len(change.before)
+    return len(change.after or b"") - old
+
+
+def _data_use(context: CommandContext) -> DataUse | None:
+    """The figures of the leader, whose limit counts. None if it does not tell them."""
+    try:
+        reports = context.client.status()
+        leaders = [one.server for one in reports if one.answer and one.answer.role == "leader"]
+        answers = context.client.ask_diagnosis(leaders)
+    except ClientError:
+        return None
+    return data_use(next(iter(answers.values()), None))
 
 
 def _present_values(client: Client, keys: Iterable[bytes]) -> Iterator[tuple[bytes, bytes | None]]:

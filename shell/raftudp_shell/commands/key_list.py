@@ -14,6 +14,7 @@ from raftudp_shell.command_results import (
     submit_fields,
 )
 from raftudp_shell.context import CommandContext
+from raftudp_shell.key_hints import star_hint
 from raftudp_shell.long_results import item_texts, joined, read_items, with_items
 from raftudp_shell.reserved_keys import check_printable
 from raftudp_shell.texts import bytes_of, text_of
@@ -29,11 +30,12 @@ def run(
     if not (keys or count):
         check_printable(start)
     items = read_items(context.client, start)
+    hint = star_hint(context, start, "list", "ls")
     fields = submit_fields("list", start, None, None, DONE)
     outcome = {"outcome": fields.pop("outcome")}
     if count:
         number = sum(1 for _ in items)
-        return CommandResult(str(number), [{**fields, "count": number, **outcome}])
+        return CommandResult(str(number), [{**fields, "count": number, **outcome}], hint=hint)
     if keys or values:
         column = (item.key if keys else item.value for item in items)
         lines = joined(f"{text_of(each)}\n" for each in column)
@@ -42,7 +44,7 @@ def run(
     else:
         json_texts = with_items(fields, map(item_fields, items), outcome)
         context.show(LongResult(partial(item_texts, start, items), json_texts))
-    return CommandResult()
+    return CommandResult(hint=hint)
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:

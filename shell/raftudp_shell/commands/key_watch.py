@@ -10,6 +10,7 @@ from raftudp.client.watches.watch_progress import Position
 from raftudp_shell.arguments import WrongUsage
 from raftudp_shell.command_results import CommandResult, FailedCommand, LongResult
 from raftudp_shell.context import CommandContext
+from raftudp_shell.key_hints import star_hint
 from raftudp_shell.long_results import joined, json_lines
 from raftudp_shell.reserved_keys import check_printable, is_hidden
 from raftudp_shell.texts import bytes_of, shown_value, text_of, visible
@@ -24,6 +25,8 @@ def run(
     left = None if count is None else int(count)
     start, after = bytes_of(prefix), None
     check_printable(start)
+    if hint := star_hint(context, start, "watch", "watch"):
+        context.say(hint)
     if changes:
         page = context.client.read_page(start)
         after = watch_position(page, page.applied_index)

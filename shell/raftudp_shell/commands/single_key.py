@@ -15,6 +15,8 @@ from raftudp_shell.command_results import (
     submit_fields,
 )
 from raftudp_shell.context import CommandContext
+from raftudp_shell.key_hints import looks_like_folder, prefix_hint
+from raftudp_shell.lifetimes import MARGIN_NOTE, time_left_text
 from raftudp_shell.reserved_keys import check_printable
 from raftudp_shell.texts import (
     beginning_of,
@@ -34,14 +36,16 @@ def read(context: CommandContext, key: str, *, raw: str = "", ttl: str = "") -> 
     if item is None:
         fields = {**submit_fields("read", bytes_of(key), None, None, DONE), "found": False}
         text = f"{visible(key)} is absent"
+        is_folder = looks_like_folder(bytes_of(key))
+        hint = prefix_hint(context, bytes_of(key), "list", "ls") if is_folder else None
         if raw:
-            return CommandResult(None, [fields], ExitStatus.FAILED, error=text)
-        return CommandResult(Unwrapped(text), [fields])
+            return CommandResult(None, [fields], ExitStatus.FAILED, error=text, hint=hint)
+        return CommandResult(Unwrapped(text), [fields], hint=hint)
     fields = submit_fields("read", *item, DONE)
     text = "" if raw else f"{key} = {shown_value(item.value)}  (revision {item.revision})"
     if ttl and (left_s := context.client.lifetime(item.key)) is not None:
         fields["left_s"] = round(left_s, 3)
-        text += f"  (lives at most {left_s:.0f} s)"
+        text += f"  (expires in {time_left_text(left_s)}; {MARGIN_NOTE})"
     return CommandResult(item.value if raw else Unwrapped(text), [{**fields, "found": True}])
 
 
@@ -111,11 +115,21 @@ def delete(context: CommandContext, key: str, *, prefix: str = "", yes: str = ""
     if prefix:
         from raftudp_shell.commands.prefix_deletion import delete_prefix
 
-        return delete_prefix(context, bytes_of(key), is_confirmed=bool(yes))
+        result = delete_prefix(context, bytes_of(key), is_confirmed=bool(yes))
+        if key.endswith("*") and not result.objects[0]["found"]:
+            hint = prefix_hint(context, bytes_of(key), "delete", "del --prefix")
+            return result._replace(hint=hint)
+        return result
     deleted = context.client.delete(bytes_of(key))
-    text = f"is deleted  (revision {deleted.revision})" if deleted.found else "was absent already"
+    hint = None if deleted.found else prefix_hint(context, bytes_of(key), "delete", "del --prefix")
+    if deleted.found:
+        text = f"done: {key} is deleted  (revision {deleted.revision})"
+    elif hint is not None:
+        text = f"nothing was deleted: no key is named {key}"
+    else:
+        text = f"done: {key} was absent already"
     fields = submit_fields("delete", bytes_of(key), None, deleted.revision, DONE)
-    return CommandResult(Unwrapped(f"done: {key} {text}"), [{**fields, "found": deleted.found}])
+    return CommandResult(Unwrapped(text), [{**fields, "found": deleted.found}], hint=hint)
 
 
 def command_to_check(call: CommandCall) -> str:

@@ -26,11 +26,16 @@ def run(context: CommandContext) -> CommandResult:
     """`why`."""
     evidence, found = investigate(lambda: evidence_of(context, votes=True))
     explanation = explanation_of(evidence, found)
-    lines = [explanation.text, *(f"  {each.name}: {each.text}" for each in explanation.servers)]
+    servers = [f"  {each.name}: {each.text}" for each in explanation.servers]
+    steps = []
     if (remedy := found.remedy) is not None:
         where = f" {ANOTHER_TERMINAL}" if remedy.needs_terminal else ""
-        lines += [f"Next, run{where}:", remedy.command, remedy.note]
-    lines.append(found.footnote)
+        steps = [f"Next, run{where}:", remedy.command, remedy.note]
+    steps.append(found.footnote)
+    # People look for the command first. Scripts take it from the end.
+    is_command_first = context.is_terminal and remedy is not None and servers
+    details = [*steps, "\nServers:", *servers] if is_command_first else [*servers, *steps]
+    lines = [explanation.text, *details]
     return CommandResult("\n".join(filter(None, lines)), [why_fields(explanation)])
 
 
@@ -53,7 +58,7 @@ def error_text(context: CommandContext, error: RaftudpError) -> str:
     """An error with advice that can be typed here. A shell that started the servers knows more."""
     stopped = stopped_servers(context)
     if error.finding is not None:
-        advice = urgent_advice(context) if context.processes else None
+        advice = urgent_advice(context, is_brief=True) if context.processes else None
         return error.outcome + (advice or for_prompt(error.finding, context.places))
     are_all_stopped = stopped and len(stopped) == len(context.servers.known())
     is_about_them = are_all_stopped and isinstance(error, NotDone | NoAnswer)

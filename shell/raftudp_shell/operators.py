@@ -1,0 +1,40 @@
+"""Explains a line with `>`, `|` or `&&`, which only shells such as bash understand."""
+
+from __future__ import annotations
+
+import re
+
+from raftudp_shell.arguments import Node, WrongUsage, locate, takes_value
+from raftudp_shell.words import split
+
+_OPERATOR = re.compile(r"[12&]?>>?|<|\|\|?|&&|&$|;$")
+
+
+def about_operator(root: Node, line: str) -> str | None:
+    """The error for a line that is not valid, if such an operator is the likely cause."""
+    words, problem = split(line)
+    operators = ((number, _OPERATOR.match(word.raw)) for number, word in enumerate(words))
+    number, operator = next((each for each in operators if each[1]), (0, None))
+    if operator is None or problem is not None:
+        return None
+    try:
+        position = locate(root, [word.text for word in words[:number]])
+    except WrongUsage:  # the fault is before the operator
+        return None
+    command = position.node.command
+    if command is None:
+        return None
+    if operator[0] in ("&&", "||", "&", ";"):
+        advice = "Type each command on a line of its own"
+    elif command.words == ("export",) and ">" in operator[0]:
+        advice = "To write a file, use: export [PREFIX] --file FILE"
+    elif command.words == ("import",) and operator[0] == "<":
+        advice = "To read a file, use: import FILE"
+    elif takes_value(command):
+        advice = "To read a value from a file, use --file FILE" if operator[0] == "<" else ""
+    else:
+        typed = " ".join([*command.words, line[words[len(command.words)].start :].strip()])
+        advice = f"It works in a terminal:\nraftudp {typed}"
+    quoting = "If it belongs to the value, put the value in quotes" if takes_value(command) else ""
+    problem = f"'{operator[0]}' does not work here: this shell has no pipes or redirections"
+    return ". ".join(filter(None, (problem, quoting, advice)))

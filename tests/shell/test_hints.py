@@ -1,0 +1,144 @@
+"""What the shell says to a user who types as in bash, Redis or SQL."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftudp.cli.dispatch import is_for_shell
+from raftudp.common.durations import parse_duration
+from raftudp.diagnosis.finding import Finding
+from raftudp.errors import NoAnswer
+from raftudp_shell.command_results import ExitStatus
+from raftudp_shell.commands import why
+from raftudp_shell.lifetimes import time_left_text
+from tests.shell.fakes import (
+    Captured,
+    FakeCluster,
+    FakeProcessManager,
+    context_for,
+    printed,
+    printed_json,
+    run,
+)
+
+
+def cluster() -> FakeCluster:
+    return FakeCluster(values={b"app/HOST": (b"db", 2), b"raftudp/lock/a": (b"1 me", 3)})
+
+
+@pytest.mark.parametrize(
+    ("line", "advised"),
+    [
+        *((f"del {key}", "del --prefix app/") for key in ("app", "app/", "app/*")),
+        ("get app/", "ls app/"),
+        ("get app/*", "ls app/"),
+        ("ls app/*", "ls app/"),
+        ("ls *", "ls ''"),
+        ("export app/*", "export app/"),
+        ("watch app/*", "watch app/"),
+        *((line, None) for line in ("del ap", "del other/", "del raftudp/", "get app", "ls x*")),
+    ],
+)
+def test_a_folder_or_pattern_gets_the_command_for_a_prefix(
+    capsys: Captured, line: str, advised: str | None
+) -> None:
+    """Only if there are such keys. Nothing is deleted, and the exit status is as before."""
+    store = cluster()
+    assert run(store, line) is ExitStatus.DONE
+    out, err = capsys.readouterr()
+    assert err.endswith(f", run:\n{advised}\n") if advised else not err
+    assert not advised or "absent already" not in out
+    assert store.values == cluster().values
+
+
+def test_the_json_of_a_deletion_has_no_hint(capsys: Captured) -> None:
+    """Programs read `found`."""
+    (fields,) = printed_json(capsys, cluster(), "del app/")
+    assert (fields["found"], fields["outcome"]) == (False, "done")
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ("submit put a 1", "submit get a", "submit ls a", "submit del a"),
+        ("submit set a 1", "GET a", "list a", "de a"),
+        ("write a 1", "read a", "ls a", "delete a"),
+    ],
+)
+def test_short_and_full_names_can_be_mixed(capsys: Captured, lines: tuple[str, ...]) -> None:
+    """Abbreviations mean the same as without them."""
+    expected = printed(capsys, FakeCluster(), "put a 1", "get a", "ls a", "del a")
+    assert printed(capsys, FakeCluster(), *lines) == expected
+    assert is_for_shell("delete")
+
+
+@pytest.mark.parametrize(
+    ("line", "operator", "advice"),
+    [
+        ("export > k.json", ">", "export [PREFIX] --file FILE"),
+        ("export app/ >>k.json", ">>", "export [PREFIX] --file FILE"),
+        ("import < k.json", "<", "import FILE"),
+        ("ls | grep --color a", "|", "\nraftudp ls | grep --color a"),
+        ("sub li a |head", "|", "\nraftudp submit list a |head"),
+        ("get a && get b", "&&", "a line of its own"),
+        ("put a 1 > 2", ">", "put the value in quotes"),
+    ],
+)
+def test_a_pipe_or_redirection_is_named(
+    capsys: Captured, line: str, operator: str, advice: str
+) -> None:
+    """And not the word after it."""
+    assert run(FakeCluster(), line) is ExitStatus.WRONG_USAGE
+    error = capsys.readouterr().err
+    assert error.startswith(f"line 1: '{operator}' does not work here")
+    assert error.endswith(f"{advice}\n")
+
+
+def test_operators_stay_valid_as_keys_and_values(capsys: Captured) -> None:
+    """Only a line that is wrong anyway gets the hint."""
+    assert printed(capsys, FakeCluster(), "put | >", "get | --raw").endswith("\n>")
+
+
+@pytest.mark.parametrize(
+    ("answers", "error"),
+    [(["y", "yes"], ""), (["Y", ""], "changed\n"), (["ok"], "only the answer 'yes' confirms it\n")],
+)
+def test_y_is_asked_again(capsys: Captured, answers: list[str], error: str) -> None:
+    """A single letter confirms nothing, but the user need not type the command again."""
+    remaining = iter(answers)
+    status = run(cluster(), "unlock a", ask=lambda _: next(remaining))
+    assert status == bool(error) and next(remaining, None) is None
+    assert capsys.readouterr().err.endswith(error)
+
+
+def test_help_shows_both_names(capsys: Captured) -> None:
+    """The help of each name has the other one, and not itself."""
+    assert "\nget, submit read KEY [--raw] " in printed(capsys, FakeCluster(), "help")
+    assert "read a key; also: submit read\n" in printed(capsys, FakeCluster(), "help get")
+    assert "write a key; also: put, set\n" in printed(capsys, FakeCluster(), "help submit write")
+
+
+@pytest.mark.parametrize(
+    ("seconds", "text"),
+    [(0, "0s"), (0.2, "1s"), (59.5, "1m"), (719, "11m59s"), (4_319, "1h12m"), (90_001, "1d2h")],
+)
+def test_the_time_that_is_left(seconds: float, text: str) -> None:
+    """It is never too short, and `--ttl` reads it."""
+    assert time_left_text(seconds) == text
+    assert parse_duration(text) >= seconds
+
+
+def test_why_shows_the_command_first_at_a_terminal() -> None:
+    """The lines about each server follow it."""
+    context = context_for(FakeCluster(lost="quorum-lost", leader=""), FakeProcessManager())
+    lines = str(why.run(context._replace(is_terminal=True)).text).splitlines()
+    assert lines[1:5] == ["Next, run:", "recover ss-0", "", "Servers:"]
+
+
+def test_the_error_without_a_quorum_is_short(capsys: Captured) -> None:
+    """One sentence and the command. `recover` explains the rest before it asks."""
+    lost = FakeCluster(lost="quorum-lost", leader="", failure=NoAnswer("lost", "quorum-lost"))
+    assert isinstance(lost.failure, NoAnswer)
+    lost.failure.finding = Finding("quorum-lost", "Quorum lost.")
+    run(lost, "get a", processes=FakeProcessManager())
+    assert capsys.readouterr().err.endswith("are refused. Next, run:\nrecover ss-0\n")
