@@ -390,7 +390,9 @@ def _is_found(cluster: LocalCluster) -> bool:
 
 
 def _places(cluster: LocalCluster) -> str:
-    """`127.0.0.1:6000-6002`: the ports follow each other."""
+    """At a terminal `127.0.0.1:6000-6002`. Scripts get the name and address of each replica."""
+    if not sys.stderr.isatty():
+        return ", ".join(f"{name} at {address}" for name, address in cluster.addresses.items())
     first, *others = cluster.addresses.values()
     return f"{first}-{others[-1].rpartition(':')[2]}" if others else first
 

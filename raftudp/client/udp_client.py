@@ -96,6 +96,7 @@ T = TypeVar("T")
 ADMINISTRATION_STEPS: Final = (
     *("create_cluster", "found_cluster", "recover_epoch", "open_cluster", "skip_command"),
     *("fetch_backup", "restore_machine", "raise_token", "list_page", "create_all", "change_all"),
+    "lifetimes",
 )
 """Methods of `Client` that are not for applications. `raftudp.administration` calls them."""
 TRANSACTIONS_TIMEOUT_S: Final = 3.0

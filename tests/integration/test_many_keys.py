@@ -130,8 +130,7 @@ def test_an_import_that_does_not_fit_changes_nothing(tmp_path: Path, capsys: Cap
     small = RealCluster(tmp_path, 1, options=["--data-bytes-maximum", "100kB"])
     with chdir(tmp_path), small, small.client() as client:
         client.put("z", "v" * 90_000)
-        assert shell(client, "status --json") == 0
-        room = 100_000 - last_object(capsys)["data_memory_bytes"] + 90_000 - KEY_MEMORY_BYTES - 1
+        room = 100_000 - 2 * (KEY_MEMORY_BYTES + 1)
         Path("f").write_text(f"a={'v' * (room + 1)}\nz=")
         for line in ("import f --dry-run", "import f --yes"):
             assert shell(client, line) == 1

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -33,6 +34,8 @@ from raftudp_shell.words import quoted
 if TYPE_CHECKING:
     from raftudp.client.udp_client import Client
 
+FIGURES_AGE_S: Final = 1.0
+"""After this time, a replica has updated the figures that it tells."""
 _COUNTS: Final = ("added", "changed", "unchanged")
 
 
@@ -170,7 +173,11 @@ def _steps_that_fit(
     """
     added_bytes = sum(max(_growth(change), 0) for change in changes)
     use = _data_use(context) if added_bytes else None
-    if use is None or added_bytes <= (room := use.data_bytes_maximum - use.data_memory_bytes):
+    if use is not None and added_bytes > min(_room(use), use.data_bytes_maximum // 100):
+        # The figures may be from before the user's previous command. Small imports don't wait.
+        time.sleep(FIGURES_AGE_S)
+        use = _data_use(context)
+    if use is None or added_bytes <= (room := _room(use)):
         return [changes]
     needed = sum(map(_growth, changes))
     if needed > room:
@@ -182,6 +189,10 @@ def _steps_that_fit(
     # Values that become shorter make the room for the others.
     shorter = [change for change in changes if _growth(change) <= 0]
     return [shorter, [change for change in changes if _growth(change) > 0]]
+
+
+def _room(use: DataUse) -> int:
+    return use.data_bytes_maximum - use.data_memory_bytes
 
 
 def _growth(change: ConditionalChange) -> int:
