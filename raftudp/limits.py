@@ -94,10 +94,7 @@ PART_BYTES_OVERHEAD = 64
 MESSAGE_BYTES_MAXIMUM = COMMAND_BYTES_MAXIMUM + 4 * KIB
 """A client message that is sent in parts."""
 PARTS_MAXIMUM = -(-MESSAGE_BYTES_MAXIMUM // (BODY_BYTES_MINIMUM - PART_BYTES_OVERHEAD))
-PARTS_PER_WINDOW = 32
-"""The most parts of one message that are sent before the receiver acknowledges some."""
-PARTS_WINDOW_BYTES = 128 * KIB
-"""The same window in bytes. More would overflow the kernel's default receive buffer."""
+TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM = 64
 PARTS_MISSING_MAXIMUM = 64
 """The missing parts that one acknowledgement lists."""
 GSO_DATAGRAMS_MAXIMUM = 64
@@ -187,6 +184,8 @@ SET_ASIDE_MAXIMUM = 3
 # Backups.
 BACKUP_BLOCK_BYTES = 256 * KIB
 """The data that a client fetches with one request."""
+BACKUP_BLOCKS_AHEAD = 64
+"""The most blocks that a client asks for beyond the first one that it lacks."""
 BACKUP_INPUT_BYTES_MAXIMUM = 64 * 1_024 * MIB
 """A backup on standard input. It is kept in memory, because it is read several times."""
 BACKUP_TIMEOUT_US = 30_000_000
@@ -231,9 +230,13 @@ largest command has fewer entries.
 PENDING_WRITES_MAXIMUM = 65_536
 """Writes that were proposed and not applied yet. More are refused as overload."""
 PENDING_READS_MAXIMUM = 65_536
-TRANSFERS_MAXIMUM = 256
+TRANSFERS_MAXIMUM = 8_192
 """Client messages that are sent or received in parts at the same time, in each direction."""
 TRANSFER_BYTES_MAXIMUM = 128 * MIB
+TRANSFER_BYTES_PER_PEER_MAXIMUM = 32 * MIB
+"""Such messages for or from one process."""
+TRANSFER_SILENCE_US = 5_000_000
+"""Sender and receiver give up such a message after this time without progress."""
 SENDING_PROCESSES_MAXIMUM = 16_384
 """Senders whose keys and replay windows are stored. Beyond the limit, the one that was silent for
 longest is dropped.
@@ -305,6 +308,8 @@ COMMANDS_PER_REQUEST_MAXIMUM = 1_024
 LIST_ITEMS_MAXIMUM = 1_000
 LIST_BYTES_MAXIMUM = VALUE_BYTES_MAXIMUM
 """Keys and values in one page. A page has at least one item."""
+LIST_PAGES_BYTES_MAXIMUM = 32 * MIB
+"""Keys and values in all pages that a replica sends for one request, without the last one."""
 
 # Watches.
 HISTORY_CHANGES_MAXIMUM = 131_072
@@ -373,7 +378,7 @@ assert LIST_BYTES_MAXIMUM + KEY_BYTES_MAXIMUM + 4 * KIB <= MESSAGE_BYTES_MAXIMUM
 assert BACKUP_BLOCK_BYTES + 4 * KIB <= MESSAGE_BYTES_MAXIMUM
 assert WATCH_ANSWER_BYTES <= COMMAND_BYTES_MAXIMUM, "changes of one revision are one command"
 assert WATCHES_MAXIMUM <= SENDING_PROCESSES_MAXIMUM
-assert TRANSFER_BYTES_MAXIMUM >= 8 * MESSAGE_BYTES_MAXIMUM
+assert TRANSFER_BYTES_MAXIMUM >= TRANSFER_BYTES_PER_PEER_MAXIMUM >= 8 * MESSAGE_BYTES_MAXIMUM
 assert IN_FLIGHT_BYTES_PER_FOLLOWER >= DATAGRAM_BYTES_MAXIMUM
 assert UNCOMMITTED_BYTES_MAXIMUM >= 8 * COMMAND_BYTES_MAXIMUM
 assert -(-COMMAND_BYTES_MAXIMUM // ENTRY_DATA_BYTES_MAXIMUM) < COMMITTED_PER_STEP_MAXIMUM

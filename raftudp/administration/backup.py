@@ -10,6 +10,8 @@ from __future__ import annotations
 
 import os
 import socket
+from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, Protocol
@@ -18,11 +20,12 @@ from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.backup_file import BackupFacts, BackupWriter
 from raftudp.administration.backup_places import STANDARD_STREAM, Destination, NewFile
 from raftudp.client.results import Fetched
+from raftudp.congestion.backlog import Backlog
 from raftudp.diagnosis.advice import RUN_AGAIN
 from raftudp.diagnosis.commands import kubectl_command
 from raftudp.errors import BackupError, BackupGone, ClientError, DecodeError, NoAnswer
 from raftudp.kubernetes.api import HOST_VARIABLE, namespace_of_this_pod
-from raftudp.limits import IDENTIFIER_BYTES, MIB
+from raftudp.limits import BACKUP_BLOCKS_AHEAD, IDENTIFIER_BYTES, MIB
 from raftudp.wire.client_messages import BACKUP_SAVED_NUMBER
 
 PAUSE_S: Final = 0.01
@@ -43,6 +46,13 @@ class BlockSource(Protocol):
         self, token: bytes, number: int, server: str | None, *, timeout: float
     ) -> Fetched:
         """Fetch a block from the given server; if there is none, from the leader."""
+
+    def ask_for_block(
+        self, token: bytes, number: int, server: str, *, timeout: float
+    ) -> Callable[[], Fetched] | None:
+        """Ask for a block now, and return the function that waits for it. None if the server may
+        not be asked for several blocks at a time.
+        """
 
 
 def back_up(
@@ -86,6 +96,46 @@ def _other_places() -> str:
         "An earlier file of that name is unchanged. Use a directory that is writable and has free"
         f" space, or write to standard output:\n{command}"
     )
+
+
+class _ReadAhead:
+    """Asks for the next blocks while the caller waits for one, so that the link is never idle."""
+
+    def __init__(self, source: BlockSource, token: bytes, clock: Callable[[], float]) -> None:
+        self._source = source
+        self._token = token
+        self._clock = clock
+        self._asked: deque[Callable[[], Fetched]] = deque()
+        """From the block that the caller wants next."""
+        self._backlog = Backlog(2, BACKUP_BLOCKS_AHEAD)
+        self._blocks = 0
+        """The number of blocks; 0 while it is not known."""
+
+    def fetch(self, number: int, server: str | None, timeout_s: float) -> Fetched:
+        """`number` is that of the previous call, plus one if its block had data."""
+        if server is not None and number:
+            self._ask_ahead(number, server, timeout_s)
+        fetched = None
+        if self._asked:
+            with suppress(NoAnswer):  # its time began before its turn
+                fetched = self._asked.popleft()()
+        if fetched is None:
+            fetched = self._source.fetch_backup(self._token, number, server, timeout=timeout_s)
+        if fetched.block.data:
+            self._backlog.note_finished(1, self._clock())
+            self._blocks = fetched.block.blocks
+        else:  # the replica has not produced it yet, and neither the later ones
+            self._asked.clear()
+            self._backlog = Backlog(2, BACKUP_BLOCKS_AHEAD)
+        return fetched
+
+    def _ask_ahead(self, number: int, server: str, timeout_s: float) -> None:
+        end = number + self._backlog.allowed(self._clock())
+        for later in range(number + len(self._asked), min(end, self._blocks or end)):
+            wait = self._source.ask_for_block(self._token, later, server, timeout=timeout_s)
+            if wait is None:
+                return
+            self._asked.append(wait)
 
 
 class _BackingUp:
@@ -133,12 +183,10 @@ class _BackingUp:
         token = self._settings.random_bytes(IDENTIFIER_BYTES)
         number, server, fetched_bytes = 0, None, 0
         self._told_bytes = 0
+        blocks = _ReadAhead(self._source, token, self._settings.clock)
         while not writer.is_complete:
             remaining_s = max(PAUSE_S, self._deadline_s - self._settings.clock())
-            fetched = self._source.fetch_backup(
-                token, number, server, timeout=min(FETCH_TIMEOUT_S, remaining_s)
-            )
-            server, block = fetched
+            server, block = blocks.fetch(number, server, min(FETCH_TIMEOUT_S, remaining_s))
             if not block.data:
                 if self._settings.clock() >= self._deadline_s:
                     raise NoAnswer(f"{server} does not send the data", "slow")

@@ -101,6 +101,8 @@ class ListKeys(NamedTuple):
     """Only with `stale`: the address of the server to ask."""
     is_one_page: bool = False
     """Return the first page only: as many keys as one answer has."""
+    page_bytes: int = 0
+    """With `is_one_page`: add more answers to the page until its keys and values have this size."""
 
 
 class AskMachine(NamedTuple):

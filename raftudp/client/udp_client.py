@@ -54,11 +54,19 @@ from raftudp.client.results import (
     Written,
 )
 from raftudp.client.watches.watch_progress import new_watch
-from raftudp.common.clock import monotonic_us
+from raftudp.common.clock import monotonic_s, monotonic_us
+from raftudp.congestion.backlog import Backlog
 from raftudp.consensus.vocabulary import Cluster, Membership
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError, NotDone
-from raftudp.limits import INTEGER_MAXIMUM, KIB, LEASE_MS_MINIMUM, MIB, TOKEN_MINIMUM_MAXIMUM
+from raftudp.limits import (
+    INTEGER_MAXIMUM,
+    KIB,
+    LEASE_MS_MINIMUM,
+    MIB,
+    SESSION_OUTSTANDING_MAXIMUM,
+    TOKEN_MINIMUM_MAXIMUM,
+)
 from raftudp.store.commands import (
     RESTORED,
     CompareAndSet,
@@ -97,12 +105,14 @@ ADMINISTRATION_STEPS: Final = (
     *("create_cluster", "found_cluster", "recover_epoch", "open_cluster", "skip_command"),
     *("fetch_backup", "restore_machine", "raise_token", "list_page", "create_all", "change_all"),
     "lifetimes",
+    "ask_for_block",
 )
 """Methods of `Client` that are not for applications. `raftudp.administration` calls them."""
 TRANSACTIONS_TIMEOUT_S: Final = 3.0
 """How long to wait for members whose version is not known."""
-CHANGES_AT_A_TIME: Final = 256
-CHANGES_BYTES_AT_A_TIME: Final = 4 * MIB
+CHANGES_AT_A_TIME: Final = SESSION_OUTSTANDING_MAXIMUM
+CHANGES_BYTES_AT_A_TIME: Final = (512 * KIB, 16 * MIB)
+"""At first, and at most."""
 LIFETIMES_AT_A_TIME: Final = 64
 RESTORED_BYTES_AT_A_TIME: Final = 512 * KIB
 
@@ -622,6 +632,18 @@ class Client(ClientBase):
         """Return a block of a backup, from the leader or from the server that has it."""
         return self._call(Question(Backup(0, token, number), server), Fetched, timeout)
 
+    def ask_for_block(
+        self, token: bytes, number: int, server: str, *, timeout: float
+    ) -> Callable[[], Fetched] | None:
+        """Like `fetch_backup`, but returns at once, with the function that waits for the block.
+        None unless the server is known to keep the earlier blocks.
+        """
+        if not self._thread.link.session.is_pacing(server, monotonic_us()):
+            return None
+        question = Question(Backup(0, token, number), server)
+        wait = partial(self._thread.wait, question, timeout, self._begin(question, timeout))
+        return lambda: calls.value_or_raise(wait(), Fetched)
+
     def restore_machine(self, saved: MachineSlice, expected: bytes, *, timeout: float) -> bool:
         """Replace the state of the user's own state machine by a saved one. Returns False if its
         present state has not this SHA-256, or (empty) if commands have changed it already.
@@ -673,8 +695,8 @@ class Client(ClientBase):
         If some members run a version without transactions, a deletion reads the key first. A write
         between the two is deleted too.
         """
-        under_way: deque[tuple[ConditionalChange, ResultQueue]] = deque()
-        under_way_bytes = 0
+        under_way: deque[tuple[ConditionalChange, Operation, ResultQueue]] = deque()
+        under_way_bytes, backlog = 0, Backlog(*CHANGES_BYTES_AT_A_TIME)
         has_transactions: bool | None = None
         """None before the first deletion."""
 
@@ -686,14 +708,15 @@ class Client(ClientBase):
 
         def begin(change: ConditionalChange, operation: Operation) -> None:
             nonlocal under_way_bytes
-            under_way.append((change, self._begin(operation, timeout)))
+            under_way.append((change, operation, self._begin(operation, timeout)))
             under_way_bytes += len(change.after or b"")
 
         def take_first() -> Iterator[tuple[ConditionalChange, Found | None]]:
             nonlocal under_way_bytes
-            change, outcome = under_way.popleft()
+            change, operation, outcome = under_way.popleft()
             under_way_bytes -= len(change.after or b"")
-            value = outcome.get()
+            value = self._thread.wait(operation, timeout, outcome)
+            backlog.note_finished(len(change.after or b""), monotonic_s())
             if isinstance(value, ClientError):
                 raise value
             if isinstance(value, Found):
@@ -717,7 +740,8 @@ class Client(ClientBase):
                 begin(change, calls.get(change.key, stale=False))
             else:
                 begin(change, operation_of(change))
-            while len(under_way) >= CHANGES_AT_A_TIME or under_way_bytes > CHANGES_BYTES_AT_A_TIME:
+            allowed_bytes = backlog.allowed(monotonic_s())
+            while len(under_way) >= CHANGES_AT_A_TIME or under_way_bytes > allowed_bytes:
                 yield from take_first()
         while under_way:
             yield from take_first()

@@ -37,7 +37,7 @@ class ApplicationRights:
                 return self._permitted_commands(origin, request)
             case messages.Read():
                 return self._permitted_gets(origin, request)
-            case messages.Part() | messages.PartsReceived():
+            case messages.Part() | messages.PartsArrived() | messages.PartsReceived():
                 return request  # the whole message is checked when it is complete
             case _ if _may_ask(request):
                 return request
@@ -82,6 +82,7 @@ def _may_ask(request: Request) -> bool:
     match request:
         case (
             messages.List(prefix=key)
+            | messages.ListPages(prefix=key)
             | messages.WatchRequest(prefix=key)
             | messages.LifetimeRequest(key=key)
         ):

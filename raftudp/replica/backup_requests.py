@@ -12,7 +12,7 @@ client then starts again, as it does if this process has dropped its backup.
 from __future__ import annotations
 
 from raftudp.consensus.vocabulary import SnapshotHead
-from raftudp.limits import BACKUP_BLOCK_BYTES, BACKUP_TIMEOUT_US
+from raftudp.limits import BACKUP_BLOCK_BYTES, BACKUP_BLOCKS_AHEAD, BACKUP_TIMEOUT_US
 from raftudp.replica.snapshot_steps import SnapshotSource
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import Backup, BackupBlock
@@ -33,6 +33,8 @@ class Backups:
         """None when everything is read."""
         self._blocks: list[bytes] = []
         """Blocks that the client has received are replaced by empty ones."""
+        self._sent: set[int] = set()
+        """The blocks that were asked for and sent."""
         self._rest = bytearray()
         """Bytes that do not fill a block yet."""
         self._size_bytes = 0
@@ -56,8 +58,8 @@ class Backups:
         return True
 
     def answer(self, request: Backup, now_us: int) -> BackupBlock | None:
-        """The requested block. The client has all blocks before it. A block without data is not
-        ready yet. None if there is no such block.
+        """The requested block. It has no data if it is not ready yet, or if the client has asked
+        ahead, beyond the end. None if there is no such block.
         """
         assert self.is_known(request)
         self._asked_us = now_us
@@ -66,17 +68,22 @@ class Backups:
         is_whole = self._head is not None and self._source is None
         blocks = len(self._blocks) if is_whole else 0
         if number >= len(self._blocks):
-            return None if is_whole else BackupBlock(request.request, index, 0, 0, b"")
-        self._blocks[:number] = [b""] * number
+            is_too_far = is_whole and number >= blocks + BACKUP_BLOCKS_AHEAD
+            return None if is_too_far else BackupBlock(request.request, index, 0, 0, b"")
+        received = max(0, number - BACKUP_BLOCKS_AHEAD)
+        self._blocks[:received] = [b""] * received
         data = self._blocks[number]
         if not data:
             return None
+        self._sent.add(number)
         return BackupBlock(request.request, index, blocks, self._size_bytes if blocks else 0, data)
 
     @property
     def _is_fetched(self) -> bool:
-        """Whether the client has asked for the last block."""
-        return self._head is not None and self._source is None and not any(self._blocks[:-1])
+        """Whether the client has asked for all blocks."""
+        return (
+            self._head is not None and self._source is None and len(self._sent) == len(self._blocks)
+        )
 
     # ---- production
 
@@ -127,6 +134,7 @@ class Backups:
             self._source.abandon()
         self._token = self._head = self._source = None
         self._blocks, self._rest, self._size_bytes = [], bytearray(), 0
+        self._sent.clear()
 
     def expire(self, now_us: int) -> None:
         """Drop the backup if the client has stopped asking for it."""

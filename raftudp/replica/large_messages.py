@@ -1,61 +1,66 @@
 """Sends and receives client messages that are too large for one datagram, in parts.
 
-The replica has no timers for this. It answers parts with an acknowledgement, and an acknowledgement
-with the next window of parts. If a client disappears, its transfers only take memory. That is
-limited: the transfer that was not used for the longest time is dropped first.
+If the memory for answers is used up, new ones are dropped. Their clients ask again.
 """
 
 from __future__ import annotations
 
-from collections import OrderedDict
-from typing import Final, Generic, TypeAlias, TypeVar
+import heapq
+from collections import OrderedDict, deque
+from collections.abc import Iterator
+from typing import Final
 
+from raftudp.congestion.path import NEVER
 from raftudp.limits import (
-    PART_BYTES_OVERHEAD,
-    PARTS_PER_WINDOW,
+    DATAGRAMS_PER_WAKEUP,
+    MESSAGE_BYTES_MAXIMUM,
     TRANSFER_BYTES_MAXIMUM,
+    TRANSFER_BYTES_PER_PEER_MAXIMUM,
     TRANSFERS_MAXIMUM,
 )
-from raftudp.replica.received import Origin
+from raftudp.replica.received import AnswerTo, Origin
 from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.wire.client_messages import Part, PartsReceived
-from raftudp.wire.parts import IncomingParts, OutgoingParts
+from raftudp.wire.client_messages import PACED, ListPage, Part, PartsArrived, PartsReceived
+from raftudp.wire.codec import encode_answer
+from raftudp.wire.part_sender import PartSender
+from raftudp.wire.parts import PartReceiver
 
-TransferKey: TypeAlias = tuple[bytes, int]
-"""The client's process and the number of the transfer. Each side counts its own transfers."""
+ANSWERED_US: Final = 1_000_000
+"""For so long after a large answer has arrived, the same request gets no second one. The client has
+probably repeated the request while the answer was on its way.
+"""
+LISTS_PER_CLIENT_MAXIMUM: Final = 64
+"""Lists whose pages are being sent. Further ones wait until the client asks again."""
 
-T = TypeVar("T")
 
+class _Client:
+    """What is sent to one process. It is kept when it is idle, because it knows the path."""
 
-class _TransferCache(Generic[T]):
-    """Transfers by key, with a limit for their number and their size."""
+    def __init__(self, origin: Origin, body_bytes: int) -> None:
+        self.origin = origin
+        self.sender = PartSender(body_bytes)
+        self.lists: OrderedDict[int, Iterator[ListPage]] = OrderedDict()
+        """By request: the pages that were not read from the store yet."""
+        self.request_of: dict[int, int] = {}
+        """By transfer: the request that it answers."""
+        self.latest_transfer: dict[int, int] = {}
+        """By request that must not be answered again: its latest transfer."""
+        self.answered: deque[tuple[int, int, int]] = deque()
+        """The time, the request and the transfer of answers that have ended."""
+        self.due_us = NEVER
 
-    def __init__(self) -> None:
-        self._kept: OrderedDict[TransferKey, tuple[T, int]] = OrderedDict()
-        self._bytes = 0
+    def is_answered(self, request: int, now_us: int) -> bool:
+        """Whether an answer to this request is on its way, or has just arrived."""
+        while self.answered and now_us - self.answered[0][0] >= ANSWERED_US:
+            _, old_request, transfer = self.answered.popleft()
+            if self.latest_transfer.get(old_request) == transfer:
+                del self.latest_transfer[old_request]
+        return request in self.latest_transfer or request in self.lists
 
-    def get(self, key: TransferKey) -> T | None:
-        """The transfer. It now counts as the latest one used."""
-        found = self._kept.get(key)
-        if found is None:
-            return None
-        self._kept.move_to_end(key)
-        return found[0]
-
-    def put(self, key: TransferKey, transfer: T, size_bytes: int) -> None:
-        """Store a transfer, and drop the oldest ones beyond the limits."""
-        self.drop(key)
-        self._kept[key] = (transfer, size_bytes)
-        self._bytes += size_bytes
-        while len(self._kept) > TRANSFERS_MAXIMUM or self._bytes > TRANSFER_BYTES_MAXIMUM:
-            _, (_, dropped_bytes) = self._kept.popitem(last=False)
-            self._bytes -= dropped_bytes
-
-    def drop(self, key: TransferKey) -> None:
-        """Drop a transfer."""
-        found = self._kept.pop(key, None)
-        if found is not None:
-            self._bytes -= found[1]
+    @property
+    def wants_page(self) -> bool:
+        """Whether the next page of a list is needed to keep the link busy."""
+        return bool(self.lists) and not self.sender.unsent_bytes
 
 
 class LargeMessages:
@@ -63,60 +68,147 @@ class LargeMessages:
 
     def __init__(self, responses: ResponseBatcher, body_bytes: int) -> None:
         self._responses = responses
-        self._part_bytes: Final = body_bytes - PART_BYTES_OVERHEAD
-        self._incoming: _TransferCache[IncomingParts | PartsReceived] = _TransferCache()
-        """Of a complete transfer only the acknowledgement is kept, for parts that arrive again."""
-        self._outgoing: _TransferCache[OutgoingParts] = _TransferCache()
-        self._next_transfer = 0
-        self._to_acknowledge: dict[TransferKey, Origin] = {}
+        self._body_bytes = body_bytes
+        self._receiver = PartReceiver()
+        self._to_acknowledge: dict[Origin, dict[int, None]] = {}
+        self._clients: OrderedDict[bytes, _Client] = OrderedDict()
+        """By process. The one that was used last comes last."""
+        self._timers: list[tuple[int, bytes]] = []
+        """A heap of `due_us` and process. Entries with another time than the client's are stale."""
+        self.next_deadline_us = NEVER
+        """When `take_parts` must be called."""
+        self._transfer = 0
+        self._outgoing_count = 0
+        self.outgoing_bytes = 0
+        """The size of all answers that have not arrived yet."""
 
-    def receive_part(self, origin: Origin, part: Part) -> bytes | None:
+    # ---- requests
+
+    def receive_part(self, origin: Origin, part: Part, now_us: int) -> bytes | None:
         """Handle a part. Returns the whole message when it is complete, once.
 
         Raises DecodeError if the part contradicts the others.
         """
-        key = (origin.process, part.transfer)
-        incoming = self._incoming.get(key)
-        if incoming is None:
-            incoming = IncomingParts(part)
-            self._incoming.put(key, incoming, part.total_bytes)
-        self._to_acknowledge[key] = origin
+        body = self._receiver.receive(origin.process, part, now_us)
+        self._to_acknowledge.setdefault(origin, {})[part.transfer] = None
         self._responses.is_empty = False
-        if isinstance(incoming, PartsReceived):
-            return None
-        incoming.add(part)
-        if not incoming.complete:
-            return None
-        self._incoming.put(key, incoming.received(), 0)
-        return incoming.body()
-
-    def receive_acknowledgement(self, origin: Origin, received: PartsReceived) -> None:
-        """The client acknowledges parts of an answer: send the next window, or drop the transfer if
-        the client has everything.
-        """
-        key = (origin.process, received.transfer)
-        outgoing = self._outgoing.get(key)
-        if outgoing is None:
-            return
-        parts = outgoing.parts(received.received_below, received.missing, PARTS_PER_WINDOW)
-        if not parts:
-            self._outgoing.drop(key)
-        for part in parts:
-            self._responses.add(origin, part)
+        return body
 
     def acknowledge(self) -> None:
-        """Send one acknowledgement for each transfer that got parts in this iteration."""
-        for key, origin in self._to_acknowledge.items():
-            incoming = self._incoming.get(key)
-            if isinstance(incoming, IncomingParts):
-                self._responses.add(origin, incoming.received())
-            elif incoming is not None:
-                self._responses.add(origin, incoming)
+        """Acknowledge the transfers that got parts in this iteration."""
+        for origin, transfers in self._to_acknowledge.items():
+            for acknowledgement in self._receiver.acknowledgements(origin.process, transfers):
+                self._responses.add(origin, acknowledgement)
         self._to_acknowledge.clear()
 
-    def begin(self, origin: Origin, body: bytes) -> list[Part]:
-        """Start to send an encoded answer. Returns the first window of parts."""
-        self._next_transfer += 1
-        outgoing = OutgoingParts(self._next_transfer, body, self._part_bytes)
-        self._outgoing.put((origin.process, self._next_transfer), outgoing, len(body))
-        return outgoing.parts(0, (), PARTS_PER_WINDOW)
+    # ---- answers
+
+    def send(self, origin: Origin, request: int, body: bytes, now_us: int) -> None:
+        """Send an encoded answer, unless this request has one already."""
+        client = self._client_for(origin, request, now_us)
+        if client is not None and self._has_room(client, len(body)):
+            self._add(client, request, body, now_us)
+            self._wake(client, now_us)
+
+    def send_pages(
+        self, origin: Origin, request: int, pages: Iterator[ListPage], now_us: int
+    ) -> None:
+        """Send the pages of a list. Each is taken from `pages` when the link has room for it."""
+        client = self._client_for(origin, request, now_us)
+        if client is not None and len(client.lists) < LISTS_PER_CLIENT_MAXIMUM:
+            client.lists[request] = pages
+            self._wake(client, now_us)
+
+    def receive_acknowledgement(
+        self, origin: Origin, acknowledgement: PartsArrived | PartsReceived, now_us: int
+    ) -> None:
+        """A client acknowledges parts of answers."""
+        client = self._clients.get(origin.process)
+        if client is not None:
+            client.origin = origin
+            client.sender.acknowledge(acknowledgement, now_us)
+            self._wake(client, now_us)
+
+    def take_parts(self, now_us: int) -> list[AnswerTo]:
+        """The parts to send now. There is a limit for each iteration, so that heartbeats and small
+        answers don't wait for long.
+        """
+        taken: list[AnswerTo] = []
+        served: list[_Client] = []
+        timers, room = self._timers, DATAGRAMS_PER_WAKEUP
+        while timers and timers[0][0] <= now_us and room > 0:
+            due_us, process = heapq.heappop(timers)
+            client = self._clients.get(process)
+            if client is None or client.due_us != due_us:
+                continue
+            client.due_us = NEVER
+            served.append(client)
+            self._note_ended(client, now_us)
+            if client.wants_page:
+                self._add_page(client, now_us)
+                room //= 2  # reading a page takes as long as sending many parts
+            parts = client.sender.take_parts(now_us, room or 1)
+            self._note_ended(client, now_us)
+            taken += [AnswerTo(client.origin, part) for part in parts]
+            room -= len(parts)
+        self.next_deadline_us = timers[0][0] if timers else NEVER
+        for client in served:
+            due_us = now_us if client.wants_page else client.sender.next_deadline_us()
+            self._wake(client, max(due_us, now_us + 1))
+        return taken
+
+    def _client_for(self, origin: Origin, request: int, now_us: int) -> _Client | None:
+        """None if the request must get no answer now."""
+        client = self._clients.get(origin.process)
+        if client is None:
+            if len(self._clients) >= TRANSFERS_MAXIMUM:
+                idle = (key for key, one in self._clients.items() if one.due_us == NEVER)
+                if self._clients.pop(next(idle, b""), None) is None:
+                    return None
+            client = self._clients[origin.process] = _Client(origin, self._body_bytes)
+        self._clients.move_to_end(origin.process)
+        client.origin = origin
+        return None if client.is_answered(request, now_us) else client
+
+    def _has_room(self, client: _Client, size_bytes: int) -> bool:
+        return (
+            self._outgoing_count < TRANSFERS_MAXIMUM
+            and self.outgoing_bytes + size_bytes <= TRANSFER_BYTES_MAXIMUM
+            and client.sender.size_bytes + size_bytes <= TRANSFER_BYTES_PER_PEER_MAXIMUM
+        )
+
+    def _add(self, client: _Client, request: int, body: bytes, now_us: int) -> None:
+        # The time keeps the numbers unique when this process starts another instance.
+        self._transfer = transfer = max(self._transfer + 1, PACED + now_us)
+        client.sender.add(transfer, body, now_us)
+        client.request_of[transfer] = request
+        client.latest_transfer[request] = transfer
+        self._outgoing_count += 1
+        self.outgoing_bytes += len(body)
+
+    def _add_page(self, client: _Client, now_us: int) -> None:
+        """The lists of a client take turns. Without memory, a list ends early."""
+        request, pages = client.lists.popitem(last=False)
+        if self._has_room(client, MESSAGE_BYTES_MAXIMUM):
+            page = next(pages)
+            self._add(client, request, encode_answer(page), now_us)
+            if not page.is_last:
+                client.lists[request] = pages
+
+    def _note_ended(self, client: _Client, now_us: int) -> None:
+        for message in client.sender.ended:
+            self._outgoing_count -= 1
+            self.outgoing_bytes -= message.size_bytes
+            request = client.request_of.pop(message.transfer)
+            if message.arrived.bit_count() == message.count:
+                client.answered.append((now_us, request, message.transfer))
+            else:  # the client is silent
+                client.latest_transfer.pop(request, None)
+                client.lists.clear()
+        client.sender.ended.clear()
+
+    def _wake(self, client: _Client, when_us: int) -> None:
+        if when_us < client.due_us:
+            client.due_us = when_us
+            heapq.heappush(self._timers, (when_us, client.origin.process))
+            self.next_deadline_us = min(self.next_deadline_us, when_us)

@@ -8,6 +8,7 @@ current round, because it was sent before they arrived.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import TypeAlias, assert_never
 
@@ -17,14 +18,16 @@ from raftudp.consensus.inputs import ReadRequested
 from raftudp.consensus.outputs import ReadGrant, Refusal
 from raftudp.consensus.reading import ROUND_WAIT_US
 from raftudp.consensus.state import NEVER
-from raftudp.limits import PENDING_READS_MAXIMUM
+from raftudp.limits import LIST_ITEMS_MAXIMUM, PENDING_READS_MAXIMUM
 from raftudp.replica.application_rights import visible_page
 from raftudp.replica.backup_requests import Backups
 from raftudp.replica.keyspace_requests import KeyspaceRequests
+from raftudp.replica.large_messages import LargeMessages
 from raftudp.replica.lease_expiry import LeaseExpiry
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.replica.write_requests import SLOW_US
+from raftudp.store.commands import Item
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import (
     BACKUP_SAVED_NUMBER,
@@ -41,13 +44,15 @@ from raftudp.wire.client_messages import (
     LifetimeRequest,
     List,
     ListAnswer,
+    ListPage,
+    ListPages,
     RangeRequest,
     Read,
     RefusalReason,
     TxnRequest,
 )
 
-ReadItem: TypeAlias = GetRequest | List | Ask | LifetimeRequest | Backup | KeyspaceRead
+ReadItem: TypeAlias = GetRequest | List | ListPages | Ask | LifetimeRequest | Backup | KeyspaceRead
 """What is answered from the store at a read index. Of a backup, this is its start."""
 
 
@@ -73,7 +78,9 @@ class Reads:
         lease_expiry: LeaseExpiry,
         *,
         keyspace: KeyspaceRequests,
+        large_messages: LargeMessages,
     ) -> None:
+        self._large_messages = large_messages
         self._keyspace = keyspace
         self._state_machine = state_machine
         self._backups = backups
@@ -98,7 +105,7 @@ class Reads:
     def receive(
         self,
         origin: Origin,
-        request: Read | List | Ask | RangeRequest | TxnRequest,
+        request: Read | List | ListPages | Ask | RangeRequest | TxnRequest,
         is_empty: bool,
         now_us: int,
     ) -> None:
@@ -153,7 +160,7 @@ class Reads:
     def refuse_all(
         self,
         origin: Origin,
-        request: Read | List | Ask | LifetimeRequest | Backup | KeyspaceRead,
+        request: Read | List | ListPages | Ask | LifetimeRequest | Backup | KeyspaceRead,
         reason: RefusalReason,
     ) -> None:
         """Refuse a request as a whole."""
@@ -233,11 +240,10 @@ class Reads:
                 self._responses.add(origin, self._keyspace.answer(one, now_us))
             return
         if isinstance(one, List):
-            if origin.is_application:
-                items, more = visible_page(self._state_machine, one)
-            else:
-                items, more = self._state_machine.list(one.prefix, one.after, one.limit)
-            self._responses.add(origin, ListAnswer(one.request, applied, items, more))
+            self._responses.add(origin, ListAnswer(one.request, applied, *self._page(origin, one)))
+            return
+        if isinstance(one, ListPages):
+            self._large_messages.send_pages(origin, one.request, self._pages(origin, one), now_us)
             return
         if isinstance(one, LifetimeRequest):
             left_us = self._lease_expiry.left_us(one.key, now_us)
@@ -253,6 +259,28 @@ class Reads:
                 self._responses.add(origin, AskAnswer(one.request, applied, *answer))
             return
         assert_never(one)
+
+    def _page(self, origin: Origin, one: List) -> tuple[tuple[Item, ...], bool]:
+        if origin.is_application:
+            return visible_page(self._state_machine, one)
+        return self._state_machine.list(one.prefix, one.after, one.limit)
+
+    def _pages(self, origin: Origin, one: ListPages) -> Iterator[ListPage]:
+        """Each page is read when it is needed. It is linearizable without another read index, even
+        if this replica no longer leads: the store has only committed writes, and at least all that
+        were done before the request.
+        """
+        request, stale, prefix, after, keys_left, bytes_left = one
+        while True:
+            limit = min(keys_left, LIST_ITEMS_MAXIMUM)
+            items, more = self._page(origin, List(request, stale, prefix, after, limit))
+            keys_left -= len(items)
+            bytes_left -= sum([len(key) + len(value) for key, value, _ in items])
+            is_last = not (items and more and keys_left > 0 and bytes_left > 0)
+            yield ListPage(request, self._state_machine.last_applied, items, more, after, is_last)
+            if is_last:
+                return
+            after = items[-1].key
 
     def _begin_backup(self, origin: Origin, one: Backup, now_us: int) -> None:
         if self._backups.begin(one.token, now_us):

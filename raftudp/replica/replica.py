@@ -262,6 +262,7 @@ class Replica:
         return min(
             self._server.next_deadline(),
             service.reads.next_deadline_us,
+            service.large_messages.next_deadline_us,
             service.watches.next_deadline_us,
             service.lock_queues.next_deadline_us,
             service.lease_expiry.next_deadline_us,
@@ -298,12 +299,12 @@ class Replica:
             self.service.answer_watches(self._now_us, is_stopped=bool(self.machine_stopped_at))
         if self.service.lock_queues.is_active:
             self.service.lock_queues.answer(self._now_us)
-        if self.service.has_answers:
+        if self.service.has_answers(self._now_us):
             self._answer()
 
     def _answer(self) -> None:
         """Send the answers to the clients, and report failed and slow requests."""
-        answers = self.service.take_answers()
+        answers = self.service.take_answers(self._now_us)
         if answers:
             self._transport.send_answers(answers)
         for report in self.service.reports:
@@ -357,7 +358,7 @@ class Replica:
         for event in outputs.trace:
             self._note(event)
         self.service.refuse_pending(self._now_us)
-        answers = self.service.take_answers()
+        answers = self.service.take_answers(self._now_us)
         if answers:
             self._transport.send_answers(answers)
         self._abandoned_writes += len(self._awaiting_sync)

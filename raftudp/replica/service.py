@@ -51,7 +51,9 @@ from raftudp.wire.client_messages import (
     LifetimeRequest,
     List,
     ListAnswer,
+    ListPages,
     Part,
+    PartsArrived,
     PartsReceived,
     Read,
     ReadAnswer,
@@ -82,7 +84,7 @@ LARGE: Final = (
 _OnStore: TypeAlias = (
     Write
     | Read
-    | List
+    | List | ListPages
     | Ask
     | LifetimeRequest
     | Backup
@@ -129,6 +131,7 @@ class ClientService:
         self._responses = ResponseBatcher(body_bytes)
         self.reports: list[RequestReport] = []
         """Failed and slow requests, for the log. The caller empties the list."""
+        self.large_messages = LargeMessages(self._responses, body_bytes)
         self.lock_queues = LockQueues(state_machine, self._responses)
         self._keyspace = KeyspaceRequests(state_machine, time_of_day_us)
         self._note_epoch()
@@ -151,13 +154,13 @@ class ClientService:
             backups,
             self.lease_expiry,
             keyspace=self._keyspace,
+            large_messages=self.large_messages,
         )
         self.watches = Watches(state_machine, self._responses)
         self.administration = Administration(
             random_bytes, state_machine, self._responses, self.reports
         )
         self._machine_comparison = MachineComparison(state_machine)
-        self._large_messages = LargeMessages(self._responses, body_bytes)
         self._rights = ApplicationRights(self._responses, self.reports)
         self.refusals: Counter[str] = Counter()
         """Requests whose content is invalid, by reason. They get no answer."""
@@ -220,18 +223,18 @@ class ClientService:
                 self._watch(origin, request, now_us)
             case Write():
                 self.writes.receive(origin, request, now_us)
-            case Read() | List() | Ask() | wire.RangeRequest() | wire.TxnRequest():
+            case Read() | List() | ListPages() | Ask() | wire.RangeRequest() | wire.TxnRequest():
                 self.reads.receive(origin, request, self._status.role is Role.EMPTY, now_us)
             case LifetimeRequest() | wire.LeaseRequest() | wire.LeasesRequest():
                 self.reads.receive_lifetime(origin, request, now_us)
             case Backup():
                 self.reads.receive_backup(origin, request, now_us)
             case Part():
-                body = self._large_messages.receive_part(origin, request)
+                body = self.large_messages.receive_part(origin, request, now_us)
                 if body is not None:
                     return self._dispatch_joined(origin, decode_request(body), cluster, now_us)
-            case PartsReceived():
-                self._large_messages.receive_acknowledgement(origin, request)
+            case PartsArrived() | PartsReceived():
+                self.large_messages.receive_acknowledgement(origin, request, now_us)
             case Hello(number) if self._loss is not None:
                 self._responses.add_refused(origin, self._loss, number)
             case Hello(number):
@@ -283,7 +286,7 @@ class ClientService:
         self, origin: Origin, request: Request, cluster: Cluster | None, now_us: int
     ) -> Sequence[Input]:
         """Handle a request that was sent in parts. All parts name the same cluster."""
-        if isinstance(request, Part | PartsReceived):
+        if isinstance(request, Part | PartsArrived | PartsReceived):
             raise DecodeError("a message in parts can't contain other parts")
         part = self._rights.permitted_part(origin, request) if origin.is_application else request
         return () if part is None else self._dispatch(origin, part, cluster, now_us)
@@ -383,29 +386,30 @@ class ClientService:
             refusal = RefusalReason.NOT_READY
         self.watches.answer(now_us, refusal)
 
-    @property
-    def has_answers(self) -> bool:
-        """Whether `take_answers` will return anything. Every report comes with an answer."""
-        return not self._responses.is_empty
+    def has_answers(self, now_us: int) -> bool:
+        """Whether `take_answers` must be called. Every report comes with an answer."""
+        return not self._responses.is_empty or now_us >= self.large_messages.next_deadline_us
 
-    def take_answers(self) -> list[AnswerTo]:
-        """Returns all answers. For an answer that is too large for a datagram, returns its first
-        parts.
-        """
-        self._large_messages.acknowledge()
+    def take_answers(self, now_us: int) -> list[AnswerTo]:
+        """Returns all small answers, and then the parts of large ones that may be sent now."""
+        large_messages = self.large_messages
+        large_messages.acknowledge()
         taken = self._responses.take_answers(self._leader)
-        if not self._responses.has_large:
-            return taken
-        self._responses.has_large = False
-        cut: list[AnswerTo] = []
-        for origin, answer in taken:
-            body = encode_answer(answer) if self._may_be_large(answer) else b""
-            if len(body) <= self._body_bytes:
-                cut.append(AnswerTo(origin, answer))
-                continue
-            assert len(body) <= MESSAGE_BYTES_MAXIMUM, "pages and values have lower limits"
-            cut.extend(AnswerTo(origin, part) for part in self._large_messages.begin(origin, body))
-        return cut
+        if self._responses.has_large:
+            self._responses.has_large = False
+            taken = [one for one in taken if not self._send_in_parts(*one, now_us)]
+        if now_us >= large_messages.next_deadline_us:
+            taken += large_messages.take_parts(now_us)
+        return taken
+
+    def _send_in_parts(self, origin: Origin, answer: Answer, now_us: int) -> bool:
+        """Returns False if the answer fits into a datagram."""
+        body = encode_answer(answer) if self._may_be_large(answer) else b""
+        if len(body) <= self._body_bytes:
+            return False
+        assert len(body) <= MESSAGE_BYTES_MAXIMUM, "pages and values have lower limits"
+        self.large_messages.send(origin, _request_of(answer), body, now_us)
+        return True
 
     def _may_be_large(self, answer: Answer) -> bool:
         """Whether an answer may be too large for a datagram, so that it must be encoded to find
@@ -419,6 +423,17 @@ class ClientService:
             value = answer.results[0].value
             return value is not None and len(value) > self._body_bytes // 2
         return isinstance(answer, LARGE)
+
+
+def _request_of(answer: Answer) -> int:
+    """A number that is the same for all answers to one request and its repetitions."""
+    if isinstance(answer, ReadAnswer):
+        return answer.results[0].request
+    if isinstance(answer, Called):
+        return -answer.revision  # negative, unlike the numbers that clients choose
+    number = answer[0]
+    assert isinstance(number, int), "all other large answers begin with `request`"
+    return number
 
 
 def leader_hint(status: ServerStatus) -> LeaderHint:

@@ -49,6 +49,7 @@ from raftudp.limits import (
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
     LIST_ITEMS_MAXIMUM,
+    LIST_PAGES_BYTES_MAXIMUM,
     LOG_ENTRIES_MAXIMUM,
     MEMBERS_MAXIMUM,
     MESSAGE_BYTES_MAXIMUM,
@@ -56,6 +57,7 @@ from raftudp.limits import (
     PARTS_MISSING_MAXIMUM,
     QUERY_RESULT_BYTES_MAXIMUM,
     STATUS_TEXT_BYTES_MAXIMUM,
+    TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
     WATCH_WAIT_MS_MAXIMUM,
 )
@@ -288,7 +290,7 @@ ACTIONS: dict[int, Row[wire.Action]] = {
     11: row(wire.ForceSkip, skipped=in_range(1)),
 }
 
-_IN_BOTH_DIRECTIONS: dict[int, Row[wire.Part | wire.PartsReceived]] = {
+_IN_BOTH_DIRECTIONS: dict[int, Row[wire.Part | wire.PartsReceived | wire.PartsArrived]] = {
     30: row(
         wire.Part,
         _part,
@@ -302,6 +304,13 @@ _IN_BOTH_DIRECTIONS: dict[int, Row[wire.Part | wire.PartsReceived]] = {
         received_below=in_range(0, PARTS_MAXIMUM),
         missing=array_of(_part_number, PARTS_MISSING_MAXIMUM),
     ),
+    60: row(
+        wire.PartsArrived,
+        transfers=array_of(
+            record(wire.ArrivedParts, bits=bytes_up_to(-(-PARTS_MAXIMUM // 8))),
+            TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM,
+        ),
+    ),
 }
 
 REQUESTS: dict[int, Row[wire.Request]] = {
@@ -314,6 +323,14 @@ REQUESTS: dict[int, Row[wire.Request]] = {
         prefix=key,
         after=or_none(key),
         limit=in_range(1, LIST_ITEMS_MAXIMUM),
+    ),
+    61: row(
+        wire.ListPages,
+        stale=boolean,
+        prefix=key,
+        after=or_none(key),
+        limit=in_range(1),
+        size_bytes=in_range(1, LIST_PAGES_BYTES_MAXIMUM),
     ),
     24: row(wire.Status),
     25: row(wire.ChallengeRequest),
@@ -357,6 +374,13 @@ ANSWERS: dict[int, Row[wire.Answer]] = {
     ),
     43: (ReadAnswer, _read_answer),
     44: row(wire.ListAnswer, items=array_of(_item, LIST_ITEMS_MAXIMUM), more=boolean),
+    62: row(
+        wire.ListPage,
+        items=array_of(_item, LIST_ITEMS_MAXIMUM),
+        more=boolean,
+        after=or_none(key),
+        is_last=boolean,
+    ),
     45: row(wire.RequestRefused, requests=_numbers, reason=_reason, leader=_leader_hint),
     46: row(
         wire.StatusAnswer,

@@ -275,6 +275,36 @@ no such block, so replicas of all versions answer with a refusal.
 """
 
 
+class ListPages(NamedTuple):
+    """Like `List`, but the replica sends one page after the other, each as a `ListPage` in parts.
+
+    Versions up to 0.4 don't know this message. A client sends it only to a replica whose parts were
+    `PACED`.
+    """
+
+    request: int
+    stale: bool
+    prefix: bytes
+    after: bytes | None
+    limit: int
+    """The most keys in all pages together."""
+    size_bytes: int
+    """The last page is the one with which keys and values reach this size."""
+
+
+class ListPage(NamedTuple):
+    """One of the answers to `ListPages`. They may arrive in any order."""
+
+    request: int
+    applied_index: int
+    items: tuple[Item, ...]
+    more: bool
+    after: bytes | None
+    """The last key of the previous page, or `after` of the request."""
+    is_last: bool
+    """Whether the client must ask again if it wants more keys."""
+
+
 class Backup(NamedTuple):
     """Request one block of a backup.
 
@@ -286,7 +316,9 @@ class Backup(NamedTuple):
     token: bytes
     """16 random bytes that identify the backup."""
     number: int
-    """The number of the block, from 0. The client already has all previous blocks."""
+    """The number of the block, from 0. The replica may drop the blocks that are more than
+    `BACKUP_BLOCKS_AHEAD` before it. Versions up to 0.4 drop all before it.
+    """
 
 
 class BackupBlock(NamedTuple):
@@ -778,6 +810,12 @@ class AdminAnswer(NamedTuple):
     request: int
 
 
+PACED: Final = 1 << 62
+"""Added to the number of a transfer by a sender that finds lost parts by itself, and wants
+`PartsArrived`. Versions up to 0.4 don't add it, and acknowledge all parts with `PartsReceived`.
+"""
+
+
 class Part(NamedTuple):
     """One part of a message that is too large for one datagram. `number` counts from 0."""
 
@@ -790,18 +828,29 @@ class Part(NamedTuple):
 
 
 class PartsReceived(NamedTuple):
-    """Tells the sender of a large message which parts have arrived.
+    """The acknowledgement of parts, if sender or receiver has a version up to 0.4.
 
-    These are all parts below `received_below`, and the later ones seen so far except `missing`. The
-    sender answers with the next window of parts.
-
-    The receiver sends this in each event-loop iteration that received parts. A client also repeats
-    it when no more parts arrive.
+    All parts below `received_below` have arrived, and the later ones seen so far except `missing`.
+    Such a replica has no timers, so a client repeats this when no more parts arrive.
     """
 
     transfer: int
     received_below: int
     missing: tuple[int, ...]
+
+
+class ArrivedParts(NamedTuple):
+    """The parts of one transfer that have arrived."""
+
+    transfer: int
+    bits: bytes
+    """A little-endian integer in which bit n stands for part n."""
+
+
+class PartsArrived(NamedTuple):
+    """Acknowledges the transfers that got parts in one event-loop iteration."""
+
+    transfers: tuple[ArrivedParts, ...]
 
 
 KeyspaceRead: TypeAlias = RangeRequest | TxnRequest | LeaseRequest | LeasesRequest
@@ -825,6 +874,8 @@ Request: TypeAlias = (
     | Admin
     | Part
     | PartsReceived
+    | PartsArrived
+    | ListPages
 )
 Answer: TypeAlias = (
     HelloAnswer
@@ -853,4 +904,6 @@ Answer: TypeAlias = (
     | AdminAnswer
     | Part
     | PartsReceived
+    | PartsArrived
+    | ListPage
 )

@@ -1,66 +1,37 @@
-"""Splits client messages that are too large for one datagram, and joins them again.
+"""Joins the parts of client messages that are too large for one datagram, and acknowledges them.
 
-Both classes have no timers or I/O. In both directions, the client repeats what was not answered.
+Clients and replicas use it. There is no I/O, and the caller passes the time.
 """
 
 from __future__ import annotations
 
+from collections import Counter, OrderedDict
+from collections.abc import Iterable
+from typing import Final, TypeAlias
+
 from raftudp.errors import DecodeError
 from raftudp.limits import (
-    MESSAGE_BYTES_MAXIMUM,
-    PARTS_MAXIMUM,
+    BODY_BYTES_MINIMUM,
     PARTS_MISSING_MAXIMUM,
-    PARTS_WINDOW_BYTES,
+    TRANSFER_BYTES_MAXIMUM,
+    TRANSFER_BYTES_PER_PEER_MAXIMUM,
+    TRANSFER_SILENCE_US,
+    TRANSFERS_MAXIMUM,
+    TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM,
 )
-from raftudp.wire.client_messages import Part, PartsReceived
+from raftudp.wire.client_messages import PACED, ArrivedParts, Part, PartsArrived, PartsReceived
 
+TransferKey: TypeAlias = tuple[bytes, int]
+"""The sender's process and the number of the transfer."""
 
-class OutgoingParts:
-    """A large message to send. Its `count` parts are numbered from 0."""
-
-    __slots__ = ("_body", "_part_bytes", "_sent_below", "_transfer", "count")
-
-    def __init__(self, transfer: int, body: bytes, part_bytes: int) -> None:
-        """Split `body` into parts of `part_bytes`. `transfer` must be unique within this
-        process.
-        """
-        self.count = -(-len(body) // part_bytes)
-        assert 0 < len(body) <= MESSAGE_BYTES_MAXIMUM and self.count <= PARTS_MAXIMUM
-        self._transfer = transfer
-        self._body = body
-        self._part_bytes = part_bytes
-        self._sent_below = 0
-        """All parts below this number have been sent at least once."""
-
-    def part(self, number: int) -> Part:
-        """Return one part."""
-        begin = number * self._part_bytes
-        data = self._body[begin : begin + self._part_bytes]
-        return Part(self._transfer, number, self.count, len(self._body), data)
-
-    def parts(self, received_below: int, missing: tuple[int, ...], window: int) -> list[Part]:
-        """Return the parts to send next. Empty only if the receiver has all parts.
-
-        Missing parts come first, then new ones up to `window` parts (and PARTS_WINDOW_BYTES) above
-        `received_below`. If there are neither, the last part is sent again. It shows the receiver
-        which parts it lacks, if the end of the last window was lost.
-        """
-        if received_below >= self.count:
-            return []
-        window = max(1, min(window, PARTS_WINDOW_BYTES // self._part_bytes))
-        numbers = [n for n in missing if received_below <= n < self._sent_below][:window]
-        new_below = min(self.count, received_below + window)
-        numbers.extend(range(self._sent_below, new_below))
-        self._sent_below = max(self._sent_below, new_below)
-        if not numbers:
-            numbers = [self._sent_below - 1]
-        return [self.part(number) for number in numbers]
+ARRIVED_OVERHEAD_BYTES: Final = 13
+"""The size of an encoded `ArrivedParts` without its bits."""
 
 
 class IncomingParts:
     """A large message that is being received."""
 
-    __slots__ = ("_count", "_data", "_part_bytes", "_received_below", "_total_bytes", "_transfer")
+    __slots__ = ("_count", "_data", "_part_bytes", "_transfer", "arrived", "heard_us", "size_bytes")
 
     def __init__(self, first: Part) -> None:
         """Start with the part that arrived first. Raises DecodeError if it contradicts itself.
@@ -69,46 +40,140 @@ class IncomingParts:
         """
         self._transfer = first.transfer
         self._count = first.count
-        self._total_bytes = first.total_bytes
+        self.size_bytes = first.total_bytes
         self._part_bytes = _part_bytes(first)
         self._data: dict[int, bytes] = {}
-        self._received_below = 0
+        self.arrived = 0
+        """Bit n is set if part n has arrived."""
+        self.heard_us = 0
         self.add(first)
 
     def add(self, part: Part) -> None:
         """Add a part, new or repeated. Raises DecodeError if it contradicts the others."""
-        begin = part.number * self._part_bytes
-        expected_bytes = min(self._part_bytes, self._total_bytes - begin)
-        if (part.transfer, part.count, part.total_bytes, len(part.data)) != (
-            self._transfer,
-            self._count,
-            self._total_bytes,
-            expected_bytes,
-        ):
+        transfer, number, count, total_bytes, data = part
+        expected_bytes = min(self._part_bytes, self.size_bytes - number * self._part_bytes)
+        expected = (self._transfer, self._count, self.size_bytes, expected_bytes)
+        if (transfer, count, total_bytes, len(data)) != expected:
             raise DecodeError("the parts of a transfer contradict each other")
-        self._data.setdefault(part.number, part.data)
-        while self._received_below in self._data:
-            self._received_below += 1
+        self._data.setdefault(number, data)
+        self.arrived |= 1 << number
 
     @property
     def complete(self) -> bool:
         """Whether all parts have arrived."""
-        return self._received_below == self._count
+        return len(self._data) == self._count
 
     def body(self) -> bytes:
         """The whole message. Call this only when it is complete."""
         assert self.complete
         return b"".join([self._data[number] for number in range(self._count)])
 
-    def received(self) -> PartsReceived:
-        """The message that tells the sender what has arrived."""
-        missing: list[int] = []
-        for number in range(self._received_below, max(self._data)):
-            if number not in self._data:
-                missing.append(number)
-                if len(missing) == PARTS_MISSING_MAXIMUM:
-                    break
-        return PartsReceived(self._transfer, self._received_below, tuple(missing))
+
+class PartReceiver:
+    """The large messages from all senders.
+
+    If the memory for them is used up, new messages are not acknowledged, so their senders wait.
+    Dropping old ones instead could keep all of them from ever being completed.
+    """
+
+    def __init__(self) -> None:
+        self._incoming: OrderedDict[TransferKey, IncomingParts] = OrderedDict()
+        """The one that has been silent for longest comes first."""
+        self._completed: OrderedDict[TransferKey, int] = OrderedDict()
+        """The number of parts of the latest messages. A late part must not begin one again."""
+        self.size_bytes = 0
+        """The full size of all incomplete messages."""
+        self._bytes_of: Counter[bytes] = Counter()
+
+    def __contains__(self, key: TransferKey) -> bool:
+        """Whether this message is incomplete."""
+        return key in self._incoming
+
+    def receive(self, process: bytes, part: Part, now_us: int) -> bytes | None:
+        """Process a part. Returns the whole message when it is complete, once.
+
+        Raises DecodeError if the part contradicts the others.
+        """
+        key = (process, part.transfer)
+        incoming = self._incoming.get(key)
+        if incoming is not None:
+            incoming.add(part)
+            self._incoming.move_to_end(key)
+        elif key not in self._completed and self._has_room(process, part.total_bytes, now_us):
+            incoming = self._incoming[key] = IncomingParts(part)
+            self.size_bytes += part.total_bytes
+            self._bytes_of[process] += part.total_bytes
+        else:
+            return None
+        incoming.heard_us = now_us
+        if not incoming.complete:
+            return None
+        self.drop(key)
+        self._completed[key] = part.count
+        if len(self._completed) > TRANSFERS_MAXIMUM:
+            self._completed.popitem(last=False)
+        return incoming.body()
+
+    def _has_room(self, process: bytes, size_bytes: int, now_us: int) -> bool:
+        while self._incoming:
+            key, incoming = next(iter(self._incoming.items()))
+            if now_us - incoming.heard_us < TRANSFER_SILENCE_US:
+                break
+            self.drop(key)
+        return (
+            len(self._incoming) < TRANSFERS_MAXIMUM
+            and self.size_bytes + size_bytes <= TRANSFER_BYTES_MAXIMUM
+            and self._bytes_of[process] + size_bytes <= TRANSFER_BYTES_PER_PEER_MAXIMUM
+        )
+
+    def drop(self, key: TransferKey) -> None:
+        """Forget an incomplete message."""
+        incoming, process = self._incoming.pop(key, None), key[0]
+        if incoming is not None:
+            self.size_bytes -= incoming.size_bytes
+            self._bytes_of[process] -= incoming.size_bytes
+            if not self._bytes_of[process]:
+                del self._bytes_of[process]
+
+    def arrived(self, key: TransferKey) -> int:
+        """One bit for each part that has arrived."""
+        incoming = self._incoming.get(key)
+        return (1 << self._completed.get(key, 0)) - 1 if incoming is None else incoming.arrived
+
+    def acknowledgements(
+        self, process: bytes, transfers: Iterable[int]
+    ) -> list[PartsArrived | PartsReceived]:
+        """The messages that tell a sender what has arrived of these transfers."""
+        messages: list[PartsArrived | PartsReceived] = []
+        group: list[ArrivedParts] = []
+        group_bytes = 0
+        for transfer in transfers:
+            arrived = self.arrived((process, transfer))
+            if not arrived:
+                continue
+            if transfer < PACED:
+                messages.append(parts_received(transfer, arrived))
+                continue
+            bits = arrived.to_bytes(-(-arrived.bit_length() // 8), "little")
+            size = ARRIVED_OVERHEAD_BYTES + len(bits)
+            if (
+                group_bytes + size > BODY_BYTES_MINIMUM - ARRIVED_OVERHEAD_BYTES
+                or len(group) == TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM
+            ):
+                messages.append(PartsArrived(tuple(group)))
+                group, group_bytes = [], 0
+            group.append(ArrivedParts(transfer, bits))
+            group_bytes += size
+        if group:
+            messages.append(PartsArrived(tuple(group)))
+        return messages
+
+
+def parts_received(transfer: int, arrived: int) -> PartsReceived:
+    """The acknowledgement for versions up to 0.4. `arrived` has one bit for each part."""
+    below = (~arrived & (arrived + 1)).bit_length() - 1
+    missing = [number for number in range(below, arrived.bit_length()) if not arrived >> number & 1]
+    return PartsReceived(transfer, below, tuple(missing[:PARTS_MISSING_MAXIMUM]))
 
 
 def _part_bytes(part: Part) -> int:

@@ -67,6 +67,9 @@ class Source:
         self.data = stream() if data is None else data
         self.asked: list[tuple[bytes, int, str | None]] = []
 
+    def ask_for_block(self, *_: object, timeout: float) -> None:
+        """Like a replica that gives one block at a time."""
+
     def fetch_backup(
         self, token: bytes, number: int, server: str | None, *, timeout: float
     ) -> Fetched:

@@ -91,6 +91,9 @@ class Target:
     def raise_token(self, latest: int, *, timeout: float) -> None:
         self.latest_token = latest
 
+    def ask_for_block(self, *_: object, timeout: float) -> None:
+        """Like a replica that gives one block at a time."""
+
     def fetch_backup(
         self, token: bytes, number: int, server: str | None, *, timeout: float
     ) -> Fetched:

@@ -25,7 +25,11 @@ OPERATIONS = [
 
 def test_each_request_has_a_row() -> None:
     """Parts only carry other requests."""
-    assert set(get_args(wire.Request)) - set(REQUESTS) == {wire.Part, wire.PartsReceived}
+    assert set(get_args(wire.Request)) - set(REQUESTS) == {
+        wire.Part,
+        wire.PartsArrived,
+        wire.PartsReceived,
+    }
 
 
 @pytest.mark.parametrize("is_refused", [True, False])

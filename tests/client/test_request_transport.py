@@ -6,14 +6,13 @@ from random import Random
 
 from raftudp.client.session.request_transport import (
     GAP_PAUSE_US,
-    UNANSWERED_MAXIMUM,
     RequestTransport,
 )
 from raftudp.client.session.timers import Timers
-from raftudp.limits import BODY_BYTES_MINIMUM, PART_BYTES_OVERHEAD
-from raftudp.wire.client_messages import Part, PartsReceived, Write
+from raftudp.limits import BODY_BYTES_MINIMUM, PART_BYTES_OVERHEAD, TRANSFER_SILENCE_US
+from raftudp.wire.client_messages import PACED, Part, PartsReceived, Write
 from raftudp.wire.codec import decode_request, encode_request
-from raftudp.wire.parts import OutgoingParts
+from raftudp.wire.part_sender import OutgoingParts
 from tests.client.world import SECOND
 
 PART_BYTES = BODY_BYTES_MINIMUM - PART_BYTES_OVERHEAD
@@ -28,15 +27,15 @@ def made() -> tuple[RequestTransport, Timers]:
     return transport, timers
 
 
-def sent_by(transport: RequestTransport) -> list[int]:
+def sent_by(transport: RequestTransport, now_us: int = SECOND) -> list[int]:
     """The numbers of the parts that must be sent now."""
-    requests = [decode_request(body) for _, body, _, _ in transport.take_outgoing()]
+    requests = [decode_request(body) for _, body, _, _ in transport.take_outgoing(now_us)]
     return [request.number for request in requests if isinstance(request, Part)]
 
 
-def told_by(transport: RequestTransport) -> list[PartsReceived]:
+def told_by(transport: RequestTransport, now_us: int = SECOND) -> list[PartsReceived]:
     """The reports about answers that come in parts."""
-    requests = [decode_request(body) for _, body, _, _ in transport.take_outgoing()]
+    requests = [decode_request(body) for _, body, _, _ in transport.take_outgoing(now_us)]
     return [request for request in requests if isinstance(request, PartsReceived)]
 
 
@@ -55,34 +54,51 @@ def test_a_part_reported_missing_twice_is_sent_once() -> None:
     assert sent_by(transport) == [0, 1, 2, 3]
     later_us = SECOND + 50_000
     for _ in range(5):
-        transport.receive_acknowledgement(PartsReceived(1, 1, (1, 2)), later_us)
-    assert sent_by(transport) == [1, 2]
+        transport.receive_acknowledgement(PartsReceived(PACED + 1, 1, (1, 2)), later_us)
+    assert sent_by(transport, later_us + 10_000) == [1, 2]
+    transport.receive_acknowledgement(PartsReceived(PACED + 1, 1, (1, 2)), later_us + 11_000)
+    assert sent_by(transport, later_us + 11_000) == []
 
 
 def test_silence_repeats_a_part_until_the_transfer_is_given_up() -> None:
-    """The pauses become longer, and the number of repetitions is limited."""
+    """The pauses become longer, and the time is limited."""
     transport, timers = made()
     delivery = transport.send("a", write_of(4), SECOND)
     sent_by(transport)
-    repetitions = 0
+    repetitions = now_us = 0
     while (due_us := timers.next_us()) is not None:
-        timers.fire(due_us)
-        repetitions += len(sent_by(transport))
-    assert repetitions == UNANSWERED_MAXIMUM
+        timers.fire(now_us := due_us)
+        repetitions += len(sent_by(transport, now_us))
+    assert 3 <= repetitions <= 6
+    assert now_us == SECOND + TRANSFER_SILENCE_US
     assert not delivery.is_under_way
-    assert transport.has_room()
 
 
 def test_a_delivery_knows_whether_it_can_have_arrived_and_how_often() -> None:
     """Once if each part was sent once, twice if each was sent twice."""
     transport, _ = made()
     large = transport.send("a", write_of(100), SECOND)
-    assert not large.may_have_arrived
     small = transport.send("a", write_of(2), SECOND)
+    assert not small.may_have_arrived
+    sent_by(transport)
+    assert not large.may_have_arrived
     assert small.may_have_arrived
     assert not small.may_arrive_twice
-    transport.receive_acknowledgement(PartsReceived(2, 0, (0, 1)), 2 * SECOND)
+    transport.receive_acknowledgement(PartsReceived(PACED + 1, 20, ()), SECOND + 20_000)
+    sent_by(transport, SECOND + 20_000)
     assert small.may_arrive_twice
+
+
+def test_the_memory_for_requests_is_limited_for_each_server() -> None:
+    """Further writes wait in the session, without an encoded copy."""
+    transport, _ = made()
+    deliveries = []
+    while transport.has_room("a"):
+        deliveries.append(transport.send("a", write_of(1_200), SECOND))
+    assert len(deliveries) == 16
+    assert transport.has_room("b")
+    deliveries[0].cancel()
+    assert transport.has_room("a")
 
 
 def test_a_late_part_does_not_begin_an_answer_again() -> None:
@@ -97,7 +113,7 @@ def test_a_late_part_does_not_begin_an_answer_again() -> None:
 
 
 def test_gaps_are_reported_after_a_pause() -> None:
-    """The missing parts may only be late."""
+    """An old replica would send the missing parts for each report."""
     transport, timers = made()
     parts = OutgoingParts(7, bytes(4 * PART_BYTES), PART_BYTES)
     transport.receive_part("a", PROCESS, parts.part(2), SECOND)

@@ -166,7 +166,9 @@ def test_a_large_write_that_may_have_arrived_twice_is_not_refused_for_good() -> 
             return original(body, cluster)
         times_seen[request.number] += 1
         if min(times_seen[number] for number in range(request.count)) < 2:
-            return [encode_answer(PartsReceived(request.transfer, 0, (0, 1)))]
+            # Only the repetition of the last part is acknowledged, so the first one counts as lost.
+            is_told = times_seen[1] == 2
+            return [encode_answer(PartsReceived(request.transfer, 0, (0,)))] if is_told else []
         world.stop_all()
         reason = RefusalReason.NOT_LEADER
         return [encode_answer(WriteRefused(b"client-id-000000", 3, reason, NOBODY, (2,)))]

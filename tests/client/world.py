@@ -26,7 +26,6 @@ from raftudp.feature_level import MACHINES
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     PART_BYTES_OVERHEAD,
-    PARTS_PER_WINDOW,
     WATCH_ANSWER_BYTES,
 )
 from raftudp.store.commands import Command, Outcome, Put, UseMachine
@@ -76,7 +75,7 @@ from raftudp.wire.client_messages import (
     WriteResult,
 )
 from raftudp.wire.codec import decode_request, encode_answer
-from raftudp.wire.parts import IncomingParts, OutgoingParts
+from tests.wire.old_parts import OldIncoming, OldOutgoing
 
 MS = 1_000
 SECOND = 1_000_000
@@ -217,8 +216,8 @@ class Replica:
         """Start another process, which knows no transfers and datagrams."""
         self.process = f"{self.name} {next(self._restarts)}".encode().ljust(16, b".")
         self.seen: set[int] = set()
-        self._incoming: dict[int, IncomingParts] = {}
-        self._outgoing: dict[int, OutgoingParts] = {}
+        self._incoming: dict[int, OldIncoming] = {}
+        self._outgoing: dict[int, OldOutgoing] = {}
         self._transfers = count(1)
 
     @property
@@ -247,7 +246,7 @@ class Replica:
     def _take(self, request: Request, cluster: Cluster | None) -> list[Answer]:
         match request:
             case Part():
-                incoming = self._incoming.setdefault(request.transfer, IncomingParts(request))
+                incoming = self._incoming.setdefault(request.transfer, OldIncoming(request))
                 was_complete = incoming.complete
                 incoming.add(request)
                 answers: list[Answer] = [incoming.received()]
@@ -258,7 +257,7 @@ class Replica:
                 outgoing = self._outgoing.get(transfer)
                 if outgoing is None:
                     return []
-                return list(outgoing.parts(below, missing, PARTS_PER_WINDOW))
+                return list(outgoing.parts(below, missing))
         self.received.append(request)
         self.named.append(cluster)
         answers = self.script(request)
@@ -272,9 +271,9 @@ class Replica:
         if len(body) <= self.body_bytes:
             return [answer]
         transfer = next(self._transfers)
-        outgoing = OutgoingParts(transfer, body, self.body_bytes - PART_BYTES_OVERHEAD)
+        outgoing = OldOutgoing(transfer, body, self.body_bytes - PART_BYTES_OVERHEAD)
         self._outgoing[transfer] = outgoing
-        return list(outgoing.parts(0, (), PARTS_PER_WINDOW))
+        return list(outgoing.parts())
 
     def _fenced(self, request: Request) -> list[Answer]:
         """The answers to a request that does not name this replica's epoch."""

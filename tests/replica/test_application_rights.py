@@ -12,8 +12,8 @@ from raftudp.limits import KEY_BYTES_MAXIMUM, SYSTEM_PREFIX
 from raftudp.store import commands as c
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import encode_request
-from raftudp.wire.parts import OutgoingParts
 from tests.replica.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster, Node
+from tests.wire.old_parts import OldOutgoing
 
 SECRET = SYSTEM_PREFIX + b"tokens/a"
 LAST_SECRET = SYSTEM_PREFIX.ljust(KEY_BYTES_MAXIMUM, b"\xff")
@@ -55,7 +55,7 @@ def test_forbidden_commands_do_not_reach_the_log(
 ) -> None:
     """The other command of the same request is executed."""
     write = application.write(leader, {1: operation, 2: c.Put(b"mine", b"x")})
-    parts = OutgoingParts(1, encode_request(write), 50).parts(0, (), 10)
+    parts = OldOutgoing(1, encode_request(write), 50).parts()
     *_, refused, written = application.send(leader, *(parts if in_parts else [write]))
     assert (refused.reason, refused.sequences) == (FORBIDDEN, (1,))
     assert written.results == ((2, c.Outcome.DONE, application.opened_at + 1),)
@@ -128,8 +128,8 @@ def test_parts_for_an_administrator_are_not_sent_to_an_application(
     """It knows the ID of the process and the number of the transfer."""
     client.send(leader, client.write(leader, {6: c.Put(SECRET, bytes(200_000))}))
     first, *_ = client.send(leader, w.Read(False, (w.GetRequest(1, SECRET),)))
-    assert application.send(leader, w.PartsReceived(first.transfer, 0, ())) == []
-    assert client.send(leader, w.PartsReceived(first.transfer, 0, ()))
+    assert application.send(leader, w.PartsReceived(first.transfer, 32, ())) == []
+    assert client.send(leader, w.PartsReceived(first.transfer, 32, ()))
 
 
 def test_the_status_has_members_and_no_figures(

@@ -11,8 +11,8 @@ import pytest
 
 from raftudp.encoding.records import decode_command
 from raftudp.encoding.snapshots import SnapshotDecoder
+from raftudp.replica import backup_requests, snapshot_steps
 from raftudp.replica import backup_requests as module
-from raftudp.replica import snapshot_steps
 from raftudp.store import state_machine
 from raftudp.store.commands import Put
 from raftudp.store.state_machine import ReplicatedState
@@ -90,8 +90,11 @@ def test_it_is_the_state_of_one_moment_after_it_was_asked_for() -> None:
     assert scene.leader.replica.last_applied > machine.last_applied
 
 
-def test_a_block_may_be_asked_for_again() -> None:
-    """The answer may be lost, so the latest block is kept. Earlier ones are not."""
+def test_a_block_may_be_asked_for_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Answers may be lost, so the blocks that a client may still lack are kept. Earlier ones are
+    not. A client that asks ahead does not know yet where the backup ends.
+    """
+    monkeypatch.setattr(backup_requests, "BACKUP_BLOCKS_AHEAD", 1)
     scene = Scene()
     scene.block(0)
     for _ in range(30):
@@ -100,8 +103,11 @@ def test_a_block_may_be_asked_for_again() -> None:
     assert whole.blocks > 2 and whole.size_bytes > 2 * BLOCK_BYTES
     second = scene.block(1)
     assert second.data and scene.block(1).data == second.data
+    assert scene.block(0).data == whole.data
+    assert scene.block(2).data and scene.block(1).data == second.data
     assert reason(scene.ask(0)) is RefusalReason.NO_BACKUP
-    assert reason(scene.ask(whole.blocks)) is RefusalReason.NO_BACKUP
+    assert not scene.block(whole.blocks).data
+    assert reason(scene.ask(whole.blocks + 1)) is RefusalReason.NO_BACKUP
 
 
 def test_only_the_leader_starts_a_backup() -> None:

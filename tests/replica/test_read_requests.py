@@ -7,6 +7,7 @@ from raftudp.consensus.reading import ROUND_WAIT_US
 from raftudp.encoding.records import decode_command
 from raftudp.replica.backup_requests import Backups
 from raftudp.replica.keyspace_requests import KeyspaceRequests
+from raftudp.replica.large_messages import LargeMessages
 from raftudp.replica.lease_expiry import LeaseExpiry
 from raftudp.replica.read_requests import Reads
 from raftudp.replica.received import Origin, ReceivedRequest
@@ -31,6 +32,7 @@ def test_a_granted_read_waits_until_its_index_is_applied() -> None:
         Backups(store),
         LeaseExpiry(store),
         keyspace=KeyspaceRequests(store, int),
+        large_messages=LargeMessages(responses, 1_000),
     )
     reads.receive(ORIGIN, Read(False, (GetRequest(5, b"a"),)), False, 0)
     requested = reads.start_round(0)
@@ -95,6 +97,6 @@ def test_reads_that_wait_for_a_round_are_refused_with_the_others() -> None:
     service = client.replicas.leader().replica.service
     arrive(client, 1, 2)
     service.refuse_pending(client.replicas.now_us)
-    ((_, refusal),) = service.take_answers()
+    ((_, refusal),) = service.take_answers(0)
     assert isinstance(refusal, RequestRefused)
     assert refusal.requests == (1, 2)

@@ -36,7 +36,6 @@ from raftudp.wire.client_messages import (
     WriteRefused,
 )
 from raftudp.wire.codec import decode_answer, encode_answer, encode_request
-from raftudp.wire.parts import IncomingParts, OutgoingParts
 from tests.replica.in_memory_cluster import (
     BODY_BYTES,
     CLUSTER,
@@ -46,6 +45,7 @@ from tests.replica.in_memory_cluster import (
     Node,
     only,
 )
+from tests.wire.old_parts import OldIncoming, OldOutgoing
 
 NOBODY = LeaderHint("", "")
 
@@ -315,13 +315,15 @@ def receive_in_parts(
             if part.number % loses == 1 and part.number not in lost:
                 lost.add(part.number)
                 continue
-            incoming = incoming or IncomingParts(part)
+            incoming = incoming or OldIncoming(part)
             incoming.add(part)
         assert incoming is not None
         if incoming.complete:
             assert client.send(node, incoming.received()) == []
             return incoming.body()
         answers = client.send(node, incoming.received())
+        client.replicas.run(2_000)
+        answers += client.take(node)
     raise AssertionError("the transfer does not end")
 
 
@@ -333,8 +335,8 @@ def test_a_large_value_travels_both_ways_in_parts(loses: int) -> None:
     leader = cluster.leader()
     value = bytes(range(256)) * (VALUE_BYTES_MAXIMUM // 256)
     body = encode_request(client.write(leader, {1: Put(b"large", value)}))
-    outgoing = OutgoingParts(1, body, BODY_BYTES - 64)
-    parts, lost, answers = outgoing.parts(0, (), 32), set[int](), list[Answer]()
+    outgoing = OldOutgoing(1, body, BODY_BYTES - 64)
+    parts, lost, answers = outgoing.parts(), set[int](), list[Answer]()
     for _ in range(10_000):
         if not parts:
             break
@@ -343,7 +345,7 @@ def test_a_large_value_travels_both_ways_in_parts(loses: int) -> None:
         answers += client.send(leader, *kept)
         acknowledged = [one for one in answers if isinstance(one, PartsReceived)]
         last = acknowledged[-1]
-        parts = outgoing.parts(last.received_below, last.missing, 32)
+        parts = outgoing.parts(last.received_below, last.missing)
     assert written([one for one in answers if isinstance(one, WriteAnswer)]) == {1: Outcome.DONE}
     first = client.send(leader, Read(False, (GetRequest(2, b"large"),)))
     answer = decode_answer(receive_in_parts(client, leader, first, loses))
@@ -354,7 +356,7 @@ def test_a_large_value_travels_both_ways_in_parts(loses: int) -> None:
 def test_parts_that_come_again_do_not_write_again(client: InMemoryClient, leader: Node) -> None:
     """A complete transfer is acknowledged again, but not executed again."""
     body = encode_request(client.write(leader, {1: Put(b"twice", bytes(2_000))}))
-    parts = OutgoingParts(1, body, 800).parts(0, (), 32)
+    parts = OldOutgoing(1, body, 800).parts()
     first = client.send(leader, *parts)
     assert {type(answer) for answer in first} == {PartsReceived, WriteAnswer}
     assert client.send(leader, *parts) == [PartsReceived(1, len(parts), ())]
@@ -364,7 +366,7 @@ def test_parts_within_parts_are_refused(client: InMemoryClient, leader: Node) ->
     """The joined parts must be a complete request."""
     before = leader.replica.service.refusals["malformed"]
     body = encode_request(Part(2, 0, 1, 1, b"x"))
-    assert only(client.send(leader, *OutgoingParts(1, body, 800).parts(0, (), 32)), PartsReceived)
+    assert only(client.send(leader, *OldOutgoing(1, body, 800).parts()), PartsReceived)
     assert leader.replica.service.refusals["malformed"] == before + 1
 
 

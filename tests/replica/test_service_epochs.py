@@ -29,7 +29,6 @@ from raftudp.wire.client_messages import (
     WriteRefused,
 )
 from raftudp.wire.codec import encode_request
-from raftudp.wire.parts import OutgoingParts
 from tests.replica.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,
@@ -37,6 +36,7 @@ from tests.replica.in_memory_cluster import (
     InMemoryCluster,
     Node,
 )
+from tests.wire.old_parts import OldOutgoing
 
 OTHERS = [None, CLUSTER._replace(epoch=2, epoch_id=b"f" * 16), CLUSTER._replace(epoch=0)]
 
@@ -84,7 +84,7 @@ def test_a_write_in_parts_of_another_epoch_is_not_executed(
     """The parts name the epoch."""
     body = encode_request(client.write(leader, {1: Put(b"large", bytes(3_000))}))
     client.cluster = OTHERS[1]
-    parts = OutgoingParts(1, body, 800).parts(0, (), 32)
+    parts = OldOutgoing(1, body, 800).parts()
     answers = client.send(leader, *parts)
     assert refusals(answers) == [RefusalReason.OTHER_EPOCH]
 
@@ -113,7 +113,7 @@ def test_a_total_loss_is_reported_to_all_clients() -> None:
 
     def answers(request: Request) -> list[Answer]:
         service.receive([ReceivedRequest(client.origin, request, None)], cluster.now_us)
-        return [answer for _, answer in service.take_answers()]
+        return [answer for _, answer in service.take_answers(0)]
 
     service.is_total_loss = True
     write = client.write(node, {1: Put(b"k", b"v")})

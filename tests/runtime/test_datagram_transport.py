@@ -330,7 +330,7 @@ def test_a_path_is_measured_with_a_request_that_every_version_acknowledges(
     large_messages = LargeMessages(responses, 1_000)
     for origin, request, _ in peer.transport.open_batch(me.wire.whole, 3).requests:
         assert isinstance(request, Part)
-        assert large_messages.receive_part(origin, request) is None
+        assert large_messages.receive_part(origin, request, 0) is None
     large_messages.acknowledge()
     peer.transport.send_answers(responses.take_answers(LeaderHint("", "")))
     me.transport.open_batch(peer.wire.sent, 4)

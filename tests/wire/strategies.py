@@ -278,7 +278,20 @@ parts_received = st.builds(
     st.integers(0, PARTS_MAXIMUM),
     tuples_of(part_numbers, PARTS_MISSING_MAXIMUM),
 )
+parts_arrived = st.builds(
+    w.PartsArrived, tuples_of(st.builds(w.ArrivedParts, integers, st.binary(max_size=40)))
+)
 requests = st.one_of(
+    parts_arrived,
+    st.builds(
+        w.ListPages,
+        integers,
+        st.booleans(),
+        keys,
+        st.none() | keys,
+        st.integers(1, 2**62),
+        st.integers(1, 2**25),
+    ),
     st.builds(w.Hello, integers),
     st.builds(w.Write, identifiers, integers, tuples_of(values)),
     st.builds(w.Read, st.booleans(), tuples_of(st.builds(w.GetRequest, integers, keys))),
@@ -337,6 +350,16 @@ answers = st.one_of(
         integers,
         integers,
         tuples_of(st.builds(c.Item, keys, values, integers)),
+        st.booleans(),
+    ),
+    parts_arrived,
+    st.builds(
+        w.ListPage,
+        integers,
+        integers,
+        tuples_of(st.builds(c.Item, keys, values, integers)),
+        st.booleans(),
+        st.none() | keys,
         st.booleans(),
     ),
     st.builds(w.BackupBlock, integers, integers, integers, integers, values),

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from random import Random
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftudp.congestion.path import NEVER
 from raftudp.errors import DecodeError
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
@@ -15,13 +17,16 @@ from raftudp.limits import (
     PART_BYTES_OVERHEAD,
     PARTS_MAXIMUM,
     PARTS_MISSING_MAXIMUM,
-    PARTS_PER_WINDOW,
-    PARTS_WINDOW_BYTES,
+    TRANSFER_BYTES_MAXIMUM,
+    TRANSFER_BYTES_PER_PEER_MAXIMUM,
+    TRANSFER_SILENCE_US,
 )
-from raftudp.wire.client_messages import Part, PartsReceived
+from raftudp.wire.client_messages import PACED, ArrivedParts, Part, PartsArrived, PartsReceived
 from raftudp.wire.codec import decode_answer, encode_answer
-from raftudp.wire.parts import IncomingParts, OutgoingParts
+from raftudp.wire.part_sender import OutgoingParts, PartSender
+from raftudp.wire.parts import PartReceiver
 from tests.wire import strategies
+from tests.wire.old_parts import OldIncoming
 
 
 def body_of(size: int) -> bytes:
@@ -33,8 +38,8 @@ def cut(body: bytes, part_bytes: int) -> list[Part]:
     return [outgoing.part(number) for number in range(outgoing.count)]
 
 
-def join(parts: list[Part]) -> IncomingParts:
-    incoming = IncomingParts(parts[0])
+def join(parts: list[Part]) -> OldIncoming:
+    incoming = OldIncoming(parts[0])
     for part in parts:
         incoming.add(part)
     return incoming
@@ -63,73 +68,118 @@ def test_received_parts_are_reported(numbers: list[int]):
     assert received == PartsReceived(7, below, tuple(gaps[:PARTS_MISSING_MAXIMUM]))
 
 
-@given(st.integers(1, 2_000), st.integers(1, 40), st.sampled_from([0, 20, 50]), st.integers())
-def test_a_lossy_transfer_ends(size: int, window: int, loss: int, seed: int):
-    """If parts and acknowledgements are lost, the transfer still completes."""
-    body = body_of(size)
-    outgoing = OutgoingParts(7, body, 9)
-    rng = Random(seed)
-    incoming = None
-    received = PartsReceived(7, 0, ())
-    for _ in range(10_000):
-        parts = outgoing.parts(received.received_below, received.missing, window)
-        assert len(parts) <= window
-        if not parts:
-            break
-        for part in parts:
-            if rng.randrange(100) >= loss:
-                incoming = incoming or IncomingParts(part)
-                incoming.add(part)
-        if incoming is None:  # the receiver has no part yet, so the transfer starts again
-            outgoing = OutgoingParts(7, body, 9)
-        elif rng.randrange(100) >= loss:
-            received = incoming.received()
-    assert incoming is not None
-    assert incoming.body() == body
+PART_BYTES = BODY_BYTES_MINIMUM - PART_BYTES_OVERHEAD
+PROCESS = b"p" * 16
+ROUND_TRIP_US = 20_000
 
 
-def test_without_loss_each_part_is_sent_once_and_few_again():
-    """If each part is acknowledged, it is sent once. Only the last one is sent again at the end."""
-    outgoing = OutgoingParts(7, body_of(1_000), 10)
-    sent = [part.number for part in outgoing.parts(0, (), 8)]
-    for received_below in range(1, 101):
-        sent += [part.number for part in outgoing.parts(received_below, (), 8)]
-    assert sent[:100] == list(range(100))
-    assert sent[100:] == [99] * 7
+def carry(
+    bodies: list[bytes], first_transfer: int, is_lost: Callable[[object], bool]
+) -> tuple[list[bytes], list[Part]]:
+    """Send until all is acknowledged. Returns the messages that arrived, and all parts sent."""
+    sender, receiver, now_us = PartSender(BODY_BYTES_MINIMUM), PartReceiver(), 0
+    for transfer, body in enumerate(bodies, first_transfer):
+        sender.add(transfer, body, now_us)
+    arrived, sent = [], []
+    while sender:
+        parts = sender.take_parts(now_us, PARTS_MAXIMUM)
+        sent += parts
+        parts = [part for part in parts if not is_lost(part)]
+        arrived += filter(None, [receiver.receive(PROCESS, part, now_us) for part in parts])
+        now_us += ROUND_TRIP_US
+        transfers = dict.fromkeys(part.transfer for part in parts)
+        for acknowledgement in receiver.acknowledgements(PROCESS, transfers):
+            assert len(encode_answer(acknowledgement)) <= BODY_BYTES_MINIMUM
+            if not is_lost(acknowledgement):
+                sender.acknowledge(acknowledgement, now_us)
+    assert (sender.size_bytes, sender.unsent_bytes, sender.path.in_flight_bytes) == (0, 0, 0)
+    assert sender.next_deadline_us() == NEVER
+    return arrived, sent
 
 
-def test_missing_parts_go_first_and_within_the_window():
-    """Missing parts are sent before new ones. Both together respect the window."""
-    outgoing = OutgoingParts(7, body_of(1_000), 10)
-    outgoing.parts(0, (), 4)
-    assert [part.number for part in outgoing.parts(1, (1, 2), 4)] == [1, 2, 4]
-    assert [part.number for part in outgoing.parts(4, (), 2)] == [5]
-    assert [part.number for part in outgoing.parts(2, (2, 3, 4), 2)] == [2, 3]
+@pytest.mark.parametrize("first_transfer", [PACED, 1], ids=["new", "old acknowledgements"])
+@pytest.mark.parametrize("seed", range(4))
+def test_messages_arrive_once_although_datagrams_are_lost(first_transfer: int, seed: int):
+    """A tenth of all parts and acknowledgements is lost."""
+    random = Random(seed)
+    bodies = [random.randbytes(random.choice([1, 2_000, 20_000, 200_000])) for _ in range(12)]
+    arrived, _ = carry(bodies, first_transfer, lambda _: random.random() < 0.1)
+    assert sorted(arrived) == sorted(bodies)
 
 
-def test_gaps_that_were_never_sent_are_ignored():
-    """A receiver can't request parts that were not sent yet."""
-    outgoing = OutgoingParts(7, body_of(100), 10)
-    outgoing.parts(0, (), 2)
-    assert [part.number for part in outgoing.parts(1, (0, 5, 99), 2)] == [2]
+def test_only_lost_parts_are_sent_again():
+    """This holds also with more gaps than an old acknowledgement can list."""
+    lost: list[object] = []
+
+    def is_lost(one: object) -> bool:
+        if isinstance(one, Part) and one.number % 5 == 1 and one not in lost:
+            lost.append(one)
+            return True
+        return False
+
+    _, sent = carry([bytes(1_000 * PART_BYTES)], PACED, is_lost)
+    assert (len(sent), len(lost)) == (1_200, 200)
 
 
-def test_a_lost_end_is_found_by_sending_the_last_part_again():
-    """If all parts were sent and none is reported missing, the last part is sent again."""
-    outgoing = OutgoingParts(7, body_of(50), 10)
-    first, *_ = outgoing.parts(0, (), PARTS_PER_WINDOW)
-    incoming = IncomingParts(first)
-    (last,) = outgoing.parts(1, incoming.received().missing, PARTS_PER_WINDOW)
-    incoming.add(last)
-    assert incoming.received() == PartsReceived(7, 1, (1, 2, 3))
+def test_a_short_message_does_not_wait_for_a_long_one():
+    """It arrives first, although it was added later."""
+    arrived, _ = carry([bytes(500_000), bytes(3_000)], PACED, lambda _: False)
+    assert list(map(len, arrived)) == [3_000, 500_000]
 
 
-def test_large_parts_fill_the_window_earlier():
-    """The window limits the bytes in flight, but allows at least one part."""
-    large = OutgoingParts(7, bytes(MESSAGE_BYTES_MAXIMUM), 60_000)
-    assert len(large.parts(0, (), PARTS_PER_WINDOW)) == PARTS_WINDOW_BYTES // 60_000
-    larger = OutgoingParts(7, bytes(MESSAGE_BYTES_MAXIMUM), 2 * PARTS_WINDOW_BYTES)
-    assert len(larger.parts(0, (), PARTS_PER_WINDOW)) == 1
+def test_parts_that_were_never_sent_cannot_be_acknowledged():
+    """They are still sent."""
+    sender = PartSender(BODY_BYTES_MINIMUM)
+    message = sender.add(PACED, bytes(4 * PART_BYTES), 0)
+    sender.take_parts(0, 2)
+    sender.acknowledge(PartsArrived((ArrivedParts(PACED, b"\xff"),)), ROUND_TRIP_US)
+    assert not message.has_ended
+    assert [part.number for part in sender.take_parts(ROUND_TRIP_US, 9)] == [2, 3]
+
+
+def test_a_cancelled_message_leaves_the_window_to_the_next_one():
+    """None of its parts is sent afterwards."""
+    sender = PartSender(BODY_BYTES_MINIMUM)
+    first = sender.add(PACED, bytes(500_000), 0)
+    sender.add(PACED + 1, bytes(500_000), 0)
+    window = len(sender.take_parts(0, PARTS_MAXIMUM))
+    sender.cancel(first)
+    assert [part.transfer for part in sender.take_parts(0, PARTS_MAXIMUM)] == [PACED + 1] * window
+
+
+def test_on_loopback_the_parts_in_flight_fit_into_the_usual_socket_buffer():
+    """It has 212,992 bytes."""
+    sender = PartSender(59_900)
+    sender.add(PACED, bytes(MESSAGE_BYTES_MAXIMUM), 0)
+    assert 120_000 < sum(len(part.data) for part in sender.take_parts(0, 99)) < 200_000
+
+
+def test_the_memory_for_incomplete_messages_is_limited_for_each_sender_and_in_all():
+    """Messages beyond the limits wait, until others are complete or silent for long."""
+    receiver, size = PartReceiver(), 1 << 20
+    first = OutgoingParts(PACED, bytes(size), PART_BYTES).part(0)
+    for transfer in range(PACED, PACED + 100):
+        receiver.receive(PROCESS, first._replace(transfer=transfer), 0)
+    assert receiver.size_bytes == TRANSFER_BYTES_PER_PEER_MAXIMUM
+    for number in range(1_000):
+        receiver.receive(b"%d" % number, first, 1)
+    assert receiver.size_bytes == TRANSFER_BYTES_MAXIMUM
+    assert (PROCESS, PACED) in receiver
+    assert receiver.acknowledgements(b"999", [PACED]) == []
+    receiver.receive(b"999", first, 1 + TRANSFER_SILENCE_US)
+    assert receiver.size_bytes == size
+
+
+def test_acknowledgements_of_many_transfers_fit_into_datagrams():
+    """Each transfer is in one of them."""
+    receiver = PartReceiver()
+    for size, transfers in ((2_000, range(200)), (MESSAGE_BYTES_MAXIMUM, range(200, 210))):
+        for transfer in transfers:
+            message = OutgoingParts(PACED + transfer, bytes(size), PART_BYTES)
+            receiver.receive(PROCESS, message.part(message.count - 1), 0)
+    encoded = map(encode_answer, receiver.acknowledgements(PROCESS, range(PACED, PACED + 210)))
+    fitting = [decode_answer(one) for one in encoded if len(one) <= BODY_BYTES_MINIMUM]
+    assert sum(len(one.transfers) for one in fitting) == 210
 
 
 def test_the_largest_message_in_the_smallest_datagrams():
@@ -167,7 +217,7 @@ CONTRADICTIONS = {
 @pytest.mark.parametrize("part", CONTRADICTIONS.values(), ids=CONTRADICTIONS.keys())
 def test_contradicting_parts_are_refused_and_change_nothing(part: Part):
     """A part that contradicts the first one is rejected. The transfer continues."""
-    incoming = IncomingParts(FIRST)
+    incoming = OldIncoming(FIRST)
     with pytest.raises(DecodeError):
         incoming.add(part)
     assert incoming.received() == PartsReceived(7, 1, ())
@@ -192,4 +242,4 @@ def test_contradicting_parts_are_refused_and_change_nothing(part: Part):
 def test_a_first_part_that_contradicts_itself_is_refused(part: Part):
     """The count, total size and data size of a part must be consistent."""
     with pytest.raises(DecodeError):
-        IncomingParts(part)
+        OldIncoming(part)

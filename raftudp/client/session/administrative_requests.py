@@ -108,9 +108,6 @@ class PendingAction(PendingRequest):
     def send(self, now_us: int) -> None:
         """Send the attempts that are due, and ask for a challenge if one is needed."""
         transport, expect = self.requests.transport, self.requests.response_timers.expect
-        if not transport.has_room():
-            self.enqueue()
-            return
         for attempt in self._open_attempts.values():
             if attempt.is_due and attempt.can_answer:
                 delivery = transport.send(attempt.server.address, attempt.message, now_us)

@@ -60,6 +60,7 @@ from raftudp.wire.client_messages import (
     HelloAnswer,
     LockTurn,
     Part,
+    PartsArrived,
     PartsReceived,
     ReadAnswer,
     Request,
@@ -227,7 +228,7 @@ class Session:
                 body = self._transport.receive_part(address, source.process, answer, now_us)
                 if body is not None:
                     self._receive_whole(source, decode_answer(body), now_us)
-            case PartsReceived():
+            case PartsArrived() | PartsReceived():
                 self._transport.receive_acknowledgement(answer, now_us)
             case RequestRefused():
                 self._receive_refusal(source, answer, now_us)
@@ -288,7 +289,7 @@ class Session:
 
     def _receive_whole(self, source: Source, answer: Answer, now_us: int) -> None:
         """Process an answer that was received in parts. Parts inside it are ignored."""
-        if not isinstance(answer, Part | PartsReceived):
+        if not isinstance(answer, Part | PartsArrived | PartsReceived):
             self.receive_answer(source, answer, now_us)
 
     def _receive_hello(
@@ -331,6 +332,10 @@ class Session:
         """The ID of this session's cluster. None until it is known."""
         return None if self.roster.cluster is None else self.roster.cluster.cluster_id
 
+    def is_pacing(self, server: str, now_us: int) -> bool:
+        """See `RequestTransport.is_pacing`. Any thread may call this."""
+        return self._transport.is_pacing(server, now_us)
+
     def handle_timer(self, now_us: int) -> None:
         """Run due timers, and end operations whose deadline has passed."""
         self._timers.fire(now_us)
@@ -352,7 +357,7 @@ class Session:
         self._requests.flush(now_us)
         self._gets.flush(now_us)
         self._member_discovery.flush(now_us)
-        return self._transport.take_outgoing()
+        return self._transport.take_outgoing(now_us)
 
     def take_completions(self) -> list[Completion]:
         """The operations that have ended since the last call."""

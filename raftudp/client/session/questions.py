@@ -24,7 +24,13 @@ from raftudp.client.session.request_transport import Delivery, RequestTransport
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.client.session.timers import Deadlines
 from raftudp.errors import BackupGone, NoAnswer, NotDone
-from raftudp.limits import COMMANDS_PER_REQUEST_MAXIMUM, LIST_ITEMS_MAXIMUM
+from raftudp.limits import (
+    BODY_BYTES_MINIMUM,
+    COMMANDS_PER_REQUEST_MAXIMUM,
+    INTEGER_MAXIMUM,
+    LIST_ITEMS_MAXIMUM,
+    LIST_PAGES_BYTES_MAXIMUM,
+)
 from raftudp.store.commands import Item
 from raftudp.wire.client_messages import (
     Answer,
@@ -34,6 +40,8 @@ from raftudp.wire.client_messages import (
     GetResult,
     List,
     ListAnswer,
+    ListPage,
+    ListPages,
     Read,
     RefusalReason,
     Request,
@@ -60,7 +68,7 @@ class PendingQuestion(PendingRequest):
         super().__init__(submission, REQUESTS[type(message)], server, stale=stale)
         self._message: Any = message
 
-    def _numbered_message(self) -> Request:
+    def _message_for(self, _server: KnownServer, _now_us: int) -> Request:
         message: Request = self._message._replace(request=self.number)
         return message
 
@@ -69,12 +77,9 @@ class PendingQuestion(PendingRequest):
         server = self.choose_server(self.requests.search.open_leader)
         if server is None:
             return
-        transport = self.requests.transport
-        if transport.has_room():
-            delivery = transport.send(server.address, self._numbered_message(), now_us)
-            expect_answers([self], server, delivery, now_us)
-        else:
-            self.enqueue()
+        message = self._message_for(server, now_us)
+        delivery = self.requests.transport.send(server.address, message, now_us)
+        expect_answers([self], server, delivery, now_us)
 
     def receive(self, source: Source, answer: Answer, now_us: int) -> None:
         """Process the answer, if it is of the kind in the table."""
@@ -162,7 +167,11 @@ def expect_answers(
 
 
 class PendingList(PendingQuestion):
-    """A list of keys. Each page has its own number, and the whole timeout."""
+    """A list of keys. Each page has the whole timeout.
+
+    The first page is asked for alone. For the others, a replica that knows `ListPages` is asked to
+    send many without waiting for the client.
+    """
 
     def __init__(self, submission: Submission, wanted: ListKeys, deadlines: Deadlines) -> None:
         PendingRequest.__init__(self, submission, REQUESTS[List], wanted.server, stale=wanted.stale)
@@ -170,35 +179,75 @@ class PendingList(PendingQuestion):
         self._deadlines = deadlines
         self._timeout_us = deadlines.time_of(self.handle) - self.submitted_us
         self._items: list[Item] = []
-        self._first_applied_index = 0
+        self._size_bytes = self._first_applied_index = self._applied_index = 0
+        self._asked_after = wanted.after
+        """`after` of each `List` with the current number. Its answer does not repeat it."""
+        self._early: dict[bytes | None, ListPage] = {}
+        """Pages that arrived before the previous one, by their `after`."""
 
-    def _numbered_message(self) -> List:
-        wanted, items, left = self._wanted, self._items, LIST_ITEMS_MAXIMUM
-        if wanted.limit is not None:
-            left = min(left, wanted.limit - len(items))
-        after = items[-1].key if items else wanted.after
-        return List(self.number, wanted.stale, wanted.prefix, after, left)
+    @property
+    def _after(self) -> bytes | None:
+        return self._items[-1].key if self._items else self._wanted.after
 
-    def _take(self, source: Source, answer: Answer, now_us: int) -> None:
-        assert isinstance(answer, ListAnswer), "the table says so"
-        if not self._items:
-            self._first_applied_index = answer.applied_index
-        self._items.extend(answer.items)
-        limit, is_one_page = self._wanted.limit, self._wanted.is_one_page
-        more = answer.more and bool(answer.items)
-        if more and not is_one_page and (limit is None or len(self._items) < limit):
+    def renumber(self) -> None:
+        """Ignore the pages that are still on their way."""
+        super().renumber()
+        self._asked_after = self._after
+        self._early.clear()
+
+    def _message_for(self, server: KnownServer, now_us: int) -> List | ListPages:
+        wanted, after = self._wanted, self._after
+        left = INTEGER_MAXIMUM if wanted.limit is None else wanted.limit - len(self._items)
+        size_bytes = LIST_PAGES_BYTES_MAXIMUM
+        if wanted.is_one_page:
+            size_bytes = min(size_bytes, wanted.page_bytes - self._size_bytes)
+        is_long = bool(self._items) or wanted.page_bytes > 0
+        if is_long and self.requests.transport.is_pacing(server.address, now_us):
+            left = min(left, INTEGER_MAXIMUM)
+            return ListPages(self.number, wanted.stale, wanted.prefix, after, left, size_bytes)
+        if after != self._asked_after:
             self.renumber()
-            self.enqueue()
+        return List(self.number, wanted.stale, wanted.prefix, after, min(left, LIST_ITEMS_MAXIMUM))
+
+    def receive(self, source: Source, answer: Answer, now_us: int) -> None:
+        """Process a page, and those that have waited for it."""
+        if isinstance(answer, ListAnswer):
+            answer = ListPage(*answer, self._asked_after, is_last=True)
+        if not isinstance(answer, ListPage):
+            return
+        if self.is_for_leader:
+            self.requests.search.confirm(self.requests.roster.server_of(source))
+        # A repeated request can start a second series, with other ends of the pages. So a page is
+        # used only if it begins exactly where the list ends so far.
+        self._early[answer.after] = answer
+        while not self.is_ended and (page := self._early.pop(self._after, None)):
+            self._add(source, page, now_us)
+
+    def _add(self, source: Source, page: ListPage, now_us: int) -> None:
+        wanted = self._wanted
+        if not self._items:
+            self._first_applied_index = page.applied_index
+        self._applied_index = max(self._applied_index, page.applied_index)
+        self._items.extend(page.items)
+        if wanted.page_bytes:
+            self._size_bytes += sum([len(key) + len(value) for key, value, _ in page.items])
+        more = page.more and bool(page.items)
+        is_enough = wanted.is_one_page and self._size_bytes >= wanted.page_bytes
+        if more and not is_enough and (wanted.limit is None or len(self._items) < wanted.limit):
             self._deadlines.remove(self.handle)
             self._deadlines.add(self.handle, now_us + self._timeout_us)
+            if page.is_last:
+                self.renumber()
+                self.enqueue()
             return
-        items, first = tuple(self._items[:limit]), self._first_applied_index
-        more = more and is_one_page
-        self.finish(Listing(items, answer.applied_index, first, source.cluster, more))
+        items, first = tuple(self._items[: wanted.limit]), self._first_applied_index
+        more = more and wanted.is_one_page
+        self.finish(Listing(items, self._applied_index, first, source.cluster, more))
 
     def epoch_changed(self) -> None:
         """Start again with the first page."""
         self._items.clear()
+        self._size_bytes = self._applied_index = 0
         super().epoch_changed()
 
     def why_unanswered(self) -> NoAnswer:
@@ -228,11 +277,14 @@ class PendingGet(PendingQuestion):
     def receive_value(
         self, server: KnownServer | None, result: GetResult, applied_index: int, *, is_first: bool
     ) -> None:
-        """Process the value. Only the first one of a message counts for the round-trip time."""
+        """Process the value. Only the first one of a message counts for the round-trip time, and
+        only if it is too small to come in parts.
+        """
         if self.is_for_leader:
             self.requests.search.confirm(server)
         timer = self.response_timer
-        if is_first and timer is not None and timer.server is server:
+        is_small = len(result.value or b"") < BODY_BYTES_MINIMUM
+        if is_first and is_small and timer is not None and timer.server is server:
             self.requests.response_timers.answered(timer.server, self.asked_us)
         item = None if result.value is None else Item(self.key, result.value, result.revision)
         self.finish(Found(item, applied_index))
@@ -254,9 +306,6 @@ class GetBatches:
             batch_bytes = 0
             for get in gets:
                 size = GET_OVERHEAD_BYTES + len(get.key)
-                if size > budget and not self._transport.has_room():
-                    get.enqueue()
-                    continue
                 if batch_bytes + size > budget or len(batch) == COMMANDS_PER_REQUEST_MAXIMUM:
                     self._send(server, stale, batch, now_us)
                     batch, batch_bytes = [], 0

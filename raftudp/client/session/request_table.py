@@ -44,6 +44,7 @@ REQUESTS: Final[dict[type[wire.Request], RequestKind]] = {
     wire.Write: RequestKind((wire.WriteAnswer, wire.Called), Receiver.LEADER, Scope.STORE),
     wire.Read: RequestKind((wire.ReadAnswer,), Receiver.LEADER, Scope.STORE),
     wire.List: RequestKind((wire.ListAnswer,), Receiver.LEADER, Scope.STORE),
+    wire.ListPages: RequestKind((wire.ListPage,), Receiver.LEADER, Scope.STORE),
     wire.Ask: RequestKind((wire.AskAnswer,), Receiver.LEADER, Scope.STORE),
     wire.LifetimeRequest: RequestKind((wire.LifetimeAnswer,), Receiver.LEADER, Scope.STORE),
     wire.Backup: RequestKind((wire.BackupBlock,), Receiver.LEADER, Scope.STORE),

@@ -1,12 +1,7 @@
-"""Sends requests and receives answers, in parts if one datagram is too small.
-
-The client repeats parts and acknowledgements. The replica only answers: it never repeats a message
-by itself.
-"""
+"""Sends requests and receives answers, in parts if one datagram is too small."""
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from itertools import count
 from random import Random
@@ -14,29 +9,19 @@ from typing import Final, NamedTuple
 
 from raftudp.client.session.request_table import SCOPES, Scope
 from raftudp.client.session.timers import Timer, Timers, retry_us
+from raftudp.congestion.path import NEVER
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.limits import (
-    PART_BYTES_OVERHEAD,
-    PARTS_PER_WINDOW,
-    TRANSFER_BYTES_MAXIMUM,
-    TRANSFERS_MAXIMUM,
-)
-from raftudp.wire.client_messages import Part, PartsReceived, Request
+from raftudp.limits import PARTS_MAXIMUM, TRANSFER_BYTES_PER_PEER_MAXIMUM, TRANSFER_SILENCE_US
+from raftudp.wire.client_messages import PACED, Part, PartsArrived, PartsReceived, Request
 from raftudp.wire.codec import encode_request
-from raftudp.wire.parts import IncomingParts, OutgoingParts
+from raftudp.wire.part_sender import OutgoingParts, PartSender
+from raftudp.wire.parts import PartReceiver, TransferKey
 
-OUTGOING_AT_A_TIME: Final = 2
 UNANSWERED_MAXIMUM: Final = 6
-"""Give up after this many unanswered repetitions. The caller may then send the request again."""
-RESEND_US: Final = 25_000
-"""The shortest time before a part is repeated, however often it is reported as missing. Each
-repetition causes another report, so they would multiply.
-"""
+"""How often an acknowledgement is repeated for a replica up to version 0.4."""
 GAP_PAUSE_US: Final = 5_000
-"""Wait this long before reporting missing parts. They may only be late."""
-COMPLETED_REMEMBERED: Final = 64
-"""The number of completed answers to remember. A late part of one of them is acknowledged, and does
-not start a new answer.
+"""Such a replica sends the missing parts again for each acknowledgement. So gaps are reported to it
+only after this pause.
 """
 
 
@@ -56,11 +41,20 @@ class Outgoing(NamedTuple):
 class Delivery:
     """A request that was sent to one server, by default in one datagram."""
 
-    __slots__ = ("progress_us",)
+    __slots__ = ("_sent_us",)
 
     def __init__(self, now_us: int) -> None:
-        self.progress_us = now_us
+        self._sent_us = now_us
+
+    @property
+    def progress_us(self) -> int:
         """When it was sent, or when the receiver last acknowledged a part of it."""
+        return self._sent_us
+
+    @property
+    def duration_us(self) -> int:
+        """How long its parts have taken so far."""
+        return 0
 
     @property
     def may_have_arrived(self) -> bool:
@@ -84,92 +78,48 @@ class Delivery:
 
 
 class _PartedDelivery(Delivery):
-    """A request that is sent in parts."""
+    __slots__ = ("_message", "_sender")
 
-    __slots__ = (
-        "_sent_us",
-        "_times_sent",
-        "cluster",
-        "parts",
-        "received",
-        "server",
-        "timer",
-        "unanswered_count",
-    )
-
-    def __init__(
-        self,
-        server: str,
-        cluster: Cluster | None,
-        transfer: int,
-        parts: OutgoingParts,
-        now_us: int,
-    ) -> None:
+    def __init__(self, sender: PartSender, message: OutgoingParts, now_us: int) -> None:
         super().__init__(now_us)
-        self.server = server
-        self.cluster = cluster
-        """The cluster that all parts name, also after a recovery."""
-        self.parts = parts
-        self.received = PartsReceived(transfer, 0, ())
-        """The latest acknowledgement."""
-        self.unanswered_count = 0
-        self.timer: Timer | None = None
-        self._times_sent = bytearray(parts.count)
-        self._sent_us: dict[int, int] = {}
+        self._sender = sender
+        self._message = message
+
+    @property
+    def progress_us(self) -> int:
+        return max(self._sent_us, self._message.progress_us)
+
+    @property
+    def duration_us(self) -> int:
+        message = self._message
+        is_complete = message.arrived.bit_count() == message.count
+        return message.progress_us - message.began_us if is_complete else 0
 
     @property
     def may_have_arrived(self) -> bool:
-        return min(self._times_sent) > 0
+        return self._message.sent_below == self._message.count
 
     @property
     def may_arrive_twice(self) -> bool:
-        return min(self._times_sent) > 1
+        return self._message.repeated.bit_count() == self._message.count
 
     @property
     def is_under_way(self) -> bool:
-        return self.timer is not None
+        return not self._message.has_ended
 
     def cancel(self) -> None:
-        if self.timer is not None:
-            self.timer.cancel()
-            self.timer = None
-
-    def take_parts(self, now_us: int, pause_us: int) -> list[Part]:
-        """The parts to send now, except parts that were sent less than `pause_us` ago."""
-        _, received_below, missing = self.received
-        wanted = self.parts.parts(received_below, missing, PARTS_PER_WINDOW)
-        parts = [p for p in wanted if now_us - self._sent_us.get(p.number, -pause_us) >= pause_us]
-        for part in parts:
-            self._times_sent[part.number] = min(2, self._times_sent[part.number] + 1)
-            self._sent_us[part.number] = now_us
-        return parts
+        self._sender.cancel(self._message)
 
 
-class _Incoming:
-    """An answer that arrives in parts."""
+class _Reminder:
+    """The timer that repeats the acknowledgement of one answer."""
 
-    __slots__ = (
-        "below",
-        "is_pausing",
-        "parts",
-        "progress_us",
-        "server",
-        "timer",
-        "total_bytes",
-        "unanswered_count",
-    )
-
-    def __init__(self, server: str, first: Part, now_us: int) -> None:
+    def __init__(self, server: str) -> None:
         self.server = server
-        self.parts = IncomingParts(first)
-        self.total_bytes = first.total_bytes
-        self.below = 0
-        """All parts below this number have arrived."""
-        self.unanswered_count = 0
-        self.progress_us = now_us
         self.timer: Timer | None = None
+        self.unanswered_count = 0
         self.is_pausing = False
-        """Whether the report of missing parts is delayed, because they may only be late."""
+        """Whether a gap waits to be reported."""
 
 
 class RequestTransport:
@@ -191,26 +141,38 @@ class RequestTransport:
         self._random = random
         self.body_bytes = body_bytes
         self._cluster_at = cluster_at
-        self._numbers: Iterator[int] = count(1)
+        self._numbers: Iterator[int] = count(PACED + 1)
         self._out: list[Outgoing] = []
-        self._outgoing: dict[int, _PartedDelivery] = {}
-        self._incoming: OrderedDict[tuple[bytes, int], _Incoming] = OrderedDict()
-        self._incoming_bytes = 0
-        self._completed: OrderedDict[tuple[bytes, int], PartsReceived] = OrderedDict()
-        self._to_acknowledge: dict[tuple[bytes, int], str] = {}
+        self._senders: dict[str, PartSender] = {}
+        """By server. They are kept when they are idle, because they know the path."""
+        self._clusters: dict[int, Cluster | None] = {}
+        """By transfer: the cluster that all parts name, also after a recovery."""
+        self._wake_up: tuple[int, Timer] | None = None
+        self._receiver = PartReceiver()
+        self._to_acknowledge: dict[tuple[str, bytes], dict[int, None]] = {}
+        """By server and process: the transfers."""
+        self._latest_parts: dict[str, tuple[int, bool]] = {}
+        """By server: when its latest part arrived, and whether that was `PACED`."""
+        self._reminders: dict[TransferKey, _Reminder] = {}
 
-    def take_outgoing(self) -> list[Outgoing]:
-        """The messages to send now. This includes acknowledgements, at most one for each answer."""
-        for key, server in self._to_acknowledge.items():
-            self._acknowledge(key, server)
-        self._to_acknowledge.clear()
+    def take_outgoing(self, now_us: int) -> list[Outgoing]:
+        """The messages to send now: small requests, acknowledgements, and then parts."""
         out, self._out = self._out, []
+        if self._to_acknowledge:
+            for (server, process), transfers in self._to_acknowledge.items():
+                for message in self._receiver.acknowledgements(process, transfers):
+                    out.append(Outgoing(server, encode_request(message), None, message))
+            self._to_acknowledge.clear()
+        if self._clusters:
+            self._add_parts(out, now_us)
         return out
 
-    def has_room(self) -> bool:
-        """Whether another large request may be sent."""
-        under_way = sum(delivery.is_under_way for delivery in self._outgoing.values())
-        return under_way < OUTGOING_AT_A_TIME
+    # ---- requests
+
+    def has_room(self, server: str) -> bool:
+        """Whether another large request to this server may be kept in memory."""
+        sender = self._senders.get(server)
+        return sender is None or sender.size_bytes < TRANSFER_BYTES_PER_PEER_MAXIMUM // 2
 
     def send(
         self, server: str, request: Request, now_us: int, cluster: Cluster | None = None
@@ -226,129 +188,114 @@ class RequestTransport:
         if len(body) <= budget:
             self._out.append(Outgoing(server, body, cluster, request))
             return Delivery(now_us)
-        number = next(self._numbers)
-        parts = OutgoingParts(number, body, budget - PART_BYTES_OVERHEAD)
-        delivery = _PartedDelivery(server, cluster, number, parts, now_us)
-        self._forget_ended()
-        self._outgoing[number] = delivery
-        self._send_parts(delivery, now_us, 0)
-        return delivery
+        sender = self._senders.get(server)
+        if sender is None or sender.body_bytes != budget:  # its name has another address now
+            if sender is not None:
+                sender.cancel_all()
+                self._forget_ended(sender)
+            sender = self._senders[server] = PartSender(budget)
+        transfer = next(self._numbers)
+        self._clusters[transfer] = cluster
+        return _PartedDelivery(sender, sender.add(transfer, body, now_us), now_us)
 
-    def _forget_ended(self) -> None:
-        for number in [n for n, delivery in self._outgoing.items() if not delivery.is_under_way]:
-            del self._outgoing[number]
+    def receive_acknowledgement(self, answer: PartsArrived | PartsReceived, now_us: int) -> None:
+        """Process an acknowledgement of parts. A server may be known at several addresses, but only
+        one sender has each transfer.
+        """
+        for sender in self._senders.values():
+            if sender:
+                sender.acknowledge(answer, now_us)
 
-    def _send_parts(self, delivery: _PartedDelivery, now_us: int, pause_us: int) -> None:
-        """Send the parts that the receiver lacks, and wait for its acknowledgement."""
-        parts = delivery.take_parts(now_us, pause_us)
-        server, cluster = delivery.server, delivery.cluster
-        self._out.extend(Outgoing(server, encode_request(part), cluster, part) for part in parts)
-        self._start_timer(delivery, now_us)
+    def _add_parts(self, out: list[Outgoing], now_us: int) -> None:
+        clusters, due_us = self._clusters, NEVER
+        for server, sender in self._senders.items():
+            out += [
+                Outgoing(server, encode_request(part), clusters[part.transfer], part)
+                for part in sender.take_parts(now_us, PARTS_MAXIMUM)
+            ]
+            self._forget_ended(sender)
+            due_us = min(due_us, sender.next_deadline_us())
+        if self._wake_up is not None:
+            when_us, timer = self._wake_up
+            if now_us < when_us <= due_us < NEVER:
+                return  # waking up early costs less than a new timer for each acknowledgement
+            timer.cancel()
+            self._wake_up = None
+        if due_us < NEVER:
+            # The timer has no action: the caller takes the outgoing messages after each timer.
+            due_us = max(due_us, now_us + 1)
+            self._wake_up = (due_us, self._timers.schedule(due_us, lambda _: None))
 
-    def _start_timer(self, delivery: _PartedDelivery, now_us: int) -> None:
-        def repeat(now_us: int) -> None:
-            delivery.unanswered_count += 1
-            delivery.timer = None
-            if delivery.unanswered_count <= UNANSWERED_MAXIMUM:
-                self._send_parts(delivery, now_us, 0)
+    def _forget_ended(self, sender: PartSender) -> None:
+        for message in sender.ended:
+            del self._clusters[message.transfer]
+        sender.ended.clear()
 
-        delivery.cancel()
-        wait_us = retry_us(delivery.unanswered_count, self._random)
-        delivery.timer = self._timers.schedule(now_us + wait_us, repeat)
-
-    def receive_acknowledgement(self, answer: PartsReceived, now_us: int) -> None:
-        """Process an acknowledgement of parts of a request."""
-        delivery = self._outgoing.get(answer.transfer)
-        if delivery is None or not delivery.is_under_way:
-            return
-        delivery.progress_us = now_us
-        delivery.unanswered_count = 0
-        delivery.received = answer
-        if answer.received_below >= delivery.parts.count:
-            delivery.cancel()
-        else:
-            self._send_parts(delivery, now_us, RESEND_US)
+    # ---- answers
 
     def receive_part(self, server: str, process: bytes, part: Part, now_us: int) -> bytes | None:
         """Process a part of an answer. Returns the complete answer when no part is missing.
 
         Raises DecodeError if the part contradicts earlier ones.
         """
-        key = (process, part.transfer)
-        if key in self._completed:
-            self._to_acknowledge[key] = server
-            return None
-        incoming = self._incoming.get(key)
-        if incoming is None:
-            incoming = self._begin(key, _Incoming(server, part, now_us))
-        incoming.parts.add(part)
-        incoming.progress_us = now_us
-        incoming.unanswered_count = 0
-        if not incoming.parts.complete:
-            received = incoming.parts.received()
-            has_progress = received.received_below > incoming.below
-            incoming.below = received.received_below
-            if has_progress and not received.missing:
-                self._to_acknowledge[key] = server
-                self._expect_more(key, incoming, now_us)
-            elif not incoming.is_pausing:
-                incoming.is_pausing = True
-                self._acknowledge_again_at(now_us + GAP_PAUSE_US, key, incoming)
-            return None
-        self._to_acknowledge[key] = server
-        self._completed[key] = incoming.parts.received()
-        if len(self._completed) > COMPLETED_REMEMBERED:
-            self._completed.popitem(last=False)
-        self._drop(key)
-        return incoming.parts.body()
+        body = self._receiver.receive(process, part, now_us)
+        is_paced = part.transfer >= PACED
+        self._latest_parts[server] = (now_us, is_paced)
+        if is_paced:
+            self._acknowledge(server, (process, part.transfer))
+        else:
+            self._pull(server, (process, part.transfer), now_us)
+        return body
 
     def is_receiving_from(self, server: str, since_us: int) -> bool:
-        """Whether a large answer of this server has made progress since then."""
-        return any(
-            incoming.server == server and incoming.progress_us >= since_us
-            for incoming in self._incoming.values()
-        )
+        """Whether a part of an answer of this server has arrived since then."""
+        latest = self._latest_parts.get(server)
+        return latest is not None and latest[0] >= since_us
 
-    def _begin(self, key: tuple[bytes, int], incoming: _Incoming) -> _Incoming:
-        self._incoming[key] = incoming
-        self._incoming_bytes += incoming.total_bytes
-        while (
-            len(self._incoming) > TRANSFERS_MAXIMUM or self._incoming_bytes > TRANSFER_BYTES_MAXIMUM
-        ):
-            self._drop(next(iter(self._incoming)))
-        return incoming
+    def is_pacing(self, server: str, now_us: int) -> bool:
+        """Whether the server has just shown that its version is 0.5 or later. It answers a repeated
+        request only once, knows `ListPages`, and keeps blocks of a backup for a client that asks
+        ahead.
+        """
+        heard_us, is_paced = self._latest_parts.get(server, (0, False))
+        return is_paced and now_us - heard_us < TRANSFER_SILENCE_US
 
-    def _drop(self, key: tuple[bytes, int]) -> None:
-        incoming = self._incoming.pop(key)
-        self._incoming_bytes -= incoming.total_bytes
-        if incoming.timer is not None:
-            incoming.timer.cancel()
+    def _acknowledge(self, server: str, key: TransferKey) -> None:
+        self._to_acknowledge.setdefault((server, key[0]), {})[key[1]] = None
 
-    def _expect_more(self, key: tuple[bytes, int], incoming: _Incoming, now_us: int) -> None:
-        """Repeat the acknowledgement if no more parts arrive."""
-        incoming.is_pausing = False
-        wait_us = retry_us(incoming.unanswered_count, self._random)
-        self._acknowledge_again_at(now_us + wait_us, key, incoming)
+    # ---- answers of replicas up to version 0.4. They send parts only when they get an
+    # acknowledgement, so the client must repeat it.
 
-    def _acknowledge_again_at(
-        self, when_us: int, key: tuple[bytes, int], incoming: _Incoming
-    ) -> None:
-        """Repeat the acknowledgement at this time. Give up after too many repetitions."""
+    def _pull(self, server: str, key: TransferKey, now_us: int) -> None:
+        if key not in self._receiver:
+            self._acknowledge(server, key)
+            ended = self._reminders.pop(key, None)
+            if ended is not None and ended.timer is not None:
+                ended.timer.cancel()
+            return
+        reminder = self._reminders.setdefault(key, _Reminder(server))
+        reminder.unanswered_count = 0
+        arrived = self._receiver.arrived(key)
+        if not arrived & (arrived + 1):  # no gap
+            self._ask_for_more(key, reminder, now_us)
+        elif not reminder.is_pausing:
+            reminder.is_pausing = True
+            self._remind_at(now_us + GAP_PAUSE_US, key, reminder)
 
-        def acknowledge_again(now_us: int) -> None:
-            incoming.unanswered_count += 1
-            if incoming.unanswered_count > UNANSWERED_MAXIMUM:
-                self._drop(key)
-                return
-            self._to_acknowledge[key] = incoming.server
-            self._expect_more(key, incoming, now_us)
+    def _ask_for_more(self, key: TransferKey, reminder: _Reminder, now_us: int) -> None:
+        self._acknowledge(reminder.server, key)
+        reminder.is_pausing = False
+        self._remind_at(now_us + retry_us(reminder.unanswered_count, self._random), key, reminder)
 
-        if incoming.timer is not None:
-            incoming.timer.cancel()
-        incoming.timer = self._timers.schedule(when_us, acknowledge_again)
+    def _remind_at(self, when_us: int, key: TransferKey, reminder: _Reminder) -> None:
+        def remind(now_us: int) -> None:
+            reminder.unanswered_count += 1
+            if reminder.unanswered_count <= UNANSWERED_MAXIMUM:
+                self._ask_for_more(key, reminder, now_us)
+            else:
+                self._receiver.drop(key)
+                del self._reminders[key]
 
-    def _acknowledge(self, key: tuple[bytes, int], server: str) -> None:
-        incoming = self._incoming.get(key)
-        received = self._completed.get(key) if incoming is None else incoming.parts.received()
-        if received is not None:
-            self._out.append(Outgoing(server, encode_request(received), None, received))
+        if reminder.timer is not None:
+            reminder.timer.cancel()
+        reminder.timer = self._timers.schedule(when_us, remind)

@@ -10,6 +10,7 @@ from raftudp.client.session.leadership import LeaderSearch
 from raftudp.client.session.request_transport import Delivery, RequestTransport
 from raftudp.client.session.roster import KnownServer
 from raftudp.client.session.timers import RoundTrips, Timer, Timers, retry_us
+from raftudp.limits import TRANSFER_SILENCE_US
 
 
 class SentRequest(NamedTuple):
@@ -24,7 +25,16 @@ class SentRequest(NamedTuple):
 class ResponseTimer:
     """Waits for the answers to one request."""
 
-    __slots__ = ("_on_timeout", "_shared", "_timer", "_wait_us", "delivery", "server", "unanswered")
+    __slots__ = (
+        "_is_held",
+        "_on_timeout",
+        "_shared",
+        "_timer",
+        "_wait_us",
+        "delivery",
+        "server",
+        "unanswered",
+    )
 
     def __init__(
         self,
@@ -33,8 +43,11 @@ class ResponseTimer:
         delivery: Delivery,
         wait_us: int,
         on_timeout: Callable[[], None],
+        *,
+        is_held: bool,
     ) -> None:
         self._shared = shared
+        self._is_held = is_held
         self.server = server
         self.delivery = delivery
         self.unanswered = 1
@@ -57,19 +70,36 @@ class ResponseTimer:
     def _check(self, now_us: int) -> None:
         delivery, server, wait_us = self.delivery, self.server, self._wait_us
         due_us = delivery.progress_us + wait_us
-        if self._shared.transport.is_receiving_from(server.address, now_us - wait_us):
-            due_us = now_us + wait_us
         if due_us > now_us:
             self.wait_until(due_us)
             return
-        if (server.answered_us or 0) <= delivery.progress_us:
+        if self._may_be_arriving(now_us):
+            self.wait_until(now_us + wait_us)
+            return
+        # A request in parts may wait behind others, whose acknowledgements show that all is well.
+        since_us = now_us - wait_us if delivery.is_under_way else delivery.progress_us
+        if (server.answered_us or 0) <= since_us:
             self._shared.search.doubt(server, now_us)
-        if delivery.is_under_way:
+        # The leader needs about as long for each follower as this client needed for the leader.
+        if delivery.is_under_way or now_us < due_us + 2 * delivery.duration_us:
             self.wait_until(now_us + wait_us)
         else:
             on_timeout = self._on_timeout
             self._end()
             on_timeout()
+
+    def _may_be_arriving(self, now_us: int) -> bool:
+        """Whether to wait on, because the parts that arrive may be those of the answer.
+
+        Usually that is not necessary: the request is repeated, and the replica ignores it. But a
+        replica up to version 0.4 would send all parts again, and a watch would go to another one.
+        """
+        transport, address = self._shared.transport, self.server.address
+        if not transport.is_receiving_from(address, now_us - self._wait_us):
+            return False
+        if transport.is_pacing(address, now_us):
+            return self._is_held and now_us < self.delivery.progress_us + TRANSFER_SILENCE_US
+        return True
 
     def _end(self) -> None:
         """Remove the callback, which refers to this object. Otherwise only the garbage collector
@@ -94,6 +124,7 @@ class ResponseTimers:
         self.search = search
         self._random = random
         self._round_trips = RoundTrips()
+        self._was_late = False
 
     def expect(
         self,
@@ -110,11 +141,12 @@ class ResponseTimers:
         `tries`: how many earlier requests got no answer. `held_us`: how long the server may wait
         before it answers.
 
-        The time starts when the last part of the request arrived, as far as is known. It is
-        extended while a large answer of this server arrives, because that may be the answer.
+        The time starts when the last part of the request arrived, as far as is known.
         """
         wait_us = held_us + retry_us(tries, self._random, minimum_us=self._round_trips.timeout_us)
-        response_timer = ResponseTimer(self, server, delivery, wait_us, on_timeout)
+        response_timer = ResponseTimer(
+            self, server, delivery, wait_us, on_timeout, is_held=held_us > 0
+        )
         response_timer.wait_until(now_us + wait_us)
         return response_timer
 
@@ -128,10 +160,16 @@ class ResponseTimers:
         this only if no other server was asked.
 
         The time counts from the first request, also if it was repeated. Otherwise an answer that
-        always takes longer than the timeout would never make the timeout longer.
+        always takes longer than the timeout would never make the timeout longer. But one late
+        answer alone does not count: a datagram was probably lost, and a longer timeout would only
+        delay the next repetition.
         """
-        if server.answered_us is not None:
-            self._round_trips.note(server.answered_us - asked_us)
+        if server.answered_us is None:
+            return
+        round_trips, round_trip_us = self._round_trips, server.answered_us - asked_us
+        was_late, self._was_late = self._was_late, round_trip_us > round_trips.timeout_us
+        if was_late or not self._was_late:
+            round_trips.note(round_trip_us)
 
     def later(self, action: Callable[[], None], now_us: int) -> None:
         """Run an action after a short pause, for example after a refusal that is temporary."""

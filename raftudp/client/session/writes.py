@@ -29,6 +29,7 @@ from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, Sessi
 from raftudp.limits import (
     CLIENT_ID_BYTES_SHOWN,
     COMMANDS_PER_REQUEST_MAXIMUM,
+    KIB,
     SESSION_OUTSTANDING_MAXIMUM,
 )
 from raftudp.store.commands import (
@@ -58,6 +59,15 @@ WRITE_OVERHEAD_BYTES: Final = 48
 COMMAND_HEAD_BYTES: Final = 5
 """The bytes before each command of a Write."""
 
+BATCH_BYTES_IN_PARTS: Final = 16 * KIB
+"""Writes that are sent in parts share a message up to this size. That fills the datagrams, and
+saves acknowledgements.
+"""
+UNPACED_ATTEMPTS_MAXIMUM: Final = 128
+"""With so many unanswered attempts, small writes are sent in parts too. Single datagrams leave at
+once, so more of them would overflow the queue of a slow link.
+"""
+
 RECOVERED: Final = (
     "not done: the cluster was recovered, and the revision may now be that of another write. Read"
     " the key again"
@@ -85,6 +95,8 @@ class PendingWrite(PendingOperation):
         """None until the write has a sequence number."""
         self.sequence = 0
         self.is_queued = False
+        self.is_large = False
+        """Whether it is known not to fit into a datagram."""
         self.is_ended = False
         self.attempts: dict[int, Attempt] = {}
         """The attempts that were not refused for good."""
@@ -277,26 +289,38 @@ class Writes:
             return
         self._open_session()
         self._give_sequences()
+        self._send_ready(leader, now_us)
+
+    def _send_ready(self, leader: KnownServer, now_us: int) -> None:
         held_back: deque[PendingWrite] = deque()
         batch: list[tuple[PendingWrite, bytes]] = []
         budget = self._transport.body_bytes(leader.address) - WRITE_OVERHEAD_BYTES
-        batch_bytes = 0
+        in_parts = max(budget, BATCH_BYTES_IN_PARTS)
+        batch_bytes = room = 0
         while self._ready:
             write = self._ready.popleft()
             if write.is_ended:
                 continue
-            command = self._encode(write)
-            size = COMMAND_HEAD_BYTES + len(command)
-            if size > budget and not self._transport.has_room():
+            if write.is_large and not self._transport.has_room(leader.address):
                 held_back.append(write)
                 continue
+            command = self._encode(write)
+            size = COMMAND_HEAD_BYTES + len(command)
+            if size > budget and not write.is_large:
+                write.is_large = True
+                if not self._transport.has_room(leader.address):
+                    held_back.append(write)
+                    continue
             if batch and (
-                write.session is not batch[0][0].session
-                or batch_bytes + size > budget
+                batch_bytes + size > room
+                or write.session is not batch[0][0].session
                 or len(batch) == COMMANDS_PER_REQUEST_MAXIMUM
             ):
                 self._send(leader, batch, now_us)
                 batch, batch_bytes = [], 0
+            if not batch:
+                is_paced = size > budget or len(self._attempts) >= UNPACED_ATTEMPTS_MAXIMUM
+                room = in_parts if is_paced else budget
             batch.append((write, command))
             batch_bytes += size
         if batch:
@@ -392,8 +416,9 @@ class Writes:
             write.attempts[number] = attempt
             write.latest = attempt
             tries = max(tries, len(write.attempts))
+        # Two losses in a row are common on a lossy link, so the wait grows only after them.
         attempt.response_timer = self._response_timers.expect(
-            leader, delivery, tries - 1, lambda: self._send_anew(attempt), now_us
+            leader, delivery, max(0, tries - 2), lambda: self._send_anew(attempt), now_us
         )
 
     def _send_anew(self, attempt: Attempt) -> None:
@@ -542,6 +567,7 @@ class Writes:
         writes = [session.pending[s] for s in sequences if s in session.pending]
         attempt = self._attempts.get(answer.attempt)
         if attempt is not None and attempt.process == source.process:
+            attempt.delivery.cancel()  # a second copy could be accepted after this refusal
             for write in writes:
                 if not attempt.delivery.may_arrive_twice:
                     attempt.drop(write)
@@ -659,6 +685,10 @@ class Writes:
             attempt.writes.pop(write.sequence, None)
             if not attempt.writes:
                 self._forget_attempt(attempt)
+            else:
+                # The caller may be told now that this write is not done, so the remaining parts
+                # must never leave. The other writes are repeated when their timer expires.
+                attempt.delivery.cancel()
         write.attempts.clear()
 
     def _forget_attempt(self, attempt: Attempt) -> None:
