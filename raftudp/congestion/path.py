@@ -10,7 +10,6 @@ This module has no clock and no I/O. All times are microseconds.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final, TypeAlias
 
 from raftudp.limits import DATAGRAM_BYTES_MINIMUM, IN_FLIGHT_BYTES_MAXIMUM
@@ -336,13 +335,14 @@ class Path:
         self.window_bytes = min(max(window_bytes, smallest_bytes), IN_FLIGHT_BYTES_MAXIMUM)
 
 
-@dataclass(slots=True)
 class _Cycle:
     """The measurements of about one round trip."""
 
-    began_us: int
-    first_pipe_bytes: int
-    """The estimate of the pipe when the cycle began."""
+    def __init__(self, began_us: int, first_pipe_bytes: int) -> None:
+        self.began_us = began_us
+        self.first_pipe_bytes = first_pipe_bytes
+        """The estimate of the pipe when the cycle began."""
+
     pipe_bytes: int = 0
     """The largest pipe that was measured."""
     rtt_us: int = NEVER

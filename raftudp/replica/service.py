@@ -84,7 +84,8 @@ LARGE: Final = (
 _OnStore: TypeAlias = (
     Write
     | Read
-    | List | ListPages
+    | List
+    | ListPages
     | Ask
     | LifetimeRequest
     | Backup
