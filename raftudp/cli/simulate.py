@@ -7,7 +7,7 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from concurrent.futures.process import BrokenProcessPool
 from pathlib import Path
 
@@ -22,6 +22,8 @@ from raftudp.errors import ConfigurationError
 from raftudp.limits import VOTERS_MAXIMUM
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.machine_trial import MISTAKES, try_machine
+from raftudp.simulation.pictures.bug_timeline import bug_timeline, catch, has_timeline
+from raftudp.simulation.pictures.scenes import BUG_SCENES, SCENES, Scene
 from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs, find_planted_bug
 from raftudp.simulation.planted_bugs.planting import Caught, Missed, PlantedBug
 from raftudp.simulation.runner import (
@@ -32,14 +34,11 @@ from raftudp.simulation.runner import (
     run_seeds,
     run_world,
 )
-from raftudp.simulation.schedules.scenes import SCENES, Scene
 from raftudp.simulation.settings import FAULTS, Settings
 from raftudp.simulation.tested_machine import find_tested_machine
-from raftudp.simulation.timeline_events import timeline_events
 from raftudp.simulation.trace_lines import line
 from raftudp.simulation.world import World
-from raftudp.timeline.events import NOTHING, Event
-from raftudp.timeline.page import Note, Timeline
+from raftudp.timeline.scene_text import scene_lines
 
 SEEDS_DEFAULT = 100
 FAILURES_SHOWN = 3
@@ -86,6 +85,7 @@ class _ServersOption(Option):
         "raftudp simulate --plant all",
         "raftudp simulate --replay 17 --trace run.txt",
         "raftudp simulate --scene split-vote --timeline run.html",
+        "raftudp simulate --plant prior-term-commit --timeline bug.html",
         "raftudp simulate --machine bank:Bank",
     ),
 )
@@ -138,7 +138,7 @@ class _ServersOption(Option):
     "--timeline",
     type=click.Path(path_type=Path, dir_okay=False),
     metavar="FILE",
-    help="With --seed or --scene: write a web page that shows the run to FILE.",
+    help="With --seed, --scene or --plant BUG: write a web page that shows the run to FILE.",
 )
 @option(
     "--trace",
@@ -189,8 +189,10 @@ def simulate(
         _check_machine(machine, {"--plant": plant, "--scene": scene})
     if trace is not None and replay is None:
         raise click.UsageError("--trace works only with --replay SEED; add it")
-    if timeline is not None and replay is None and scene is None:
-        raise click.UsageError("--timeline works only with --seed SEED or --scene; add one of them")
+    if timeline is not None and replay is None and scene is None and plant in (None, "all"):
+        raise click.UsageError(
+            "--timeline shows one run; add --seed SEED, --scene NAME, or --plant with one bug"
+        )
     _require_one({"--plant": plant, "--replay": replay, "--scene": scene})
     if scene is not None:
         _play(SCENES[scene], timeline)
@@ -198,7 +200,7 @@ def simulate(
     jobs = jobs or os.cpu_count() or 1
     try:
         if plant is not None:
-            sys.exit(_plant(plant, first_seed, jobs, as_json))
+            sys.exit(_plant(plant, first_seed, jobs, timeline, as_json))
         if replay is not None:
             sys.exit(_replay(settings, replay, trace, timeline, as_json))
         chosen = range(first_seed, first_seed + seeds)
@@ -243,24 +245,11 @@ def _require_one(options: Mapping[str, object]) -> None:
 
 def _play(scene: Scene, timeline: Path | None) -> None:
     """Run a scene, and write its page, or print its events."""
-    stage = scene.play()
-    notes = [Note(at_us, text) for at_us, text in stage.notes]
-    events = timeline_events(stage.events)
+    shown = scene.play().timeline(scene.title)
     if timeline is None:
-        _print_scene(notes, events)
-        return
-    write_page(Timeline(scene.title, events, notes=notes, unit="step"), timeline)
-
-
-def _print_scene(notes: Sequence[Note], events: Sequence[Event]) -> None:
-    """Print each explanation, and what happened after it. The start of the cluster is left out."""
-    told = [(note.at_us, f"\n{note.text}") for note in notes]
-    for event in events:
-        if event.at_us > notes[0].at_us:
-            term = "" if event.term == NOTHING else f"term {event.term}"
-            told.append((event.at_us, f"  {event.server}  {term:8}{event.text}"))
-    for _, text in sorted(told, key=lambda one: one[0]):
-        click.echo(text)
+        click.echo("\n".join(scene_lines(shown)))
+    else:
+        write_page(shown, timeline)
 
 
 def _simulate(
@@ -389,12 +378,11 @@ def _replay(
         faults = ", ".join(sorted(world.drawn_faults.faults)) or "none"
         failures = " ".join(f"{failed.check}: {failed.message}" for failed in report.failed)
         remark = f"Faults: {faults}. {failures}"
-        events = timeline_events(world.recent_events)
-        write_page(Timeline(f"Simulation with seed {seed}", events, remark=remark), timeline)
+        write_page(world.timeline(f"Simulation with seed {seed}", remark), timeline)
     return report.status
 
 
-def _plant(name: str, first_seed: int, jobs: int, as_json: bool) -> int:
+def _plant(name: str, first_seed: int, jobs: int, timeline: Path | None, as_json: bool) -> int:
     """Put one bug into the code, or each in turn, and print which check found it."""
     known = all_planted_bugs()
     found = find_planted_bug(name)
@@ -402,6 +390,8 @@ def _plant(name: str, first_seed: int, jobs: int, as_json: bool) -> int:
     if found is None and name != "all":
         names = ", ".join(plant.name for plant in known)
         raise click.BadParameter(f"unknown bug {name}; use all, or one of {names}")
+    if timeline is not None:
+        return _show_bug(chosen[0], first_seed, timeline, as_json)
     missed = 0
     with _progress("bugs", as_json) as progress:
         task = progress.add_task("", total=len(chosen))
@@ -410,6 +400,23 @@ def _plant(name: str, first_seed: int, jobs: int, as_json: bool) -> int:
             progress.update(task, advance=1)
             _print_plant(plant, outcome, as_json)
     return 1 if missed else 0
+
+
+def _show_bug(plant: PlantedBug, first_seed: int, timeline: Path, as_json: bool) -> int:
+    """Write the page of a run in which the bug does harm."""
+    if not has_timeline(plant):
+        raise click.UsageError(
+            f"{plant.name} has no timeline, because a test of one part finds it. Leave out"
+            f" --timeline, or plant another bug, such as {', '.join(BUG_SCENES)}"
+        )
+    outcome = catch(plant, first_seed)
+    _print_plant(plant, outcome, as_json)
+    if isinstance(outcome, Missed):
+        return 1
+    shown, verdict = bug_timeline(plant, outcome)
+    click.echo(verdict, err=as_json)
+    write_page(shown, timeline)
+    return 0
 
 
 def _print_plant(plant: PlantedBug, outcome: Caught | Missed, as_json: bool) -> None:

@@ -161,6 +161,10 @@ class Network:
         """Drop everything from `source` to `destination`. The other direction still works."""
         self._cut.add((source, destination))
 
+    def is_cut(self, source: str, destination: str) -> bool:
+        """Whether everything from `source` to `destination` is dropped."""
+        return (source, destination) in self._cut
+
     def clog(self, source: str, destination: str, until_us: int) -> None:
         """Delay everything on this link until `until_us`."""
         self._clogged[source, destination] = until_us

@@ -14,11 +14,9 @@ class Incident(NamedTuple):
     """Something about a process that its core does not report."""
 
     name: str
-    """started, crashed, commit or lost (a message)."""
+    """started, crashed, stopped, commit, lost (a message) or broken (a safety rule)."""
     text: str
     log_index: int = -1
-    other: str = ""
-    """The receiver of a lost message."""
 
 
 Event: TypeAlias = tuple[int, str, object]
@@ -59,7 +57,7 @@ def lost_message(destination: str, packet: object) -> Incident:
     """The network lost this packet."""
     content = packet.content if isinstance(packet, EncryptedPacket) else packet
     what = _tell_message(content) if isinstance(content, AddressedMessage) else "a message"
-    return Incident("lost", f"lost on the way to {destination}: {what}", other=destination)
+    return Incident("lost", f"lost on the way to {destination}: {what}")
 
 
 def _tell_message(addressed: AddressedMessage) -> str:

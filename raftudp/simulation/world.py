@@ -37,6 +37,8 @@ from raftudp.simulation.machine_replay import MachineReplay
 from raftudp.simulation.nemesis import NAMES, Nemesis
 from raftudp.simulation.network import Network
 from raftudp.simulation.operators import Interruptions, Operator, SimulatedMarker, Work
+from raftudp.simulation.pictures.run_recorder import RunRecorder
+from raftudp.simulation.pictures.timeline_events import timeline_events
 from raftudp.simulation.pods import Pods
 from raftudp.simulation.process import Environment, Process, ProcessTransport
 from raftudp.simulation.recording import recorded
@@ -53,6 +55,7 @@ from raftudp.simulation.transport import (
 )
 from raftudp.simulation.watchers import Watcher
 from raftudp.simulation.witness import Model, check_history, check_watch
+from raftudp.timeline.page import Timeline
 from raftudp.wire.envelope import KeyRing
 
 CLIENTS: Final = 4
@@ -125,10 +128,9 @@ class World:
             self.schedule, Random(random.getrandbits(64)), self.drawn_faults, self._deliver
         )
         self.recent_events: deque[Event] = deque(maxlen=None if keep_all_events else LAST_EVENTS)
-        self._commit_indexes: dict[str, int] | None = None
+        self._commit_indexes: dict[str, int] = {}
         """The latest commit index of each server, if all events are kept."""
         if keep_all_events:
-            self._commit_indexes = {}
             self.network.handle_loss = self._lost
         self._digest_input = array("Q")
         """The events and their times as numbers, for the digest."""
@@ -142,6 +144,9 @@ class World:
             new_process=self._new_process,
             return_us=self.drawn_faults.return_us,
         )
+        self._recorder: RunRecorder | None = None
+        if keep_all_events:
+            self._recorder = RunRecorder(self.schedule, self.network, self.pods.latest)
         self._environment = Environment(
             schedule=self.schedule,
             random=Random(random.getrandbits(64)),
@@ -478,9 +483,10 @@ class World:
         return process
 
     def _make_transport(self, process: Process) -> ProcessTransport:
+        send = self.network.send if self._recorder is None else self._recorder.send
         if self._keys is None:
-            return PlainTransport(process, self.network.send)
-        return EncryptedTransport(process, self.network.send, self._keys)
+            return PlainTransport(process, send)
+        return EncryptedTransport(process, send, self._keys)
 
     def _crashed(self, process: Process) -> None:
         self.network.release(process.name)
@@ -488,6 +494,8 @@ class World:
         name = "crashed" if process.shutdown is None else "stopped"
         incident = Incident(name, f"ends, its data is {memory}")
         self.recent_events.append((self.schedule.now_us, process.name, incident))
+        if self._recorder is not None:
+            self._recorder.ended(process)
         self.pods.crashed(process)
 
     # ---- messages and trace
@@ -505,19 +513,23 @@ class World:
                     process = twin
             for packet in packets:
                 self.recent_events.append((now_us, destination, packet))
+            if self._recorder is not None:
+                self._recorder.arrived(process, packets)
             process.receive(packets)
-            if self._commit_indexes is not None:
+            if self._recorder is not None:
+                self._recorder.observe(destination)
                 self._note_commit(process)
         elif destination in self._callers:
             self._callers[destination].receive(packets)
 
     def _lost(self, source: str, destination: str, packet: object) -> None:
+        assert self._recorder is not None, "all events are kept"
+        self._recorder.lost(packet)
         incident = lost_message(destination, packet)
         self.recent_events.append((self.schedule.now_us, source, incident))
 
     def _note_commit(self, process: Process) -> None:
         """Report a new commit index."""
-        assert self._commit_indexes is not None, "all events are kept"
         index = process.state.commit_index
         if index != self._commit_indexes.get(process.name, 0):
             self._commit_indexes[process.name] = index
@@ -531,3 +543,12 @@ class World:
             crc32(f"{who} {event.action} {event.term} {event.index}".encode())
         )
         self.recent_events.append((now_us, who, event))
+        if self._recorder is not None:
+            self._recorder.observe(who)
+
+    def timeline(self, title: str, remark: str) -> Timeline:
+        """The page of the run so far."""
+        assert self._recorder is not None, "all events are kept"
+        events = [*timeline_events(self.recent_events), *self._recorder.events()]
+        events.sort(key=lambda event: event.at_us)
+        return Timeline(title, events, remark=remark, details=self._recorder.details())

@@ -8,7 +8,10 @@ from collections.abc import Sequence
 from importlib import resources
 from typing import Final, NamedTuple
 
-SHARED: Final = ("theme.css", "chart.css", "elements.js", "clock.js", "chart.js", "story.js")
+SHARED: Final = (
+    *("theme.css", "chart.css", "elements.js", "clock.js"),
+    *("messages.js", "chart.js", "story.js"),
+)
 """The files in `web/` that every page has."""
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from raftudp.timeline.events import OBSERVED, Event, kind_of
-from raftudp.timeline.lanes import spans
+from raftudp.timeline.lanes import cuts, spans
 from raftudp.timeline.story import story
 
 
@@ -25,6 +25,10 @@ def chart_data(
         "spans": [
             (lane[server], from_us - zero_us, to_us - zero_us, role, term)
             for server, from_us, to_us, role, term in spans(events, end_us + margin_us)
+        ],
+        "cuts": [
+            (lane[server], from_us - zero_us, to_us - zero_us, label)
+            for server, from_us, to_us, label in cuts(events, end_us + margin_us)
         ],
         "events": [
             (

@@ -35,12 +35,15 @@ KINDS: Final[Mapping[str, str]] = {
     "wiped": "crash",
     "unreachable": "crash",
     "paused": "stop",
+    "broken": "broken",
     "cut_off": "warning",
+    "link_cut": "warning",
     "resumed": "start",
     "reachable": "start",
-    "healed": "start",
+    "healed": "healed",
     "started": "start",
     "stopped": "stop",
+    "pre_campaign": "timer",
     "timeout": "election",
     "grant_vote": "vote",
     "refuse_vote": "refusal",
@@ -53,7 +56,6 @@ KINDS: Final[Mapping[str, str]] = {
     "fill": "data",
     "snapshot_installed": "data",
     "commit": "commit",
-    "lost": "lost",
 }
 """How the page shows an event. Others are warnings, or of the kind `other`."""
 

@@ -9,6 +9,8 @@ from raftudp.timeline.events import NOTHING, OBSERVED, Event
 
 LEADER: Final = "leader"
 CANDIDATE: Final = "candidate"
+PRE_CANDIDATE: Final = "pre-candidate"
+"""It asks for pre-votes, and is still in its old term."""
 FOLLOWER: Final = "follower"
 JOINING: Final = "joining"
 """It has no data yet, and can't vote."""
@@ -29,11 +31,14 @@ ROLES: Final[Mapping[str, str]] = {
     "follow": FOLLOWER,
     "step_down": FOLLOWER,
     "update_term": FOLLOWER,
+    "grant_vote": FOLLOWER,
+    "pre_campaign": PRE_CANDIDATE,
     "timeout": CANDIDATE,
     "become_leader": LEADER,
 }
 """The role of a server after an event."""
-_SAME_ROLE: Final = {"lost", "cut_off", "healed", "resumed", "reachable"}
+_SAME_ROLE: Final = {"broken", "cut_off", "link_cut", "healed", "resumed", "reachable"}
+_ALSO_WITHOUT_VOTE: Final = {"follow", "update_term", "grant_vote"}
 
 
 class Span(NamedTuple):
@@ -61,6 +66,20 @@ def spans(events: Iterable[Event], end_us: int) -> list[Span]:
     return sorted([*found, *current.values()], key=lambda span: (span.server, span.from_us))
 
 
+def cuts(events: Iterable[Event], end_us: int) -> list[tuple[str, int, int, str]]:
+    """When servers lacked links: the server, the time, and a label."""
+    found = []
+    began: dict[str, tuple[int, str]] = {}
+    for event in events:
+        if event.name == "healed" and event.server in began:
+            from_us, label = began.pop(event.server)
+            found.append((event.server, from_us, event.at_us, label))
+        elif event.name in {"cut_off", "link_cut"}:
+            label = "cut off" if event.name == "cut_off" else "a link is cut"
+            began.setdefault(event.server, (event.at_us, label))
+    return found + [(server, from_us, end_us, label) for server, (from_us, label) in began.items()]
+
+
 def _after(event: Event, before: Span | None) -> tuple[str, int]:
     """The role and the term of a server after an event."""
     role = FOLLOWER if before is None else before.role
@@ -75,6 +94,6 @@ def _after(event: Event, before: Span | None) -> tuple[str, int]:
         role = JOINING
     if event.name == "state" and role == JOINING:
         role = FOLLOWER
-    if event.name in ROLES and not (role == JOINING and event.name in {"follow", "update_term"}):
+    if event.name in ROLES and not (role == JOINING and event.name in _ALSO_WITHOUT_VOTE):
         role = ROLES[event.name]
     return role, term if event.term == NOTHING else event.term

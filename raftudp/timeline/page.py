@@ -9,11 +9,12 @@ from typing import Final, NamedTuple
 
 from raftudp.timeline.bundle import bundle
 from raftudp.timeline.chart_data import chart_data
+from raftudp.timeline.details import Details, details_data
 from raftudp.timeline.events import Event
 
 EVENTS_MAXIMUM: Final = 100_000
-"""A browser can still handle a page with so many events. If there are more, commits and lost
-messages are left out, and then the oldest events.
+"""A browser can still handle a page with so many events. If there are more, commits are left out,
+and then the oldest events. The same limit holds for messages.
 """
 
 
@@ -22,9 +23,12 @@ class Note(NamedTuple):
 
     at_us: int
     text: str
-    """Sentences on one line. Logs may follow: a caption, a line of indexes, and for each server
-    a line with its name and the terms of its entries.
-    """
+    subject: str = ""
+    """What the log entry says that this step is about."""
+    verdict: str = ""
+    """A sentence in red before the text."""
+    continues: bool = False
+    """This step adds to the picture of the step before it."""
 
 
 class Timeline(NamedTuple):
@@ -39,24 +43,29 @@ class Timeline(NamedTuple):
     unit: str = "time"
     """`step` if a thousand microseconds stand for one step of a script."""
     remark: str = ""
+    details: Details = Details()
+    end_us: int = 0
+    """When the lanes end. 0: a little after the last event."""
 
 
 def page(timeline: Timeline) -> str:
     """The page as text."""
     events, left_out = _most_important(timeline.events)
-    remark = f"{timeline.remark} {left_out}"
+    details, left_out_too = _latest(timeline.details)
+    remark = f"{timeline.remark} {left_out} {left_out_too}"
     first_us = events[0].at_us if events else 0
-    end_us = events[-1].at_us if events else 0
-    margin_us = (end_us - first_us) // 50
+    end_us = timeline.end_us or (events[-1].at_us if events else 0)
+    margin_us = 0 if timeline.end_us else (end_us - first_us) // 50
     servers = sorted({event.server for event in events})
     data = {
         **chart_data(events, servers, first_us, end_us, margin_us),
+        **details_data(details, servers, first_us),
         "start": None if timeline.start_us is None else timeline.start_us + first_us,
         "unit": timeline.unit,
         "remark": remark.strip(),
-        "notes": [(max(0, note.at_us - first_us), note.text) for note in timeline.notes],
+        "notes": [(max(0, at_us - first_us), *texts) for at_us, *texts in timeline.notes],
     }
-    files = ("page.css", "steps.js", "page.js")
+    files = ("page.css", "logs.js", "steps.js", "page.js")
     title = html.escape(timeline.title)
     return bundle(__package__, files, TITLE=title, DATA=_script_data(data)).html
 
@@ -65,10 +74,21 @@ def _most_important(events: Sequence[Event]) -> tuple[Sequence[Event], str]:
     """At most `EVENTS_MAXIMUM` events, and a sentence about the others."""
     if len(events) <= EVENTS_MAXIMUM:
         return events, ""
-    rare = [event for event in events if event.name not in {"commit", "lost"}]
+    rare = [event for event in events if event.name != "commit"]
     if len(rare) <= EVENTS_MAXIMUM:
-        return rare, "Commits and lost messages are left out, because there are too many."
+        return rare, "Commits are left out, because there are too many."
     return rare[-EVENTS_MAXIMUM:], f"Only the last {EVENTS_MAXIMUM:,} events are shown."
+
+
+def _latest(details: Details) -> tuple[Details, str]:
+    """The details of the time of the last `EVENTS_MAXIMUM` messages, and a sentence about it."""
+    if len(details.arrows) <= EVENTS_MAXIMUM:
+        return details, ""
+    arrows = details.arrows[-EVENTS_MAXIMUM:]
+    ramps = [ramp for ramp in details.ramps if ramp.to_us >= arrows[0].sent_us]
+    logs = [log for log in details.logs if log.at_us >= arrows[0].sent_us]
+    sentence = f"Messages, timers and logs are shown only for the last {len(arrows):,} messages."
+    return Details(arrows, ramps, logs), sentence
 
 
 def _script_data(data: object) -> str:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 from collections.abc import Iterator
+from urllib.parse import parse_qs, urlsplit
 
 import pytest
 from playwright.sync_api import Page, Route, expect
@@ -89,7 +91,15 @@ def test_a_change_is_deliberate(page: Page, gateway: LocalGateway, client: Clien
     client.put(key, "\ufeffa\r\nb")
     press(page, "Save")
     expect(page.locator("#editor-error")).to_contain_text("Someone else has changed this key")
+    for _ in range(
+        3
+    ):  # a browser closes a dialog at the second Escape, unless the page prevents it
+        page.keyboard.press("Escape")
+        expect(page.locator("#question-title")).to_have_text("Discard the changes?")
+        press(page, "Cancel")
+        expect(value).to_have_value("mine")
     press(page, "Close")
+    confirm(page)
     press(page, r"\xff?")
     expect(value).to_have_value("\ufeffa\nb")
     value.fill("\ufeffa\né")
@@ -105,6 +115,76 @@ def test_a_change_is_deliberate(page: Page, gateway: LocalGateway, client: Clien
     press(page, "Save")
     expect(page.locator("#keys button")).to_have_text([".."])
     assert [item[:2] for item in client.list("edit/")] == [(b"edit/..", b"new")]
+
+
+def test_a_time_to_live_is_kept(page: Page, gateway: LocalGateway, client: Client) -> None:
+    """Enter does not save an unchanged key. A changed one ends when it would have ended."""
+    revision = client.put("lease/a", "old", ttl=36_000).revision
+    open_folder(page, gateway, "lease/")
+    press(page, "Allow changes")
+    press(page, "a")
+    expect(page.locator("#editor-hint")).to_contain_text("Time to live: 10 hours left")
+    page.keyboard.press("Enter")
+    expect(page.locator("#editor-save")).to_be_disabled()
+    assert client.get("lease/a").revision == revision
+    before_s = client.lifetime("lease/a")
+    page.fill("#editor-value", "new")
+    press(page, "Save")
+    expect(page.locator("#editor")).to_be_hidden()
+    assert client.get("lease/a").value == b"new"
+    assert client.lifetime("lease/a") == pytest.approx(before_s, rel=0.02)
+
+
+def test_keys_of_the_system_are_read_only(
+    page: Page, gateway: LocalGateway, client: Client
+) -> None:
+    """A lock can't be saved, deleted or created, even by the administrator."""
+    with client.lock("nightly", ttl=120):
+        open_folder(page, gateway, "raftudp/")
+        press(page, "Allow changes")
+        press(page, "lock/")
+        press(page, "nightly")
+        expect(page.locator("#editor-hint")).to_contain_text("read-only")
+        expect(page.locator("#editor button:visible")).to_have_text(["Close"])
+        press(page, "Close")
+        press(page, "New key")
+        page.fill("#editor-key", "raftudp/lock/other")
+        press(page, "Save")
+        expect(page.locator("#editor-error")).to_contain_text("belong to raftudp")
+        assert client.get("raftudp/lock/other") is None
+
+
+def test_a_search_reads_all_keys(page: Page, gateway: LocalGateway) -> None:
+    """It finds the last of 60 pages. They are made up, because so many real keys take long."""
+
+    def answer(route: Route) -> None:
+        after = parse_qs(urlsplit(route.request.url).query).get("after", ["k00"])[0]
+        item = {"key": f"k{int(after[1:]) + 1:02}", "value": "", "revision": 1}
+        route.fulfill(json={"items": [item], "more": item["key"] != "k60"})
+
+    page.route(re.compile(r"/v1/keys\?prefix="), answer)
+    page.goto(gateway.sign_in_url())
+    page.click("#keys-link")
+    page.fill("#search", "k60")
+    expect(page.locator("#keys-state")).to_have_text("1 key found.")
+    page.unroute_all(behavior="wait")
+
+
+def test_many_windows(page: Page, gateway: LocalGateway, client: Client) -> None:
+    """A browser has six connections. Seven windows all read the keys, and see each change once."""
+    client.put("windows/a", "1")
+    open_folder(page, gateway, "windows/")
+    windows = [page]
+    for _ in range(6):
+        windows.append(page.context.new_page())
+        windows[-1].goto(page.url)
+        expect(windows[-1].locator("#keys button")).to_have_text(["a"])
+    for name in "bc":
+        client.put(f"windows/{name}", "1")
+        for window in windows:
+            expect(window.locator("#changes li").first).to_contain_text(f"windows/{name}")
+    for window in windows:
+        expect(window.locator("#changes li")).to_have_count(2)
 
 
 def test_markup_stays_text(page: Page, gateway: LocalGateway, client: Client) -> None:
@@ -137,6 +217,8 @@ def test_rights(page: Page, cluster: LocalCluster, gateway: LocalGateway, client
     expect(page.locator("#keys button")).to_have_text(["public/"])
     expect(page.locator(":is(#summary, #allow, #new-key):visible")).to_have_count(0)
     assert page.request.get(view).status == 403
+    for key, status in (("public/a", 200), ("secret/a", 403), ("", 400)):
+        assert page.request.get(f"{gateway.url}/page/time-to-live?key={key}").status == status
     press(page, "Sign out")
     expect(page.locator("#sign-in")).to_be_visible()
     sign_in(page, gateway.url, access(cluster, "add", "viewer", "--allow", "status"))

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
 from pathlib import Path
 
 from playwright.sync_api import Page, expect
 
+from raftudp.timeline.details import Arrow, Details, LogEnd
 from raftudp.timeline.events import Event
 from raftudp.timeline.page import Note, Timeline
 from raftudp.timeline.page import page as page_text
@@ -68,31 +70,68 @@ def test_keyboard_and_mouse(page: Page, tmp_path: Path) -> None:
     expect(page.locator("#listed")).to_have_text("9 events in view")
 
 
-def test_a_scene_has_steps(page: Page, tmp_path: Path) -> None:
-    """Next and the space bar show one more step. Lost messages are hidden at first."""
+def next_until(page: Page, text: str, key: str = "Space") -> None:
+    for _ in range(20):
+        if text in page.inner_text("#steps .current"):
+            return
+        page.keyboard.press(key)
+    raise AssertionError(f"no step has {text!r}")
+
+
+def test_figure_8(page: Page, tmp_path: Path) -> None:
+    """The entry is on a majority and dashed, and is then overwritten. Each key shows one step."""
     simulate(page, tmp_path, "--scene", "figure-8")
-    step = page.locator("#steps li:visible")
-    expect(step).to_contain_text("(a)")
-    expect(page.locator("#chart .span.leader")).to_have_count(1)
+    step = page.locator("#step-number")
     page.get_by_role("button", name="Next").click()
-    expect(step).to_contain_text("(b)")
-    page.keyboard.press("Space")
-    expect(step).to_contain_text("(c)")
-    expect(page.locator("#chart .span.leader")).to_have_count(3)
-    expect(step.locator(".entry").last).to_have_text("3")
+    expect(page.locator("#chart .label.apart")).to_have_text("cut off")
+    expect(page.locator("#chart .on.pre-candidate")).to_have_text("asks for pre-votes, term 2")
+    for key, number in (("ArrowRight", 3), ("PageDown", 4), ("ArrowLeft", 3), ("PageUp", 2)):
+        page.keyboard.press(key)
+        expect(step).to_contain_text(f"Step {number} of")
+    next_until(page, "a majority. May A commit it?")
+    expect(page.locator("#subject")).to_have_text("x=1 is on 3 of 5 servers, not committed")
+    expect(page.locator("#logs .subject.uncommitted")).to_have_count(3)
+    expect(page.locator("#footer")).to_be_in_viewport(ratio=1)
     check_screens(page, "scene")
-    expect(page.locator("#chart .loss")).to_have_count(0)
-    page.get_by_role("button", name="Lost message").click()
-    expect(page.locator("#chart .loss").first).to_be_visible()
-    page.get_by_role("button", name="Back").click()
-    expect(step).to_contain_text("(b)")
+    next_until(page, "(d)")
+    expect(page.locator("#logs del")).to_have_text(["x=1", "x=1"])
+
+
+def test_a_lost_datagram(page: Page, tmp_path: Path) -> None:
+    """One picture has the loss, the refusal and the repair. A click tells more."""
+    simulate(page, tmp_path, "--scene", "lost-datagram")
+    next_until(page, "sends it again")
+    for mark, text in (("lost", "x=1"), ("refusal", "I lack 5"), ("again", "again: [x=1")):
+        expect(page.locator(f"#chart .label.{mark}")).to_contain_text(text)
+    page.click("#chart .label.lost")
+    expect(page.locator("#details")).to_contain_text(re.compile("A to C: Append.*It was lost"))
+    check_screens(page, "lost-datagram")
+    page.get_by_role("button", name="Entries").click()
+    expect(page.locator("#chart .message")).to_have_count(0)
 
 
 def test_a_simulation(page: Page, tmp_path: Path) -> None:
-    """A run with many faults has its sentences too."""
-    simulate(page, tmp_path, "--seed", "17")
+    """A run has its sentences, timers and logs. Its messages appear when there is room."""
+    simulate(page, tmp_path, "--seed", "17", "--seconds", "5")
     expect(page.locator("#story")).to_contain_text("was elected")
+    expect(page.locator("#chart .ramp")).to_have_count(1)
+    expect(page.locator("#logs .entry").first).to_be_visible()
+    expect(page.locator("#chart .message")).to_have_count(0)
     check_screens(page, "simulation")
+    page.get_by_role("button", name="zoom in to see them").click()
+    expect(page.locator("#chart .message").first).to_be_attached()
+    check_screens(page, "simulation-messages")
+
+
+def test_the_star_is_not_before_the_vote(page: Page, tmp_path: Path) -> None:
+    """It shares one mark with the start of the election, which is earlier."""
+    show(page, Timeline("a title", SHORT_FAILURE), tmp_path)
+    page.evaluate("chart.show(210e6, 225e6); chart.draw()")
+    star, vote = (
+        page.locator(f"#chart .shape.{kind}").evaluate("shape => shape.getCTM().e")
+        for kind in ("leader", "vote")
+    )
+    assert star >= vote
 
 
 def test_markup_stays_text(page: Page, tmp_path: Path) -> None:
@@ -102,10 +141,15 @@ def test_markup_stays_text(page: Page, tmp_path: Path) -> None:
         Event(2_000, "b", "grant_vote", MARKUP, 2, 7, MARKUP),
         Event(2_500, MARKUP, "refuse_vote", MARKUP, 2, 7, "b"),
     ]
-    for notes, place in (([], "#story"), ([Note(1_000, "\n".join([MARKUP] * 4))], "#steps")):
-        show(page, Timeline(MARKUP, happened, notes=notes, remark=MARKUP), tmp_path)
+    details = Details(
+        [Arrow(1_100, 2_000, "b", MARKUP, "entries", (), MARKUP, MARKUP)],
+        logs=[LogEnd(1_000, MARKUP, 1, 0, ((2, MARKUP),))],
+    )
+    for notes, place in (([], "#story"), ([Note(1_000, MARKUP, MARKUP, MARKUP)], "#steps")):
+        show(
+            page, Timeline(MARKUP, happened, notes=notes, remark=MARKUP, details=details), tmp_path
+        )
         page.locator("#rows tr").first.click()
-        for part in (place, "h1", "#summary", "#chart", "#rows", "#details"):
-            expect(page.locator(part)).to_contain_text(MARKUP)
-        expect(page.locator("#chart :is(.head-vote, .refusal)")).to_have_count(2)
+        for part in (place, "h1", "#summary", "#chart .message", "#logs", "#rows", "#details"):
+            expect(page.locator(part).first).to_contain_text(MARKUP)
         expect(page.locator("img")).to_have_count(0)

@@ -8,6 +8,9 @@ from pathlib import Path
 import pytest
 
 from raftudp.cli.main import main
+from raftudp.simulation.pictures.bug_timeline import has_timeline
+from raftudp.simulation.pictures.scenes import SCENES
+from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs
 from tests.command_runner import CommandRunner
 
 LINE = {
@@ -81,7 +84,7 @@ def test_a_log_is_not_overwritten(tmp_path: Path) -> None:
     assert json.loads(log.read_text()) == LINE
 
 
-@pytest.mark.parametrize("scene", ["election", "split-vote", "figure-8", "lost-data"])
+@pytest.mark.parametrize("scene", SCENES)
 def test_each_scene(tmp_path: Path, scene: str) -> None:
     """It runs as its text says, and has a page. Without a page, it is printed."""
     output = tmp_path / "run.html"
@@ -89,36 +92,46 @@ def test_each_scene(tmp_path: Path, scene: str) -> None:
     assert done.exit_code == 0, done.output
     assert output.read_text().startswith("<!doctype html>")
     printed = CommandRunner().invoke(main, ["simulate", "--scene", scene])
-    assert "This replica" in printed.stdout
+    assert " -> " in printed.stdout and "2:setup" in printed.stdout
     assert "**" not in printed.stdout and "!!" not in printed.stdout
 
 
-def printed_after(scene: str, explanation: str) -> str:
-    """What a scene prints between this explanation and the next one."""
-    printed = CommandRunner().invoke(main, ["simulate", "--scene", scene]).stdout
-    return printed.partition(f"\n{explanation}")[2].partition("\n\n")[0]
+def test_a_printed_scene() -> None:
+    """It has the messages, and the logs with their committed part."""
+    printed = CommandRunner().invoke(main, ["simulate", "--scene", "figure-8"]).stdout
+    lines = [" ".join(line.split()) for line in printed.partition("\n\nA is cut")[0].splitlines()]
+    assert "A -> C [x=1] after 4 (lost)" in lines
+    assert "B 1:members 2:no-op 2:setup 2:setup | 2:x=1" in lines
 
 
-def test_figure_8_shows_the_logs() -> None:
-    """A server that is cut off gets no message. A majority has the entry in (c), and it is
-    overwritten all the same.
-    """
-    assert "\n  A  term 3" not in printed_after("figure-8", "(b) A is cut off")
-    before, after = (
-        [line.split() for line in printed_after("figure-8", text).splitlines()]
-        for text in ("(c) ", "E overwrites")
-    )
-    for name in "BC":
-        assert [name, *"12222"] in before
-        assert [name, *"122235"] in after
+@pytest.mark.parametrize(
+    ("bug", "sentence"),
+    [
+        ("vote-reset-within-term", "Election Safety is broken. B and C both lead term 3."),
+        ("outdated-log-gets-votes", "Leader Completeness is broken. C leads term 3 without"),
+        ("prior-term-commit", "Leader Completeness is broken. E leads term 5 without entry 5"),
+        ("consistency-unchecked", "Log Matching is broken."),
+        ("commit-beyond-verified", "State Machine Safety is broken."),
+        ("vote-counted-twice", "which protects Election Safety."),  # a script
+        ("half-is-a-quorum", "which protects Election Safety."),  # a random run
+        ("noop-skipped", "none of the properties of figure 3."),
+    ],
+)
+def test_a_planted_bug(tmp_path: Path, bug: str, sentence: str) -> None:
+    """The command and its page name the property of figure 3."""
+    output = tmp_path / "run.html"
+    done = CommandRunner().invoke(main, ["simulate", "--plant", bug, "--timeline", str(output)])
+    assert done.exit_code == 0, done.output
+    assert done.stdout.startswith(f"{bug} caught by") and sentence in done.stdout
+    assert sentence.partition(".")[0] in output.read_text()
 
 
-def test_only_two_servers_campaign_in_the_split_vote() -> None:
-    """The others still wait for a leader."""
-    printed = printed_after("split-vote", "The leader A crashes")
-    campaigns = [line.split()[0] for line in printed.splitlines() if "starts an election" in line]
-    asking = [line.split()[0] for line in printed.splitlines() if "whether they would vote" in line]
-    assert campaigns == asking == ["B", "C"]
+def test_a_planted_bug_without_a_timeline(tmp_path: Path) -> None:
+    """The error names bugs that have one."""
+    bug = next(bug.name for bug in all_planted_bugs() if not has_timeline(bug))
+    options = ["--plant", bug, "--timeline", str(tmp_path / "run.html")]
+    done = CommandRunner().invoke(main, ["simulate", *options])
+    assert done.exit_code == 2 and "prior-term-commit" in done.stderr
 
 
 def test_a_seed(tmp_path: Path) -> None:
@@ -128,7 +141,7 @@ def test_a_seed(tmp_path: Path) -> None:
     done = CommandRunner().invoke(main, ["simulate", *options, "--timeline", str(output)])
     assert done.exit_code == 0, done.output
     text = output.read_text()
-    for kind in ("crash", "commit", "lost", "vote", "leader"):
+    for kind in ("crash", "commit", "lost", "again", "refusal", "vote", "leader"):
         assert f'"{kind}"' in text.partition('id="data">')[2].partition("</script>")[0]
 
 
@@ -136,6 +149,7 @@ def test_a_seed(tmp_path: Path) -> None:
     "options",
     [
         ["--timeline", "run.html"],
+        ["--plant", "all", "--timeline", "run.html"],
         ["--scene", "election", "--seed", "1"],
         ["--scene", "election", "--plant", "all"],
     ],

@@ -111,3 +111,19 @@ def test_a_silence_from_before_a_resume() -> None:
     silence(recorder, 14)
     answer(recorder, 16)
     assert sentences(recorder) == ["a was paused", "a resumed after 4 s"]
+
+
+@pytest.mark.parametrize(
+    ("term", "past", "role"),
+    [
+        (2, [(9, "PreCampaign")], "pre-candidate"),
+        (2, [(8, "Timeout"), (9, "PreCampaign")], "pre-candidate"),
+        (2, [(8, "PreCampaign"), (9, "Timeout")], "candidate"),
+        (3, [(9, "Timeout")], "pre-candidate"),
+    ],
+)
+def test_a_pre_vote_has_its_own_role(term: int, past: list[tuple[float, str]], role: str) -> None:
+    """The status says `candidate` for both."""
+    recorder = Recorder()
+    answer(recorder, 10, *past, role="candidate", term=term)
+    assert roles(recorder)[-1] == role

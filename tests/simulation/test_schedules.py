@@ -12,10 +12,10 @@ import pytest
 
 from raftudp.simulation.checks.membership_rules import MembershipChecks
 from raftudp.simulation.checks.violations import Stuck, Violation
+from raftudp.simulation.pictures.scenes import BUG_SCENES, SCENES
 from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs, find_planted_bug
 from raftudp.simulation.planted_bugs.planting import Caught, PlantedBug, planted, run_planted_bug
-from raftudp.simulation.schedules.scenes import SCENES, Stage
-from raftudp.simulation.schedules.script import SCRIPTS, SEPARATOR, Script, read_script, schedule
+from raftudp.simulation.schedules.script import SCRIPTS, SEPARATOR, Script, schedule
 
 SCENARIOS = Path(__file__).resolve().parent.parent / "scenarios"
 WITH_OUTPUT = sorted(
@@ -24,7 +24,7 @@ WITH_OUTPUT = sorted(
 SCHEDULED_BUGS = [bug for bug in all_planted_bugs() if bug.script]
 SCHEDULES: dict[str, Callable[[int], object]] = {
     **{path.stem: schedule(path.stem) for path in sorted(SCRIPTS.iterdir())},
-    **{scene.script: scene.play for scene in SCENES.values()},
+    **{scene.script: scene.play for scene in (*SCENES.values(), *BUG_SCENES.values())},
     **{b.script.__name__: b.script for b in SCHEDULED_BUGS if b.script.__name__ != "<lambda>"},
 }
 ALSO_FOUND_BY = {
@@ -34,7 +34,7 @@ ALSO_FOUND_BY = {
     "read-before-own-term-commit": "read_before_the_first_commit",
     "counted-by-name": "vote_of_a_replaced_instance",
     "prior-term-commit": "figure_8",
-    "consistency-unchecked": "figure_8",
+    "consistency-unchecked": "bug_no_check",
     "conflict-kept": "figure_8",
 }
 """Bugs that `simulate --plant` finds by random runs."""
@@ -113,20 +113,12 @@ def test_a_broken_membership_rule_loses_a_committed_entry(
 
 
 @pytest.mark.parametrize(
-    ("end", "rest"),
-    [
-        (
-            "> (d)",
-            (
-                "repeat 3: tick A; settle A B C\nexpect A commit=6\nadvance 3000\n"
-                "expect A,B,C,D,E terms=1,2,2,2,2,4"
-            ),
-        ),
-        ("the end", "advance 2000\nexpect A,B,C,D,E terms=1,2,2,2,3,5"),
-    ],
+    ("scene", "terms"), [("figure-8", "1,2,2,2,3,5"), ("figure-8e", "1,2,2,2,2,4")]
 )
-def test_figure_8_ends_with_equal_logs(end: str, rest: str) -> None:
+def test_figure_8_ends_with_equal_logs(scene: str, terms: str) -> None:
     """Section 5.4.2: with an entry of term 4 on a majority the old entry stays (e). Without one, it
     is overwritten on all servers (d).
     """
-    Stage().run(read_script("figure_8").partition(end)[0] + rest)
+    stage = SCENES[scene].play()
+    stage.run("heal\nadvance 3000")
+    assert {",".join(map(str, stage.cluster.terms(name)[:6])) for name in "ABCDE"} == {terms}

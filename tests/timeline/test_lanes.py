@@ -3,7 +3,16 @@
 from __future__ import annotations
 
 from raftudp.timeline.events import Event
-from raftudp.timeline.lanes import CANDIDATE, DOWN, FOLLOWER, JOINING, LEADER, spans
+from raftudp.timeline.lanes import (
+    CANDIDATE,
+    DOWN,
+    FOLLOWER,
+    JOINING,
+    LEADER,
+    PRE_CANDIDATE,
+    cuts,
+    spans,
+)
 
 
 def event(at_us: int, name: str, term: int = -1, server: str = "a", other: str = "") -> Event:
@@ -17,7 +26,7 @@ def test_roles() -> None:
         event(10, "bind", 1),
         event(20, "timeout", 2),
         event(30, "become_leader", 2),
-        event(35, "lost", -1, other="b"),
+        event(35, "cut_off"),
         event(40, "update_term", 3),
         event(50, "crashed"),
         event(60, "started"),
@@ -36,3 +45,24 @@ def test_roles() -> None:
         (70, 99, FOLLOWER, 3),
     ]
     assert [span[1:] for span in spans(told, 99)] == expected
+
+
+def test_a_pre_vote_is_no_candidacy() -> None:
+    """A candidate has a new term. A pre-vote ends with a vote for another server too."""
+    told = [
+        event(0, "follow", 2),
+        event(10, "pre_campaign", 2),
+        event(20, "grant_vote", 2, other="b"),
+        event(30, "pre_campaign", 2),
+        event(40, "timeout", 3),
+    ]
+    assert [(span.role, span.term) for span in spans(told, 99)] == [
+        *[(FOLLOWER, 2), (PRE_CANDIDATE, 2)] * 2,
+        (CANDIDATE, 3),
+    ]
+
+
+def test_cuts() -> None:
+    """A cut lasts until it is healed, or to the end."""
+    told = [event(0, "healed"), event(1, "cut_off"), event(5, "healed"), event(7, "link_cut")]
+    assert cuts(told, 99) == [("a", 1, 5, "cut off"), ("a", 7, 99, "a link is cut")]

@@ -10,6 +10,7 @@ import re
 import pytest
 
 from raftudp.timeline import page as module
+from raftudp.timeline.details import Arrow, Details, LogEnd
 from raftudp.timeline.events import Event
 from raftudp.timeline.page import Note, Timeline, page
 
@@ -48,13 +49,24 @@ def test_only_its_own_script_may_run() -> None:
 
 
 def test_too_many_events(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Commits and lost messages are left out first, then the oldest events. The page says so."""
+    """Commits are left out first, then the oldest events. The page says so."""
     monkeypatch.setattr(module, "EVENTS_MAXIMUM", 2)
     frequent = [Event(time_us, "b", "commit", "a commit") for time_us in range(3_000, 3_009)]
     data = data_of(page(Timeline("a title", [*EVENTS, *frequent])))
     assert data["servers"] == [HOSTILE, "b"]
-    assert "Commits and lost messages are left out" in str(data["remark"])
+    assert "Commits are left out" in str(data["remark"])
     monkeypatch.setattr(module, "EVENTS_MAXIMUM", 1)
     data = data_of(page(Timeline("a title", EVENTS)))
     assert data["servers"] == ["b"]
     assert data["remark"] == "Only the last 1 events are shown."
+
+
+def test_too_many_messages(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The oldest ones are left out, with the logs of their time. The page says so."""
+    monkeypatch.setattr(module, "EVENTS_MAXIMUM", 2)
+    times_us = (1_000, 1_100, 1_200)
+    arrows = [Arrow(at, at + 9, "b", HOSTILE, "entries", (), "x", "y") for at in times_us]
+    details = Details(arrows, logs=[LogEnd(at, "b", 1, 0, ()) for at in times_us])
+    data = data_of(page(Timeline("a title", EVENTS, details=details)))
+    assert [row[0] for row in (*data["messages"], *data["logs"])] == [100, 200] * 2
+    assert "only for the last 2 messages" in str(data["remark"])

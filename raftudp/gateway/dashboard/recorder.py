@@ -14,8 +14,9 @@ from raftudp.diagnosis.evidence import Evidence
 from raftudp.limits import PAGE_COMMITS_MAXIMUM, PAGE_EVENTS_MAXIMUM
 from raftudp.runtime.log_messages import STATES, message_of
 from raftudp.runtime.telemetry import snake_case
+from raftudp.timeline.causal_order import in_causal_order
 from raftudp.timeline.events import OBSERVED, Event
-from raftudp.timeline.lanes import CANDIDATE, FOLLOWER, JOINING, LEADER, spans
+from raftudp.timeline.lanes import CANDIDATE, FOLLOWER, JOINING, LEADER, PRE_CANDIDATE, spans
 from raftudp.timeline.story import ENDS_PROCESS
 from raftudp.wire.client_messages import HistoryAnswer, PastEvent, StatusAnswer
 
@@ -27,6 +28,15 @@ _REPEATED: Final = {Action.PRE_CAMPAIGN, Action.REFUSE_VOTE}
 _TIME: Final = attrgetter("at_us")
 
 
+def role_of(answer: StatusAnswer, history: HistoryAnswer | None) -> str:
+    """A status says `candidate` for a server that asks for pre-votes too. The history tells."""
+    if answer.role != CANDIDATE or history is None:
+        return answer.role
+    attempts = [e for e in history.events if e.action in {Action.PRE_CAMPAIGN, Action.TIMEOUT}]
+    is_candidate = any((e.action, e.term) == (Action.TIMEOUT, answer.term) for e in attempts[-1:])
+    return CANDIDATE if is_candidate else PRE_CANDIDATE
+
+
 class Recorder:
     """The latest events of all servers."""
 
@@ -36,7 +46,8 @@ class Recorder:
     def events(self) -> list[Event]:
         """In order of time."""
         records = self._records.values()
-        return sorted((e for each in records for e in (*each.events, *each.commits)), key=_TIME)
+        events = sorted((e for each in records for e in (*each.events, *each.commits)), key=_TIME)
+        return in_causal_order(events, len(records), TOLERANCE_US)
 
     def note(self, server: str, name: str, at_us: int) -> None:
         """Record what a button did to a server."""
@@ -47,8 +58,11 @@ class Recorder:
         for server, address in evidence.addresses.items():
             record, answer = self._record_of(server), evidence.answers.get(server)
             if answer is not None:
-                told = record.new_events(evidence.histories.get(address), history_us)
-                record.handle_answer(answer, told, status_us)
+                history = evidence.histories.get(address)
+                told = record.new_events(history, history_us)
+                record.handle_answer(
+                    answer._replace(role=role_of(answer, history)), told, status_us
+                )
             elif evidence.processes is not None and server in evidence.processes.stopped:
                 has_failed = server in evidence.processes.failures
                 record.note("crashed" if has_failed else "stopped", record.last_seen_us(status_us))
@@ -165,7 +179,9 @@ class _ServerRecord:
 
     def _set_role(self, answer: StatusAnswer, at_us: int) -> None:
         """Correct the lane by the status. A history is short, and old versions have none."""
-        role = answer.role if answer.role in {LEADER, CANDIDATE, FOLLOWER} else JOINING
+        role = (
+            answer.role if answer.role in {LEADER, CANDIDATE, PRE_CANDIDATE, FOLLOWER} else JOINING
+        )
         observed = self._observed(role, answer.term, at_us)
         if self._role_at(at_us) != observed:
             self._add(observed)

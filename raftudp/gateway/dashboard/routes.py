@@ -16,17 +16,18 @@ from raftudp.gateway.access.rights import Right
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.dashboard.controls import Controls
 from raftudp.gateway.dashboard.monitor import Monitor
-from raftudp.gateway.request_input import json_body, require_known
+from raftudp.gateway.request_input import Query, json_body, require_known
 from raftudp.gateway.responses import DONE, UNKNOWN, HttpError, json_response
 from raftudp.gateway.routing import WithoutToken, route
 from raftudp.gateway.shared_state import Gateway
-from raftudp.limits import KIB
+from raftudp.limits import KIB, LEASE_MS_MINIMUM
 from raftudp.local.local_cluster import LocalCluster
+from raftudp.replica.lease_expiry import MARGIN_DIVISOR
 from raftudp.timeline.bundle import Bundle, bundle
 
 FILES: Final = (
     *("page.css", "requests.js", "dialogs.js", "controls.js", "summary.js", "lanes.js"),
-    *("lessons.js", "key_bytes.js", "key_editor.js", "keys.js", "locks.js", "page.js"),
+    *("lessons.js", "key_bytes.js", "key_editor.js", "watch.js", "keys.js", "locks.js", "page.js"),
 )
 POLICY: Final = (
     "connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
@@ -42,6 +43,7 @@ def page_routes(gateway: Gateway, cluster: LocalCluster | None) -> list[Route]:
     routes = [
         route("/", GET=WithoutToken(partial(_page, bundle(__package__, FILES)))),
         route("/page/cluster", GET=partial(_cluster, monitor)),
+        route("/page/time-to-live", GET=partial(_time_to_live, gateway)),
     ]
     if controls is not None:
         routes.append(route("/page/actions", POST=partial(_act, controls)))
@@ -58,6 +60,20 @@ async def _cluster(monitor: Monitor, _request: Request, caller: Caller) -> Respo
     view = await monitor.view()
     may_know_why = Right.WHY in caller.identity.rights.others
     return json_response(view if may_know_why else {**view, "why": None})
+
+
+async def _time_to_live(gateway: Gateway, request: Request, caller: Caller) -> Response:
+    """The `ttl` with which a write lets the key end when it would end now."""
+    key = Query(request, "key").get("key")
+    if not key:
+        raise HttpError(400, "name one key: /page/time-to-live?key=KEY")
+    is_present = await caller.get(key) is not None  # this checks the right to read it
+    left_s = await gateway.client.lifetime(key) if is_present else None
+    if left_s is None:
+        return json_response({"ttl_s": None})
+    # The leader adds a margin to each time to live. Without this, each save would prolong the key.
+    ttl_s = left_s * MARGIN_DIVISOR / (MARGIN_DIVISOR + 1)
+    return json_response({"ttl_s": max(round(ttl_s, 3), LEASE_MS_MINIMUM / 1_000)})
 
 
 async def _act(controls: Controls, request: Request, caller: Caller) -> Response:

@@ -12,6 +12,7 @@ from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.judgement import judge
 from raftudp.gateway.dashboard.controls import Faults
+from raftudp.gateway.dashboard.recorder import role_of
 
 _ROLES: Final = {"blank": "empty", "learner": "catching up"}
 _WITHOUT_MAJORITY: Final = {"members-down", "members-catching-up", "quorum-lost"}
@@ -91,10 +92,11 @@ def _server(evidence: Evidence, name: str) -> JsonObject:
             role = "not a member"  # for example after the cluster was scaled down
         return {"name": name, "address": address, "role": role, "term": None, "log": None}
     history = evidence.histories.get(address)
+    role = role_of(answer, history)
     return {
         "name": name,
         "address": address,
-        "role": "removed" if answer.is_dismissed else _ROLES.get(answer.role, answer.role),
+        "role": "removed" if answer.is_dismissed else _ROLES.get(role, role),
         "term": answer.term,
         "log": {
             "first": answer.last_log_index + 1 if history is None else history.first_index,

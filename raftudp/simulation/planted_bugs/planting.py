@@ -57,6 +57,8 @@ class PlantedBug(NamedTuple):
     """The servers and faults of the random runs that show the bug."""
     script: Callable[[int], object] | None = None
     """A scripted schedule that always shows the bug, for bugs that random runs rarely find."""
+    script_name: str = ""
+    """The name of that schedule, if it is a text in `schedules/scripts`."""
 
 
 class Caught(NamedTuple):
@@ -133,7 +135,8 @@ def bug(
 ) -> Callable[[Patches], PlantedBug]:
     """Turn the patches below into a `PlantedBug`. `script` may be the name of a script."""
     run = schedule(script) if isinstance(script, str) else script
-    return lambda changes: PlantedBug(name, tuple(caught_by), changes, settings, run)
+    script_name = script if isinstance(script, str) else ""
+    return lambda changes: PlantedBug(name, tuple(caught_by), changes, settings, run, script_name)
 
 
 def replaces(owner: object, name: str) -> Callable[[Callable[..., object]], Patches]:

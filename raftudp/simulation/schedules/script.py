@@ -5,7 +5,7 @@ See raftudp/simulation/schedules/README.md#commands.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby
 from pathlib import Path
 from typing import Final
@@ -13,8 +13,9 @@ from typing import Final
 from raftudp.consensus import inputs, messages
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.vocabulary import Role
+from raftudp.consensus.vocabulary import EntryKind, Role
 from raftudp.encoding.records import encode_command
+from raftudp.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.schedules import transcript
 from raftudp.simulation.schedules.scripted_cluster import (
@@ -23,7 +24,6 @@ from raftudp.simulation.schedules.scripted_cluster import (
     Kind,
     Machine,
     ScriptedCluster,
-    opened,
 )
 from raftudp.store.commands import Command, OpenSession, Put
 
@@ -36,12 +36,13 @@ _CLUSTER_COMMANDS: Final[dict[str, Callable[..., object]]] = {
     "campaign": ScriptedCluster.campaign,
     "compact": ScriptedCluster.compact,
     "compare-stores": ScriptedCluster.compare_stores,
-    "crash": ScriptedCluster.crash,
+    "crash": lambda cluster, name, *and_messages: cluster.crash(name, bool(and_messages)),
     "create": lambda cluster, *names: cluster.create_cluster(names),
     "cut-off": ScriptedCluster.cut_off,
     "deliver": lambda cluster, *which: cluster.deliver(*selection(*which)),
     "duplicate": lambda cluster, *which: cluster.deliver(*selection(*which), keep=True),
     "election": ScriptedCluster.election,
+    "expire": ScriptedCluster.expire,
     "heal": ScriptedCluster.heal,
     "in-flight": lambda cluster: map(transcript.render_addressed, cluster.in_flight),
     "leave": lambda cluster, name: cluster.step(name, inputs.LeaveRequested()),
@@ -55,7 +56,7 @@ _CLUSTER_COMMANDS: Final[dict[str, Callable[..., object]]] = {
     "recover": ScriptedCluster.recover,
     "roles": transcript.render_roles,
     "settle": ScriptedCluster.settle,
-    "start": ScriptedCluster.start,
+    "start": lambda cluster, name: cluster.start(name),
     "start-second": lambda cluster, name: cluster.start(name, beside=True),
     "stop": lambda cluster, name: cluster.step(name, inputs.StopRequested()),
     "tick": ScriptedCluster.tick,
@@ -66,6 +67,11 @@ _CLUSTER_COMMANDS: Final[dict[str, Callable[..., object]]] = {
 
 _FACTS: Final[dict[str, Callable[[Machine], object]]] = {
     "commit": lambda m: m.state.commit_index,
+    "holds": lambda m: [
+        e.data.decode().strip()
+        for e in m.log
+        if e.kind is EntryKind.COMMAND and isinstance(e.data, bytes)
+    ],
     "instance": lambda m: transcript.render_identity(m.identity),
     "leads": lambda m: m.state.role is Role.LEADER,
     "may-stop": lambda m: m.state.may_stop,
@@ -105,12 +111,16 @@ class Script:
     """Runs commands on a scripted cluster. `settings` are those of its servers."""
 
     def __init__(self, seed: int = 1, **settings: int) -> None:
-        self.cluster = ScriptedCluster(())
+        self.cluster = self.new_cluster((), seed)
         self._seed = seed
         self._settings = settings
         self._held: dict[str, list[AddressedMessage]] = {}
         self._disks: dict[str, RecoveredState] = {}
         self._session = self._puts = 0
+
+    def new_cluster(self, names: Sequence[str], seed: int, **settings: int) -> ScriptedCluster:
+        """Start empty servers. Scenes use a cluster that records its steps."""
+        return ScriptedCluster(names, seed, **settings)
 
     def run(self, text: str) -> str:
         """Run the text. Returns it with the present output below each block."""
@@ -162,7 +172,7 @@ class Script:
     def _difference(self, names: str, *facts: str) -> str:
         """The first fact that does not hold for one of these servers; empty if all hold."""
         for name in names.split(","):
-            for fact, expected in (word.split("=") for word in facts):
+            for fact, expected in (word.split("=", 1) for word in facts):
                 value = _FACTS[fact](self.cluster.machines[name])
                 if isinstance(value, bool):
                     value = "yes" if value else "no"
@@ -180,12 +190,13 @@ class Script:
     # ---- servers
 
     def _do_servers(self, *names: str) -> None:
-        self.cluster = ScriptedCluster(names, self._seed, **self._settings)
+        self.cluster = self.new_cluster(names, self._seed, **self._settings)
 
     def _do_cluster(self, *words: str) -> None:
         settings = {name: int(n) for name, n in (word.split("=") for word in words if "=" in word)}
         names = [word for word in words if "=" not in word]
-        self.cluster = opened(names, self._seed, **self._settings | settings)
+        self.cluster = self.new_cluster(names, self._seed, **self._settings | settings)
+        self.cluster.create_and_open()
 
     def _do_create_second(self, *names: str) -> None:
         sender, receiver = (self.cluster.machines[name].identity for name in names)
@@ -209,6 +220,10 @@ class Script:
     def _do_pause(self, name: str, duration_ms: str) -> None:
         self.cluster.machines[name].clock_ahead_us -= int(duration_ms) * 1_000
 
+    def _do_wait(self, name: str, duration_ms: str) -> None:
+        self.cluster.machines[name].clock_ahead_us += int(duration_ms) * 1_000
+        self.cluster.step(name)
+
     def _do_elect(self, name: str) -> None:
         cluster = self.cluster
         cluster.win(name)
@@ -227,6 +242,11 @@ class Script:
             assert isinstance(sent.message, messages.AppendEntries)
             message = sent.message._replace(entries=sent.message.entries[: int(count)])
             self.cluster.deliver_messages([sent._replace(message=message)])
+
+    def _do_deliver_first(self, *which: str) -> None:
+        first = self.cluster.find_messages(*selection(*which))[0]
+        self.cluster.in_flight = [sent for sent in self.cluster.in_flight if sent is not first]
+        self.cluster.deliver_messages([first])
 
     def _do_drop(self, *which: str) -> Iterator[str]:
         for sent in self.cluster.take(*selection(*which)):
@@ -250,6 +270,9 @@ class Script:
     def _do_propose(self, name: str, *texts: str) -> None:
         pairs = [text.partition("*") for text in texts]
         self.cluster.propose(name, *(text * int(times or 1) for text, _, times in pairs))
+
+    def _do_propose_large(self, name: str, text: str) -> None:
+        self.cluster.propose(name, text.ljust(ENTRY_DATA_BYTES_MAXIMUM))
 
     def _do_open_session(self, name: str) -> None:
         self._session = len(self.cluster.machines[name].log) + 1

@@ -225,6 +225,13 @@ class ScriptedCluster:
         for name in told or self.names:
             self.step(name, CreateRequested("found", CLUSTER, self.membership(self.names)))
 
+    def create_and_open(self) -> None:
+        """Create the cluster, let its first server lead, and open it to clients."""
+        self.create_cluster()
+        self.settle()
+        self.elect(self.names[0])
+        self.open()
+
     def membership(self, names: Sequence[str]) -> Membership:
         """A membership of the instances that are running now with these names."""
         chosen = [self.machines[name].identity for name in names]
@@ -412,6 +419,22 @@ class ScriptedCluster:
                 ahead_us = machine.server.next_deadline() - self.clock_us(name) - 1
                 machine.clock_ahead_us += max(0, ahead_us)
 
+    def expire(self, name: str) -> None:
+        """This server's election timer runs out first. The other followers have missed their
+        leader for the shortest election timeout, so they would vote.
+        """
+        for key, machine in self.machines.items():
+            state = machine.state
+            if key == name:
+                until_us = state.election_deadline_us
+            elif state.role is Role.FOLLOWER:
+                began_us = state.election_deadline_us - state.election_timeout_us
+                until_us = began_us + state.configuration.election_timeout_us_minimum
+            else:
+                continue
+            machine.clock_ahead_us += max(0, until_us - self.clock_us(key))
+        self.step(name)
+
     # ---- elections and requests
 
     def win(self, name: str) -> None:
@@ -533,8 +556,5 @@ def opened(
 ) -> ScriptedCluster:
     """Create a cluster that is led by its first server and open to clients."""
     cluster = ScriptedCluster(names, seed, **settings)
-    cluster.create_cluster()
-    cluster.settle()
-    cluster.elect(names[0])
-    cluster.open()
+    cluster.create_and_open()
     return cluster

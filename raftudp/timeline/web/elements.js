@@ -40,6 +40,12 @@ const termColour = (term) => `--hue:${TERM_HUES[term % TERM_HUES.length]}`;
 
 const logEntry = (term) => html("span", { class: "entry", style: termColour(term) }, String(term));
 
+/** 1 for a key that shows the next step, -1 for the step before, else 0. Remote controls send PageDown and PageUp. */
+function stepDirection({ key, shiftKey, ctrlKey, metaKey, altKey }) {
+  if (ctrlKey || metaKey || altKey) return 0;
+  return { " ": shiftKey ? -1 : 1, ArrowRight: 1, PageDown: 1, ArrowLeft: -1, PageUp: -1 }[key] ?? 0;
+}
+
 /** Makes a button switch to large type and back. */
 function projectorSwitch(button) {
   button.addEventListener("click", () => {

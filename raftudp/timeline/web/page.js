@@ -6,10 +6,16 @@ const chart = new Chart($("chart"));
 const story = new StoryList($("story"), chart);
 const isScene = data.notes.length > 0;
 document.body.classList.toggle("scene", isScene);
+document.body.classList.toggle("detailed", data.messages.length > 0);
+document.body.classList.toggle("few", data.servers.length <= 3);
 chart.load(data);
+chart.hasCaptions = isScene;
+// In a scene the arrows show the votes.
+if (isScene) chart.hiddenKinds = new Set(["other", "vote", "refusal", "warning"]);
 chart.showAll();
 const { clock } = chart;
-const steps = isScene ? new Steps(data.notes, chart) : null;
+const logs = new Logs($("logs"), chart);
+const steps = isScene ? new Steps(data.notes, chart, logs) : null;
 
 function summary() {
   if (isScene) return "Real raftudp servers, run by a script.";
@@ -19,24 +25,37 @@ function summary() {
   return `${day}${clock.duration(chart.end)}, ${plural(data.servers.length, "server")}, ${plural(chart.events.length, "event")}.${total}`;
 }
 
+/** A button that hides or shows one kind of thing in the chart. */
+function filter(kind, ...content) {
+  const click = ({ currentTarget }) => {
+    if (!chart.hiddenKinds.delete(kind)) chart.hiddenKinds.add(kind);
+    currentTarget.setAttribute("aria-pressed", !chart.hiddenKinds.has(kind));
+    chart.redraw();
+  };
+  return html("button", { "aria-pressed": !chart.hiddenKinds.has(kind), click }, ...content);
+}
+
 function addFilters() {
   for (const [kind, { label }] of Object.entries(KINDS)) {
     const count = chart.events.filter((event) => event.kind === kind).length;
-    if (!count) continue;
-    const click = ({ currentTarget }) => {
-      if (!chart.hiddenKinds.delete(kind)) chart.hiddenKinds.add(kind);
-      currentTarget.setAttribute("aria-pressed", !chart.hiddenKinds.has(kind));
-      chart.redraw();
-    };
-    $("kinds").append(html("button", { "aria-pressed": !chart.hiddenKinds.has(kind), click },
-      kindIcon(kind), `${label} `, html("span", { class: "quiet" }, count.toLocaleString("en"))));
+    if (count) $("kinds").append(filter(kind, kindIcon(kind), `${label} `, html("span", { class: "quiet" }, count.toLocaleString("en"))));
   }
+}
+
+function addLegend() {
+  const ramp = svg("svg", { viewBox: "0 0 24 16", width: "1.6em", height: "1.05em", "aria-hidden": "true" }, svg("path", { class: "ramp", d: "M0 15L23 1V15z" }));
+  const kinds = Object.entries(MESSAGE_KINDS).filter(([kind]) => chart.messages.some((message) => message.kind === kind));
+  const fates = Object.entries(FATES).filter(([fate]) => chart.messages.some((message) => message.marks.includes(fate)));
+  $("message-kinds").append(filter("ramp", ramp, "Election timer"), ...kinds.map(([kind, label]) => filter(`${kind} messages`, arrowIcon(kind), label)));
+  $("fates").append(...fates.map(([fate, label]) => html("span", { class: "row" }, arrowIcon(fate), label)));
+  $("details").firstChild.textContent = "Click an arrow or a mark for its details.";
+  $("legend").hidden = false;
 }
 
 function drawOverview() {
   const x = (time) => chart.left + (time / chart.end) * (chart.right - chart.left), height = 26 / data.servers.length;
   const box = (from, to, minimum) => ({ x: x(from), width: Math.max(x(to) - x(from), minimum) });
-  const overview = filled($("overview"), { viewBox: `0 0 ${chart.width} 34` });
+  const overview = filled($("overview"), { viewBox: `0 0 ${chart.width} 34`, height: 34 * chart.scale, preserveAspectRatio: "xMinYMin" });
   overview.replaceChildren(svg("text", { class: "small", x: 16, y: 21 }, "overview"));
   for (const [lane, from, to, role, term] of data.spans) {
     if (role === "down" || (x(to) - x(from) < 0.4 && role !== "leader")) continue;
@@ -95,6 +114,7 @@ function showAll() {
   story.open(null);
   steps?.go(data.notes.length - 1);
   chart.showAll();
+  if (isScene) chart.show(data.notes[0][0], chart.end);
 }
 
 function handleKey(event) {
@@ -109,8 +129,7 @@ function handleKey(event) {
       Home: () => chart.move(-chart.end), End: () => chart.move(chart.end),
       PageDown: () => chart.move(size * 0.8), PageUp: () => chart.move(-size * 0.8),
     }),
-    // A presenter's remote control sends PageDown and PageUp.
-    ...(isScene && { " ": () => (event.shiftKey ? steps.back() : steps.next()), PageDown: () => steps.next(), PageUp: () => steps.back() }),
+    ...(isScene && stepDirection(event) && { [event.key]: () => (stepDirection(event) > 0 ? steps.next() : steps.back()) }),
   };
   if (!(event.key in actions)) return;
   event.preventDefault();
@@ -119,18 +138,24 @@ function handleKey(event) {
 }
 
 chart.onChoose = showDetails;
+chart.onChooseMessage = ({ text }) => $("details").replaceChildren(text);
 chart.onDraw = (visible) => {
+  logs.draw();
+  $("closer").hidden = !chart.messagesLeftOut;
+  setText($("closer"), `${plural(chart.messagesLeftOut, "message")} in view: zoom in to see them`);
   drawOverview();
   drawTable(visible);
 };
 setText($("summary"), `${summary()} ${data.remark}`);
 addFilters();
+if (data.messages.length) addLegend();
 projectorSwitch($("projector"));
 story.update(isScene ? [] : data.story);
 story.open(location.hash);
 $("uneventful").hidden = data.story.length > 0;
 $("in").addEventListener("click", () => chart.zoom(0.5));
 $("out").addEventListener("click", () => chart.zoom(2));
+$("closer").addEventListener("click", () => chart.zoom(LABELLED_ARROWS_MAXIMUM / 2 / chart.messagesLeftOut));
 $("all").addEventListener("click", showAll);
 filled($("overview"), { pointerdown: pointInOverview, pointermove: pointInOverview });
 document.addEventListener("keydown", handleKey);

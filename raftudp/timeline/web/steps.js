@@ -1,32 +1,16 @@
-// Shows a scene one step at a time. The chart ends where the current step ends.
+// Shows a scene one step at a time. The chart shows what happens in the current step.
 
 class Steps {
-  constructor(notes, chart) {
+  constructor(notes, chart, logs) {
     this.notes = notes;
     this.chart = chart;
-    let logs = [];
-    notes.forEach(([from, text], number) => {
-      const [sentences, ...lines] = text.split("\n"), to = notes[number + 1]?.[0] ?? chart.end;
-      // A step without events explains the logs of the step before it.
-      if (lines.length || chart.events.some(({ time }) => time >= from && time < to)) logs = lines;
-      $("steps").append(Steps.#item(sentences, logs));
-    });
+    this.logs = logs;
+    $("steps").append(...notes.map(([, text, , verdict]) => (
+      html("li", verdict ? { class: "verdict" } : {}, html("p", {}, ...(verdict ? [html("b", {}, `${verdict} `)] : []), text)))));
     $("progress").append(...notes.map((_, number) => html("button", { "aria-label": `Step ${number + 1}`, click: () => this.go(number) })));
     $("back").addEventListener("click", () => this.back());
     $("next").addEventListener("click", () => this.next());
     this.go(0);
-  }
-
-  static #item(sentences, [caption, ...lines]) {
-    const item = html("li", {}, html("p", {}, sentences));
-    const rows = lines.map((line, number) => {
-      const [name, ...cells] = line.trim().split(/ +/);
-      return number === 0
-        ? html("div", { class: "log hint" }, ...[name, ...cells].map((cell) => html("span", {}, cell)))
-        : html("div", { class: "log" }, html("b", {}, name), ...cells.map(logEntry));
-    });
-    if (caption) item.append(html("h2", {}, caption), ...rows);
-    return item;
   }
 
   next() {
@@ -47,11 +31,20 @@ class Steps {
     setText($("step-number"), `Step ${current + 1} of ${notes.length}`);
     setText($("next"), current + 1 < notes.length ? "Next" : "Start again");
     $("back").disabled = current === 0;
-    chart.until = notes[current + 1]?.[0] ?? chart.end;
-    chart.highlight = [notes[current][0], chart.until];
-    // A long scene moves through the view, so that its marks don't overlap.
-    const size = Math.max(chart.element.clientWidth * 60, (chart.until - notes[current][0]) * 1.2);
-    const from = Math.max(notes[0][0] - 1500, chart.until - size);
-    chart.show(from, Math.min(from + size, chart.end));
+    // Steps that continue each other share a picture. So does a step in which nothing happens.
+    const continues = (number) => number < notes.length && (notes[number][4] || notes[number][0] >= this.#endOf(number));
+    let first = current, last = current;
+    while (first > 0 && continues(first)) first -= 1;
+    while (continues(last + 1)) last += 1;
+    const from = notes[first][0], to = this.#endOf(last);
+    this.logs.subject = notes[current][2];
+    chart.until = this.#endOf(current);
+    chart.highlight = [from, chart.until];
+    const sent = chart.messages.filter(({ ended }) => ended > from && ended <= to).map((message) => message.sent);
+    chart.show(Math.max(Math.min(from, ...sent) - 600, from - (to - from)), to);
+  }
+
+  #endOf(number) {
+    return this.notes[number + 1]?.[0] ?? this.chart.end;
   }
 }

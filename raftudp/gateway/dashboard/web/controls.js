@@ -24,8 +24,6 @@ class Controls {
   isWriting = false;
   /** Whether this user has the buttons for servers. */
   hasButtons = false;
-  /** Called with the label of each action that was done. */
-  onDone = () => {};
 
   constructor(onChange) {
     this.onChange = onChange;
@@ -52,8 +50,7 @@ class Controls {
     this.#setBusy(true);
     try {
       await postJson("page/actions", { action, servers });
-      if (writes) await this.write();
-      this.onDone(actionLabel(action, servers));
+      if (writes) this.write();
     } catch (error) {
       notify(error.message, "error");
     } finally {
@@ -75,7 +72,6 @@ class Controls {
     this.onChange();
     try {
       notify(`The write is committed at index ${(await (await answer).json()).revision}.`);
-      this.onDone("Write");
     } catch (error) {
       notify(error.message, "error");
     } finally {

@@ -11,14 +11,23 @@ function confirmed(action, consequence) {
   return new Promise((resolve) => dialog.addEventListener("close", () => resolve(dialog.returnValue === "yes"), { once: true }));
 }
 
+/** A remote control has two keys. Forward selects the action, and then confirms it. Back cancels. */
+function answerByRemote(direction) {
+  if (direction < 0) $("question").close();
+  else if (document.activeElement === $("question-yes")) $("question-yes").click();
+  else $("question-yes").focus({ focusVisible: true });
+}
+
+const NOTICE_MS = { good: 3000, error: 12_000 };
 let noticeTimer;
 
-/** Good news disappears by itself. An empty text removes the message. */
+/** A warning stays until the next message. Others disappear, but not under the mouse. An empty text removes the message. */
 function notify(text, severity = "good") {
-  clearTimeout(noticeTimer);
+  clearInterval(noticeTimer);
   setText($("notice-text"), text);
   Object.assign($("notice"), { className: severity, hidden: !text });
-  if (text && severity === "good") noticeTimer = setTimeout(() => notify(""), 3000);
+  if (text && severity in NOTICE_MS) noticeTimer = setInterval(() => $("notice").matches(":hover") || notify(""), NOTICE_MS[severity]);
 }
 
 $("notice-close").addEventListener("click", () => notify(""));
+window.addEventListener("hashchange", () => notify(""));

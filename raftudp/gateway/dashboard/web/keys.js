@@ -1,6 +1,6 @@
 // The keys below a prefix, as folders or as the result of a search, and their changes.
 
-const PAGE_KEYS = 200, PAGES_AT_ONCE = 50, CHANGES_SHOWN = 50, KEY_BYTES_MAXIMUM = 1024;
+const PAGE_KEYS = 200, SEARCH_PAGE_KEYS = 1000, CHANGES_SHOWN = 50, KEY_BYTES_MAXIMUM = 1024;
 
 /** The rows for one prefix and search text. It reads pages, and a watch keeps it current. */
 class Listing {
@@ -8,6 +8,7 @@ class Listing {
   rows = new Map();
   hasMore = true;
   isClosed = false;
+  isReading = false;
   keysRead = 0;
   #after = "";
   #rowsWanted = 0;
@@ -19,9 +20,11 @@ class Listing {
     this.search = search.toLowerCase();
   }
 
-  async readMore() {
+  /** Reads until it has a page of new rows, or all keys. `onPage` is called after each request. */
+  async readMore(onPage) {
     this.#rowsWanted = this.rows.size + PAGE_KEYS;
-    for (let pages = 0; pages < PAGES_AT_ONCE && this.hasMore && !this.isClosed && this.rows.size < this.#rowsWanted; pages += 1) {
+    this.isReading = true;
+    while (this.hasMore && !this.isClosed && this.rows.size < this.#rowsWanted) {
       const pending = this.#pending = [];
       try {
         await this.#readPage();
@@ -29,11 +32,14 @@ class Listing {
         this.#pending = null;
         for (const change of pending) this.apply(change);
       }
+      if (!this.isClosed) onPage();
     }
+    this.isReading = false;
   }
 
   async #readPage() {
-    const { items, more } = await getJson(`v1/keys?prefix=${inAddress(this.prefix)}&after=${inAddress(this.#after)}&limit=${PAGE_KEYS}`);
+    const limit = this.search ? SEARCH_PAGE_KEYS : PAGE_KEYS;
+    const { items, more } = await getJson(`v1/keys?prefix=${inAddress(this.prefix)}&after=${inAddress(this.#after)}&limit=${limit}`);
     for (const item of items) this.#set(bytesOf(item.key), item, false);
     this.keysRead += items.length;
     this.hasMore = more;
@@ -100,12 +106,13 @@ class Keys {
     this.#drawPath();
     this.#setState(this.#state || "Reading…");
     this.listing = new Listing(prefix, $("search").value);
-    this.watch = new EventSource(`v1/watch?prefix=${inAddress(prefix)}&after=now`);
-    const failed = ({ data }) => this.#restart(data ? asSentence(JSON.parse(data).error) : "The keys can't be read. This page keeps trying.", 2000);
-    for (const name of ["error", "unavailable", "refused"]) this.watch.addEventListener(name, failed);
-    this.watch.addEventListener("lost", () => this.#restart("Some changes were missed. Reading the keys again…", 1000));
-    this.watch.addEventListener("ready", () => this.#readMore());
-    this.watch.addEventListener("message", ({ data }) => this.#handleChange(JSON.parse(data)));
+    const failed = ({ data }) => this.#restart(data ? errorText(JSON.parse(data).error) : "The keys can't be read. This page keeps trying.", 2000);
+    this.watch = new Watch(prefix, {
+      error: failed, unavailable: failed, refused: failed,
+      lost: () => this.#restart("Some changes were missed. Reading the keys again…", 1000),
+      ready: () => this.#readMore(),
+      message: ({ data }) => this.#handleChange(JSON.parse(data)),
+    });
   }
 
   stop() {
@@ -124,7 +131,7 @@ class Keys {
     const { listing } = this;
     this.#setState("Reading…");
     try {
-      await listing.readMore();
+      await listing.readMore(() => listing.search && this.#setState("")); // a search shows what it has so far
       if (!listing.isClosed) this.#setState("");
     } catch (error) {
       if (!listing.isClosed) this.#restart(error.message, 2000);
@@ -159,7 +166,7 @@ class Keys {
       html("time", { class: "hint" }, time.toISOString().slice(11, 19)), " ", html("code", {}, readable(bytesOf(key))),
       value === null ? html("span", { class: "failure" }, " deleted") : html("code", { class: "quiet" }, ` = ${value}`))));
     $("keys").classList.toggle("outdated", Boolean(this.#state));
-    $("more").hidden = Boolean(this.#state) || !this.listing.hasMore;
+    $("more").hidden = Boolean(this.#state) || !this.listing.hasMore || this.listing.isReading;
     setText($("keys-state"), this.#state || this.#count());
     if (this.#state) return;
     this.#elements = new Map([...this.listing.rows.keys()].sort().map((key) => [key, this.#rowElement(key)]));
@@ -168,7 +175,7 @@ class Keys {
 
   #count() {
     const { rows, search, hasMore, keysRead } = this.listing, folders = [...rows.values()].filter((row) => row.isFolder).length;
-    if (search) return `${plural(rows.size, "key")} found${hasMore ? ` among the first ${keysRead.toLocaleString("en")}` : ""}.`;
+    if (search) return `${this.listing.isReading ? "Searching… " : ""}${plural(rows.size, "key")} found${hasMore ? ` among the first ${keysRead.toLocaleString("en")}` : ""}.`;
     return `${folders ? `${plural(folders, "folder")}, ` : ""}${plural(rows.size - folders, "key")}${hasMore ? " so far" : ""}.`;
   }
 

@@ -3,11 +3,10 @@
 const RANGES = { "1 min": 60e6, "15 min": 900e6, All: Infinity };
 /** The buttons of a server: the action, the fault that it causes, and the action that ends it. */
 const BUTTONS = [["kill", "stopped", "start"], ["pause", "paused", "resume"], ["cut_off", "cut_off", "heal"], ["wipe"]];
+const LANE_MINIMUM = 3.25;
 const ENTRY_KINDS = { command: "request of a client", command_part: "part of a request", noop: "first entry of a leader" };
 
 class Lanes {
-  /** This time stays in view, however long a teacher talks about it. */
-  keptFrom = Infinity;
   #range = RANGES["1 min"];
   #rows = new Map();
 
@@ -20,19 +19,39 @@ class Lanes {
     $("now").addEventListener("click", () => this.follow());
     $("write").addEventListener("click", () => controls.write());
     $("ranges").append(...Object.entries(RANGES).map(([label, range]) => html("button", { click: () => this.follow(range) }, label)));
-    $("symbols").append(...["leader", "vote", "down", "crash", "start", "commit"].map((kind) => html("span", { class: "row" }, kindIcon(kind), KINDS[kind].label)));
+    $("symbols").append(...["timer", "election", "vote", "leader", "down", "crash", "start", "commit"].map((kind) => html("span", { class: "row" }, kindIcon(kind), KINDS[kind].label)));
     this.follow();
   }
 
   /** Keeps the present in view, until the user moves the chart. */
   follow(range = this.#range) {
     this.#range = range;
-    this.keptFrom = Infinity;
+    this.chart.hasCaptions = false;
     for (const button of $("ranges").children) button.setAttribute("aria-pressed", RANGES[button.textContent] === range);
     $("now").hidden = true;
     this.chart.highlight = null;
     this.story.open(null);
     this.#drawChart();
+  }
+
+  /** Zooms onto a time, [from, to], and names its marks. Without a time it shows the present. */
+  explain(time) {
+    this.follow();
+    if (!time) return;
+    const [from, to] = time, margin = Math.max((to - from) * 0.3, 100);
+    this.chart.hasCaptions = true;
+    this.chart.show(from - margin, to + margin);
+  }
+
+  /** In a lesson the lanes become so low that all of them are on the screen. */
+  fit(isLesson) {
+    const { style, classList } = $("lanes"), rem = parseFloat(getComputedStyle(document.documentElement).fontSize);
+    const room = (innerHeight - scrollY - $("lanes").getBoundingClientRect().top) / rem - 2.75;
+    style.removeProperty("--lane");
+    const height = Math.max(room / this.#rows.size, LANE_MINIMUM), usual = Number(getComputedStyle($("lanes")).getPropertyValue("--lane"));
+    const isLower = isLesson && height < usual && matchMedia("(min-width: 901px)").matches;
+    if (isLower) style.setProperty("--lane", height.toFixed(2));
+    classList.toggle("low", isLower && height < 4.375);
   }
 
   update(view) {
@@ -55,8 +74,8 @@ class Lanes {
     const { chart } = this;
     if ($("now").hidden) {
       // A young cluster grows into the empty part of the picture.
-      const begin = chart.begin - 1e6, range = Math.max(this.#range, chart.end - this.keptFrom);
-      const size = Math.min(range, Math.max(chart.end - begin, 20e6));
+      const begin = chart.begin - 1e6;
+      const size = Math.min(this.#range, Math.max(chart.end - begin, 20e6));
       chart.from = Math.max(begin, chart.end - size);
       chart.to = chart.from + size;
     }
@@ -74,7 +93,8 @@ class Lanes {
   #updateCard({ name, address, role, term }, faults) {
     const row = this.#rows.get(name), has = (fault) => Boolean(faults?.[fault]?.includes(name));
     row.title.title = `${name} at ${address}`;
-    setText(row.role, has("paused") ? "paused" : role);
+    setText(row.role, has("paused") ? "paused" : role === "pre-candidate" ? "pre-vote" : role);
+    row.role.title = role === "pre-candidate" ? "It asks who would vote for it. It becomes a candidate in a new term only if a majority would." : "";
     filled(row.role, { class: `role ${term === null && role !== "not a member" ? "absent" : role}`, style: termColour(term ?? 0) });
     setText(row.detail, has("cut_off") ? "cut off" : term ? `term ${term}` : "");
     row.detail.className = has("cut_off") ? "role absent" : "hint";

@@ -28,7 +28,7 @@ class LivePage {
     window.addEventListener("resize", () => this.#draw());
     window.addEventListener("hashchange", () => this.#showTab());
     window.addEventListener("unauthorized", () => this.#end(), { once: true });
-    // A browser has only six connections to a gateway, so hidden pages must not keep a watch.
+    // Hidden pages leave their connections to the others.
     document.addEventListener("visibilitychange", () => this.#showTab());
     this.#showTab();
     if (this.seesCluster) this.#repeat(() => this.#updateCluster(), CLUSTER_INTERVAL_MS);

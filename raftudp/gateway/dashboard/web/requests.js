@@ -11,7 +11,7 @@ async function request(method, address, { timeoutMs = 60_000, ...options } = {})
   if (response.ok) return response;
   const { error = `A proxy answered with status ${response.status}.` } = await response.json().catch(() => ({}));
   if (response.status === 401) window.dispatchEvent(new Event("unauthorized"));
-  throw Object.assign(new Error(asSentence(error)), { status: response.status });
+  throw Object.assign(new Error(errorText(error)), { status: response.status });
 }
 
 const getJson = async (address, options) => (await request("GET", address, options)).json();
@@ -19,3 +19,6 @@ const postJson = (address, fields, headers) => request("POST", address, { body: 
 
 /** Begins with a capital letter, unless it begins with a name such as ss-0. */
 const asSentence = (text) => text.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase());
+
+/** The summary knows more than one request does. So where it is shown, only it gives advice. */
+const errorText = (text) => asSentence($("summary").checkVisibility() ? text.replace(/\s*What to do:[^]*/, " See “What to do” at the top.") : text);

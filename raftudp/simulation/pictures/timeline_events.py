@@ -13,7 +13,7 @@ from raftudp.timeline import events as timeline
 
 
 def timeline_events(events: Iterable[Event]) -> list[timeline.Event]:
-    """What the servers did. Messages that arrived, and those of clients, are left out."""
+    """What the servers did. Messages are left out: `traffic` has them."""
     found = []
     for at_us, server, what in events:
         if isinstance(what, TraceEvent):
@@ -29,9 +29,7 @@ def timeline_events(events: Iterable[Event]) -> list[timeline.Event]:
                     is_warning=LEVELS[what.action] > logging.INFO,
                 )
             )
-        elif isinstance(what, Incident):
+        elif isinstance(what, Incident) and what.name != "lost":
             text = f"{what.text[:1].upper()}{what.text[1:]}."
-            event = timeline.Event(at_us, server, what.name, text, log_index=what.log_index)
-            found.append(event._replace(other=what.other))
-    servers = {event.server for event in found if event.name == "started"}
-    return [e for e in found if e.server in servers and (not e.other or e.other in servers)]
+            found.append(timeline.Event(at_us, server, what.name, text, log_index=what.log_index))
+    return found

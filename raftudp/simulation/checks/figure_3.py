@@ -1,0 +1,111 @@
+"""The five properties of figure 3 of the Raft paper, checked word for word on whole logs.
+
+The other checks stop a run at the first wrong step, often before any property is broken. These let
+a scene go on until one is.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import combinations
+from typing import Final, NamedTuple
+
+from raftudp.consensus.vocabulary import Entry, Index, Term
+
+ELECTION_SAFETY: Final = "Election Safety"
+LEADER_APPEND_ONLY: Final = "Leader Append-Only"
+LOG_MATCHING: Final = "Log Matching"
+LEADER_COMPLETENESS: Final = "Leader Completeness"
+STATE_MACHINE_SAFETY: Final = "State Machine Safety"
+
+MEANINGS: Final = {
+    ELECTION_SAFETY: "a term has at most one leader",
+    LEADER_APPEND_ONLY: "a leader never changes or removes its entries",
+    LOG_MATCHING: "two logs that have an entry with the same index and term are equal up to it",
+    LEADER_COMPLETENESS: "every later leader has each committed entry",
+    STATE_MACHINE_SAFETY: "all servers apply the same entry at an index",
+}
+PROTECTED_BY: Final = {
+    "one vote": ELECTION_SAFETY,
+    "election": ELECTION_SAFETY,
+    "one leader": ELECTION_SAFETY,
+    "leader append-only": LEADER_APPEND_ONLY,
+    "leader append": LOG_MATCHING,
+    "log matching": LOG_MATCHING,
+    "commitment": LEADER_COMPLETENESS,
+    "leader completeness": LEADER_COMPLETENESS,
+    "committed truncated": STATE_MACHINE_SAFETY,
+    "state machine safety": STATE_MACHINE_SAFETY,
+}
+"""The property that a check of `between_servers` protects. The other checks have none."""
+
+
+class ServerView(NamedTuple):
+    """All that the properties say about a server."""
+
+    term: Term
+    leads: bool
+    log: Sequence[Entry]
+    """From index 1 on."""
+    commit_index: Index
+
+
+class Breach(NamedTuple):
+    """A property that does not hold."""
+
+    name: str
+    server: str
+    fact: str
+
+
+class Figure3:
+    """Remembers the leaders and the committed entries of one cluster."""
+
+    def __init__(self) -> None:
+        self._leaders: dict[Term, tuple[str, Sequence[Entry]]] = {}
+        """The leader of each term, with its latest log."""
+        self._committed: dict[Index, tuple[Entry, str, Term]] = {}
+        """Each entry, with the server that committed it first, and that server's term."""
+
+    def breach(self, servers: Mapping[str, ServerView]) -> Breach | None:
+        """Call this after each step. None if all properties hold."""
+        found = [*self._of_commits(servers), *self._of_leaders(servers), *_of_logs(servers)]
+        return found[0] if found else None
+
+    def _of_commits(self, servers: Mapping[str, ServerView]) -> Iterator[Breach]:
+        for name, server in servers.items():
+            for index, entry in enumerate(server.log[: server.commit_index], 1):
+                first, other, _ = self._committed.setdefault(index, (entry, name, server.term))
+                if first != entry:
+                    fact = f"{other} and {name} apply different entries at index {index}"
+                    yield Breach(STATE_MACHINE_SAFETY, name, fact)
+
+    def _of_leaders(self, servers: Mapping[str, ServerView]) -> Iterator[Breach]:
+        for name, (term, leads, log, _) in servers.items():
+            if not leads:
+                continue
+            first, before = self._leaders.get(term, (name, ()))
+            self._leaders[term] = name, [*log]
+            if first != name:
+                yield Breach(ELECTION_SAFETY, name, f"{first} and {name} both lead term {term}")
+            elif [*log[: len(before)]] != [*before]:
+                yield Breach(LEADER_APPEND_ONLY, name, f"{name} changes its log while it leads")
+            for index, (entry, other, committed_in) in self._committed.items():
+                if committed_in < term and entry not in log[index - 1 : index]:
+                    fact = (
+                        f"{name} leads term {term} without entry {index}, which {other} committed"
+                    )
+                    yield Breach(LEADER_COMPLETENESS, name, fact)
+
+
+def _of_logs(servers: Mapping[str, ServerView]) -> Iterator[Breach]:
+    for (one, first), (other, second) in combinations(servers.items(), 2):
+        differs_at = 0
+        for index, (ours, theirs) in enumerate(zip(first.log, second.log, strict=False), 1):
+            differs_at = differs_at or (index if ours != theirs else 0)
+            if differs_at and ours.term == theirs.term:
+                fact = (
+                    f"{one} and {other} have an entry of term {ours.term} at index {index}, but"
+                    f" differ at index {differs_at}"
+                )
+                yield Breach(LOG_MATCHING, other, fact)

@@ -1,0 +1,1 @@
+"""Records scenes and runs for `raftudp.timeline`. Nothing here changes what happens in them."""

@@ -1,0 +1,122 @@
+"""Short texts for messages and log entries."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.consensus import messages
+from raftudp.consensus.messages import Message
+from raftudp.consensus.vocabulary import Entry, EntryKind
+from raftudp.encoding.records import decode_command
+from raftudp.errors import DecodeError
+from raftudp.store.commands import CompareAndSet, Delete, Put, PutLeased
+from raftudp.timeline.details import MessageKind
+
+CHARACTERS_MAXIMUM: Final = 16
+ENTRIES_NAMED: Final = 2
+_KINDS: Final = {
+    EntryKind.NOOP: "no-op",
+    EntryKind.OPEN: "setup",
+    EntryKind.LEVEL: "setup",
+    EntryKind.MEMBERSHIP: "members",
+    EntryKind.COMMAND_PART: "part",
+}
+_WORDS: Final[dict[type, str]] = {
+    messages.DiscoveryMessage: "who leads?",
+    messages.DiscoveryResponse: "the cluster exists",
+    messages.Challenge: "are you running?",
+    messages.ChallengeResponse: "I am",
+    messages.InstallSnapshotResponse: "got it",
+}
+
+
+def entry_text(entry: Entry) -> str:
+    """What an entry says, such as `x=1`."""
+    if entry.kind is not EntryKind.COMMAND or not isinstance(entry.data, bytes):
+        return _KINDS.get(entry.kind, entry.kind.name.lower())
+    try:
+        operation = decode_command(entry.data).operation
+    except DecodeError:  # a script proposes plain text, and the last part of a command is none
+        text = entry.data.decode("ascii", "replace").strip()
+        return _shortened(text) if text.isascii() and text.isprintable() else "part"
+    if isinstance(operation, Put | PutLeased | CompareAndSet):
+        return _shortened(f"{_text(operation.key)}={_text(operation.value)}")
+    if isinstance(operation, Delete):
+        return _shortened(f"del {_text(operation.key)}")
+    return type(operation).__name__
+
+
+def _text(data: bytes) -> str:
+    return repr(data[: CHARACTERS_MAXIMUM + 1])[2:-1]
+
+
+def _shortened(text: str) -> str:
+    return text if len(text) <= CHARACTERS_MAXIMUM else f"{text[: CHARACTERS_MAXIMUM - 1]}…"
+
+
+def message_label(message: Message) -> tuple[MessageKind, str]:
+    """The kind of a message, and the words on its arrow. An answer's kind is that of its request,
+    if that is known.
+    """
+    match message:
+        case messages.RequestPreVote():
+            return "election", "pre-vote?"
+        case messages.RequestVote() | messages.TimeoutNow():
+            return "election", type(message).__name__
+        case messages.RequestPreVoteResponse(vote_granted=is_granted):
+            return "election", "yes" if is_granted else "no"
+        case messages.RequestVoteResponse(vote_granted=is_granted):
+            return "election", "vote" if is_granted else "no vote"
+        case messages.AppendEntries() | messages.AppendEntriesResponse():
+            return _replication_label(message)
+        case messages.InstallSnapshot():
+            return "entries", "snapshot"
+        case _:
+            return "membership", _WORDS.get(type(message), type(message).__name__)
+
+
+def _replication_label(
+    message: messages.AppendEntries | messages.AppendEntriesResponse,
+) -> tuple[MessageKind, str]:
+    if isinstance(message, messages.AppendEntries):
+        after = f"after {message.previous_log_index}"
+        if not message.entries:
+            return "heartbeat", f"heartbeat {after}"
+        if len(message.entries) > ENTRIES_NAMED:
+            return "entries", f"{len(message.entries)} entries {after}"
+        return "entries", f"[{', '.join(map(entry_text, message.entries))}] {after}"
+    if message.success:
+        return "entries", f"ok up to {message.match_index}"
+    if not message.round:
+        return "entries", f"no, term {message.term} now"
+    if message.hint_index == message.previous_log_index:
+        return "entries", f"no, my {message.previous_log_index} differs"
+    return "entries", f"no, I lack {message.previous_log_index}"
+
+
+def message_text(message: Message) -> str:
+    """The name of a message in the code, and its fields."""
+    name = type(message).__name__
+    match message:
+        case messages.AppendEntries():
+            entries = ", ".join(map(entry_text, message.entries[:8])) or "no entries"
+            return (
+                f"{name} of term {message.term}: {entries}{', …' if message.entries[8:] else ''}"
+                f" after index {message.previous_log_index} of term {message.previous_log_term};"
+                f" committed up to {message.leader_commit}"
+            )
+        case messages.RequestVote() | messages.RequestPreVote():
+            return (
+                f"{name} for term {message.term}: my log ends at index {message.last_log_index}"
+                f" of term {message.last_log_term}"
+            )
+        case _:
+            label = message_label(message)[1]
+            return name if label == name else f"{name}: {label}"
+
+
+def is_refusal(message: Message) -> bool:
+    """Whether this is an answer that says no."""
+    if isinstance(message, messages.RequestVoteResponse | messages.RequestPreVoteResponse):
+        return not message.vote_granted
+    return isinstance(message, messages.AppendEntriesResponse) and not message.success

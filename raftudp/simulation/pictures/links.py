@@ -1,0 +1,36 @@
+"""Turns cut links into the events that the timeline draws."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+
+from raftudp.common.sentences import listed
+from raftudp.timeline.events import Event
+
+
+class Links:
+    """Remembers what was last said about the links of each server."""
+
+    def __init__(self) -> None:
+        self._events: dict[str, tuple[str, str]] = {}
+
+    def changes(
+        self, at_us: int, servers: Sequence[str], is_cut: Callable[[str, str], bool]
+    ) -> Iterator[Event]:
+        """A server is cut off if it can't talk with a majority. Others may lack single links."""
+        apart = {a: [b for b in servers if is_cut(a, b) or is_cut(b, a)] for a in servers}
+        cut_off = {name for name in servers if 2 * len(apart[name]) >= len(servers)}
+        for name in servers:
+            others = [other for other in apart[name] if other not in cut_off]
+            if name in cut_off:
+                now = "cut_off", "This server is cut off from the majority."
+            elif others:
+                now = "link_cut", f"This server has no link to {listed(others)}."
+            else:
+                now = "", ""
+            before = self._events.get(name, ("", ""))
+            self._events[name] = now
+            if now != before and before[0]:
+                yield Event(at_us, name, "healed", "This server has its links again.")
+            if now != before and now[0]:
+                yield Event(at_us, name, *now)

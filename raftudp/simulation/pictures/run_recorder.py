@@ -1,0 +1,101 @@
+"""Records what the events of a random run don't have: messages, timers, logs, cuts and pauses."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from raftudp.consensus.messages import AddressedMessage
+from raftudp.consensus.vocabulary import Role
+from raftudp.simulation.event_queue import EventQueue
+from raftudp.simulation.network import EncryptedPacket, Network
+from raftudp.simulation.pictures.links import Links
+from raftudp.simulation.pictures.server_samples import ServerSamples
+from raftudp.simulation.pictures.traffic import Traffic
+from raftudp.simulation.process import Process
+from raftudp.timeline import lanes
+from raftudp.timeline.details import Details
+from raftudp.timeline.events import OBSERVED, Event
+
+LOST_AFTER_US: Final = 300
+"""The network decides at once to lose a message. Its arrow is as long as a usual one."""
+_ROLES: Final = {
+    Role.FOLLOWER: lanes.FOLLOWER,
+    Role.PRE_CANDIDATE: lanes.PRE_CANDIDATE,
+    Role.CANDIDATE: lanes.CANDIDATE,
+    Role.LEADER: lanes.LEADER,
+}
+
+
+class RunRecorder:
+    """It sets no timer of its own, so a seed gives the same run with and without it."""
+
+    def __init__(
+        self, schedule: EventQueue, network: Network, processes: Mapping[str, Process]
+    ) -> None:
+        self._schedule = schedule
+        self._network = network
+        self._processes = processes
+        self._traffic = Traffic()
+        self._samples = ServerSamples()
+        self._links = Links()
+        self._paused: dict[str, Event] = {}
+        """The role of each paused server, which it has again when it continues."""
+        self._faults: list[Event] = []
+
+    def events(self) -> list[Event]:
+        """They come after the run's own events of the same time."""
+        return [*self._faults, *self._samples.events]
+
+    def details(self) -> Details:
+        """All that was recorded."""
+        return Details(self._traffic.arrows(), self._samples.ramps, self._samples.logs)
+
+    def send(self, source: str, destination: str, packet: object) -> None:
+        """Give a server's packet to the network."""
+        if addressed := _message_in(packet):
+            self._traffic.sent(self._schedule.now_us, addressed)
+            self._observe_faults()
+        self._network.send(source, destination, packet)
+
+    def lost(self, packet: object) -> None:
+        """The network drops a packet."""
+        if addressed := _message_in(packet):
+            self._traffic.lost(self._schedule.now_us + LOST_AFTER_US, addressed)
+
+    def arrived(self, process: Process, packets: Sequence[object]) -> None:
+        """Packets reach the address of a server, which may not be running."""
+        record = self._traffic.arrived if process.is_alive else self._traffic.lost
+        for addressed in filter(None, map(_message_in, packets)):
+            record(self._schedule.now_us, addressed)
+
+    def observe(self, name: str) -> None:
+        """A server has done something."""
+        process = self._processes.get(name)
+        if process is not None and process.is_alive:
+            self._samples.observe(self._schedule.now_us, name, process.state, process.now_us())
+
+    def ended(self, process: Process) -> None:
+        """A process has ended."""
+        self._paused.pop(process.name, None)
+        self._samples.end(self._schedule.now_us, process.name, keeps_log=process.disk is not None)
+
+    def _observe_faults(self) -> None:
+        now_us = self._schedule.now_us
+        running = {name: process for name, process in self._processes.items() if process.is_alive}
+        self._faults += self._links.changes(now_us, [*running], self._network.is_cut)
+        for name, process in running.items():
+            if process.is_paused and name not in self._paused:
+                role, term = _ROLES.get(process.state.role), process.state.current_term
+                observed = Event(now_us, name, OBSERVED, "", term, state=role or lanes.JOINING)
+                self._paused[name] = observed
+                self._faults.append(Event(now_us, name, "paused", "The process stands still."))
+            elif not process.is_paused and name in self._paused:
+                # Just before the events of the step with which it continues.
+                self._faults.append(Event(now_us - 1, name, "resumed", "The process continues."))
+                self._faults.append(self._paused.pop(name)._replace(at_us=now_us - 1))
+
+
+def _message_in(packet: object) -> AddressedMessage | None:
+    content = packet.content if isinstance(packet, EncryptedPacket) else packet
+    return content if isinstance(content, AddressedMessage) else None

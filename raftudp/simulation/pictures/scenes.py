@@ -1,0 +1,52 @@
+"""Scenes for people who learn Raft: scripts that `raftudp simulate --scene` shows."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from raftudp.consensus.log import entry_bytes
+from raftudp.consensus.vocabulary import Entry, EntryKind
+from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES, ENTRY_DATA_BYTES_MAXIMUM
+from raftudp.simulation.pictures.stage import Stage
+from raftudp.simulation.schedules.script import read_script
+
+_LARGEST_ENTRY: Final = Entry(0, EntryKind.COMMAND, bytes(ENTRY_DATA_BYTES_MAXIMUM))
+BODY_BYTES: Final = APPEND_ENTRIES_OVERHEAD_BYTES + entry_bytes(_LARGEST_ENTRY)
+"""So small that an entry of `propose-large` travels alone."""
+
+
+class Scene(NamedTuple):
+    """A title, and the name of a script."""
+
+    title: str
+    script: str
+
+    def play(self, seed: int = 0, **settings: int) -> Stage:
+        """Run the script."""
+        stage = Stage(seed, level=LEVEL_SUPPORTED, body_bytes=BODY_BYTES, upkeep=0, **settings)
+        stage.run(read_script(self.script))
+        return stage
+
+
+SCENES: Final = {
+    "election": Scene("An election", "election"),
+    "split-vote": Scene("A split vote", "split_vote"),
+    "lost-datagram": Scene("A datagram is lost, and Raft repairs it", "lost_datagram"),
+    "figure-8": Scene("Figure 8 of the Raft paper", "figure_8"),
+    "figure-8e": Scene("Figure 8 (e): how the old entry is committed", "figure_8e"),
+    "lost-data": Scene("A replica loses its data and recovers", "lost_data"),
+}
+
+BUG_SCENES: Final = {
+    "vote-reset-within-term": Scene("Without the rule: one vote in a term", "bug_two_votes"),
+    "outdated-log-gets-votes": Scene("Without the rule: no vote for an older log", "bug_old_log"),
+    "consistency-unchecked": Scene("Without the rule: check the previous entry", "bug_no_check"),
+    "commit-beyond-verified": Scene(
+        "Without the rule: commit only what the leader has verified", "bug_unverified"
+    ),
+    "prior-term-commit": Scene(
+        "Without the rule: count only entries of the own term", "bug_figure_8"
+    ),
+}
+"""By planted bug. With the bug, each breaks a property of figure 3. Without it, none does."""

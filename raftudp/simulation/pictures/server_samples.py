@@ -1,0 +1,84 @@
+"""Records the election timer and the end of the log of each server, whenever it is looked at."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from raftudp.consensus.state import NEVER, State
+from raftudp.consensus.vocabulary import Role
+from raftudp.simulation.pictures.labels import entry_text
+from raftudp.timeline.details import LogEnd, Ramp
+from raftudp.timeline.events import OBSERVED, Event
+from raftudp.timeline.lanes import FOLLOWER, JOINING
+
+LOG_ENTRIES: Final = 5
+"""The page shows fewer."""
+
+
+class _Timer(NamedTuple):
+    """An election timer when it was last seen. Its deadline is on the server's own clock."""
+
+    at_us: int
+    percent: int
+    deadline_us: int
+    timeout_us: int
+
+    def percent_at(self, clock_us: int) -> int:
+        if self.deadline_us == NEVER or not self.timeout_us:
+            return 0
+        return min(max(100 - 100 * (self.deadline_us - clock_us) // self.timeout_us, 0), 100)
+
+
+class ServerSamples:
+    """Timers and logs over time."""
+
+    def __init__(self) -> None:
+        self.ramps: list[Ramp] = []
+        self.logs: list[LogEnd] = []
+        self.events: list[Event] = []
+        """When a server got or lost its vote. The core has no event for that."""
+        self._learners: set[str] = set()
+        self._timers: dict[str, _Timer] = {}
+        self._log_positions: dict[str, tuple[int, int, int]] = {}
+
+    def observe(self, at_us: int, server: str, state: State, clock_us: int) -> None:
+        """Look at a server. A timer that has changed is taken to have started again just now."""
+        if (before := self._timers.get(server)) is not None:
+            percent = before.percent_at(clock_us)
+            if percent and at_us > before.at_us:
+                self.ramps.append(Ramp(server, before.at_us, at_us, before.percent, percent))
+        timer = _Timer(at_us, 0, state.election_deadline_us, state.election_timeout_us)
+        self._timers[server] = timer._replace(percent=timer.percent_at(clock_us))
+        self._observe_vote(at_us, server, state)
+        self._observe_log(at_us, server, state)
+
+    def _observe_vote(self, at_us: int, server: str, state: State) -> None:
+        if state.role is Role.LEARNER and server not in self._learners:
+            self._learners.add(server)
+            self.events.append(
+                Event(at_us, server, OBSERVED, "", state.current_term, state=JOINING)
+            )
+        elif state.role is not Role.LEARNER and server in self._learners:
+            self._learners.remove(server)
+            if state.role is Role.FOLLOWER:
+                self.events.append(
+                    Event(at_us, server, OBSERVED, "", state.current_term, state=FOLLOWER)
+                )
+
+    def _observe_log(self, at_us: int, server: str, state: State) -> None:
+        log = state.log
+        position = (log.last_index, log.last_term, state.commit_index)
+        if position != self._log_positions.get(server):
+            self._log_positions[server] = position
+            first = max(log.base.index, log.last_index - LOG_ENTRIES) + 1
+            entries = log.between(first, log.last_index) if first <= log.last_index else ()
+            texts = tuple((entry.term, entry_text(entry)) for entry in entries)
+            self.logs.append(LogEnd(at_us, server, first, state.commit_index, texts))
+
+    def end(self, at_us: int, server: str, *, keeps_log: bool) -> None:
+        """The process of a server ends."""
+        self._learners.discard(server)
+        self._timers.pop(server, None)
+        self._log_positions.pop(server, None)
+        if not keeps_log:
+            self.logs.append(LogEnd(at_us, server, 1, 0, ()))

@@ -1,0 +1,258 @@
+"""Runs a script, and records it for a page that shows one step at a time.
+
+A scene has no common clock. Its time only puts the events in order, and gives each arrow room.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from operator import attrgetter
+from typing import Final
+
+from raftudp.consensus.inputs import EntriesPersisted, Input, MessageReceived
+from raftudp.consensus.messages import AddressedMessage, DiscoveryMessage, FirstMembership
+from raftudp.consensus.outputs import Outputs
+from raftudp.consensus.state import State
+from raftudp.consensus.vocabulary import Role, ServerId
+from raftudp.simulation.checks.between_servers import Checks
+from raftudp.simulation.checks.figure_3 import Breach, Figure3, ServerView
+from raftudp.simulation.pictures.links import Links
+from raftudp.simulation.pictures.server_samples import ServerSamples
+from raftudp.simulation.pictures.timeline_events import timeline_events
+from raftudp.simulation.pictures.traffic import Traffic
+from raftudp.simulation.schedules.script import Script, read_script
+from raftudp.simulation.schedules.scripted_cluster import Machine, ScriptedCluster
+from raftudp.simulation.trace_lines import Incident
+from raftudp.timeline.details import Details
+from raftudp.timeline.events import Event
+from raftudp.timeline.page import Note, Timeline
+
+FLIGHT_US: Final = 2_000
+"""A message is on its way for at least so long."""
+ARRIVAL_US: Final = 250
+"""The time between two arrivals."""
+ACTION_US: Final = 1_000
+"""The time before a step that no message causes."""
+WAIT_US: Final = 2_500
+"""The time in which an election timer is seen to run."""
+
+
+class _NoChecks(Checks):
+    """Lets a planted bug have its consequences."""
+
+    def after_step(self, state: State, outputs: Outputs) -> None:
+        """Accept every step."""
+
+    def after_write(self, identity: ServerId, outputs: Outputs) -> None:
+        """Accept every write."""
+
+    def before_send(self, addressed: AddressedMessage) -> None:
+        """Accept every message."""
+
+
+class _Recording:
+    """All that a scene shows."""
+
+    def __init__(self) -> None:
+        self.now_us = 0
+        self.events: list[Event] = []
+        self.notes: list[Note] = []
+        self.traffic = Traffic()
+        self.samples = ServerSamples()
+        self.breach: Breach | None = None
+        """The first property of figure 3 that was broken, in a scene without the other checks."""
+
+    def add(self, name: str, *happened: object) -> None:
+        self.events += timeline_events((self.now_us, name, each) for each in happened)
+
+
+class _RecordedCluster(ScriptedCluster):
+    """Gives each step a time, and records it."""
+
+    def __init__(
+        self, recording: _Recording, names: Sequence[str], seed: int, **settings: int
+    ) -> None:
+        self._recording = recording
+        self._figure_3 = None if settings.pop("checks", 1) else Figure3()
+        self._steps_recorded = 0
+        self._has_upkeep = settings.pop("upkeep", 1)
+        self.arrivals_us: dict[str, int] = {}
+        """When each server last got a message."""
+        self.travelling: list[AddressedMessage] = []
+        """The messages that were sent since the last call of `Stage._record_losses`, or that were
+        still on their way then.
+        """
+        super().__init__((), seed, **settings)
+        if self._figure_3 is not None:
+            self.checks = _NoChecks()
+        self.names = tuple(names)
+        for name in names:
+            self.start(name)
+
+    def start(self, name: str, beside: bool = False) -> Machine:
+        self._recording.now_us += ACTION_US
+        self._recording.add(name, Incident("started", "starts without data"))
+        return super().start(name, beside)
+
+    def crash(self, name: str, with_messages: bool = False) -> None:
+        recording = self._recording
+        recording.now_us += ACTION_US
+        recording.add(name, Incident("crashed", "crashes and loses its data"))
+        self.observe()
+        recording.samples.end(recording.now_us, name, keeps_log=False)
+        super().crash(name, with_messages)
+
+    def step(self, name: str, *inputs: Input) -> Outputs:
+        recording = self._recording
+        match inputs:
+            case [MessageReceived(addressed)]:
+                sent_us = recording.traffic.sent_us(addressed) or 0
+                recording.now_us = max(recording.now_us + ARRIVAL_US, sent_us + FLIGHT_US)
+                recording.traffic.arrived(recording.now_us, addressed)
+                self.arrivals_us[name] = recording.now_us
+            case [EntriesPersisted(), *_]:
+                pass  # a part of the step that wrote them
+            case []:
+                recording.now_us += WAIT_US
+            case _:
+                recording.now_us += ACTION_US
+        try:
+            return super().step(name, *inputs)
+        finally:
+            self._record_steps()
+
+    def _send(self, messages: Sequence[AddressedMessage]) -> None:
+        if not self._has_upkeep:
+            messages = [addressed for addressed in messages if not _is_upkeep(addressed)]
+        super()._send(messages)
+        self.travelling += messages
+        for addressed in messages:
+            self._recording.traffic.sent(self._recording.now_us, addressed)
+
+    def _record_steps(self) -> None:
+        recording = self._recording
+        for key, outputs in self.history[self._steps_recorded :]:
+            name = key.partition("'")[0]
+            recording.add(name, *outputs.trace)
+            if outputs.committed:
+                index = outputs.first_committed + len(outputs.committed) - 1
+                recording.add(name, Incident("commit", f"commits up to index {index}", index))
+        self._steps_recorded = len(self.history)
+        self.observe()
+        if self._figure_3 is not None and recording.breach is None:
+            views = {name: _view_of(machine) for name, machine in self.machines.items()}
+            if breach := self._figure_3.breach(views):
+                recording.breach = breach
+                recording.add(breach.server, Incident("broken", breach.fact))
+
+    def observe(self) -> None:
+        """Record the timers and logs of all servers."""
+        for name, machine in self.machines.items():
+            now_us = self._recording.now_us
+            self._recording.samples.observe(now_us, name, machine.state, self.clock_us(name))
+
+
+def _is_upkeep(addressed: AddressedMessage) -> bool:
+    is_of_member = addressed.cluster is not None
+    return is_of_member and isinstance(addressed.message, DiscoveryMessage | FirstMembership)
+
+
+def _view_of(machine: Machine) -> ServerView:
+    state = machine.state
+    return ServerView(
+        state.current_term, state.role is Role.LEADER, machine.log, state.commit_index
+    )
+
+
+class Stage(Script):
+    """A script with explanations.
+
+    The setting `checks=0` leaves only the checks of figure 3. With `upkeep=0`, members send no
+    discovery messages and don't repeat the first membership. These are not part of Raft.
+    """
+
+    def __init__(self, seed: int = 0, **settings: int) -> None:
+        self._recording = _Recording()
+        self._links = Links()
+        self._is_quiet = False
+        super().__init__(seed, **settings)
+
+    @property
+    def breach(self) -> Breach | None:
+        """The first property of figure 3 that was broken."""
+        return self._recording.breach
+
+    def new_cluster(self, names: Sequence[str], seed: int, **settings: int) -> ScriptedCluster:
+        """A cluster that records its steps."""
+        return _RecordedCluster(self._recording, names, seed, **settings)
+
+    def explain(self, text: str, verdict: str = "") -> None:
+        """Begin a step."""
+        notes = self._recording.notes
+        if not self._is_quiet:
+            self._end_step()
+            subject = notes[-1].subject if notes else ""
+            notes.append(Note(self._recording.now_us, text, subject, verdict))
+
+    def _end_step(self) -> None:
+        """Leave room for the captions of the last marks, unless nothing has happened."""
+        recording = self._recording
+        if not recording.notes or recording.now_us > recording.notes[-1].at_us:
+            recording.now_us += ACTION_US
+            assert isinstance(self.cluster, _RecordedCluster)
+            self.cluster.observe()
+
+    def command(self, verb: str, *words: str) -> list[str]:
+        """Run one command, and record what it did to the network."""
+        lines = super().command(verb, *words)
+        recording, cuts = self._recording, self.cluster.cut_links
+        at_us = recording.now_us + ARRIVAL_US
+        if changes := [*self._links.changes(at_us, self.cluster.names, lambda *way: way in cuts)]:
+            recording.events += changes
+            recording.now_us = at_us
+        self._record_losses()
+        return lines
+
+    def _record_losses(self) -> None:
+        """A message is lost if it is gone from the network, and has not arrived."""
+        cluster, recording = self.cluster, self._recording
+        assert isinstance(cluster, _RecordedCluster)
+        held = (addressed for some in self._held.values() for addressed in some)
+        remaining = {id(addressed) for addressed in (*cluster.in_flight, *held)}
+        step_us = recording.notes[-1].at_us if recording.notes else 0
+        for addressed in cluster.travelling:
+            if id(addressed) not in remaining and recording.traffic.is_travelling(addressed):
+                sent_us = recording.traffic.sent_us(addressed) or 0
+                # Its cross must not cover the head of an arrow on the same way.
+                free_us = cluster.arrivals_us.get(addressed.receiver.name, 0) + ACTION_US
+                lost_us = max(sent_us + FLIGHT_US, step_us + ARRIVAL_US, free_us)
+                recording.traffic.lost(lost_us, addressed)
+                recording.now_us = max(recording.now_us, lost_us)
+        cluster.travelling = [each for each in cluster.travelling if id(each) in remaining]
+
+    def _do_point_at(self, text: str) -> None:
+        if not self._is_quiet:
+            self._recording.notes[-1] = self._recording.notes[-1]._replace(subject=text)
+
+    def _do_same_picture(self) -> None:
+        if not self._is_quiet:
+            self._recording.notes[-1] = self._recording.notes[-1]._replace(continues=True)
+
+    def _do_play(self, name: str, *words: str) -> None:
+        before, found, _ = read_script(name).partition(f"\n\n> {' '.join(words)}")
+        assert found, f"{name} has no such explanation"
+        self._is_quiet = True
+        self.run(before)
+        self._is_quiet = False
+
+    def timeline(self, title: str) -> Timeline:
+        """The page of all steps so far."""
+        recording = self._recording
+        self._end_step()
+        samples = recording.samples
+        arrows = [a for a in recording.traffic.arrows() if a.ended_us > recording.notes[0].at_us]
+        details = Details(arrows, samples.ramps, samples.logs)
+        events = sorted([*recording.events, *samples.events], key=attrgetter("at_us"))
+        return Timeline(
+            title, events, None, recording.notes, "step", details=details, end_us=recording.now_us
+        )

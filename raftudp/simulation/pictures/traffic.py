@@ -1,0 +1,129 @@
+"""Follows each message between servers, and finds out what became of it."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Hashable
+from dataclasses import dataclass, field
+from operator import attrgetter
+
+from raftudp.consensus import messages
+from raftudp.consensus.messages import AddressedMessage
+from raftudp.simulation.pictures.labels import is_refusal, message_label, message_text
+from raftudp.timeline.details import Arrow, Mark, MessageKind
+
+_ANSWER_SUFFIX = "Response"
+
+
+@dataclass(slots=True)
+class _Journey:
+    """One message, from its sender on."""
+
+    addressed: AddressedMessage
+    sent_us: int
+    kind: MessageKind
+    label: str
+    marks: list[Mark]
+    fate: str = "It arrived."
+    ends_us: list[int] = field(default_factory=list)
+    """The network may deliver it several times."""
+
+
+class Traffic:
+    """The messages of a scene or a run."""
+
+    def __init__(self) -> None:
+        self._journeys: dict[int, _Journey] = {}
+        """By `id`, because a message that is sent again can be equal to the first one."""
+        self._unanswered: dict[tuple[str, str, str], list[_Journey]] = defaultdict(list)
+        """Requests that arrived, by sender, receiver and class."""
+        self._sent_before: set[Hashable] = set()
+
+    def sent(self, at_us: int, addressed: AddressedMessage) -> None:
+        """A message leaves its sender."""
+        journey = _Journey(addressed, at_us, *message_label(addressed.message), [])
+        self._journeys[id(addressed)] = journey
+        if type(addressed.message).__name__.endswith(_ANSWER_SUFFIX):
+            self._handle_answer(journey)
+        contents = {(addressed.sender, addressed.receiver, each) for each in _contents(addressed)}
+        if not contents.isdisjoint(self._sent_before):
+            journey.marks.append("again")
+            journey.label = f"again: {journey.label}"
+        self._sent_before |= contents
+
+    def sent_us(self, addressed: AddressedMessage) -> int | None:
+        """None if a script made this message up."""
+        journey = self._journeys.get(id(addressed))
+        return None if journey is None else journey.sent_us
+
+    def is_travelling(self, addressed: AddressedMessage) -> bool:
+        """Whether it was sent, and has neither arrived nor been lost."""
+        journey = self._journeys.get(id(addressed))
+        return journey is not None and not journey.ends_us
+
+    def arrived(self, at_us: int, addressed: AddressedMessage) -> None:
+        """A message reaches its receiver."""
+        if (journey := self._journeys.get(id(addressed))) is None:
+            return
+        if "lost" in journey.marks:  # that was a copy
+            journey.marks.remove("lost")
+            journey.fate, journey.ends_us = "It arrived.", []
+        journey.ends_us.append(at_us)
+        name = type(addressed.message).__name__.removesuffix("Message")
+        if "answer" not in journey.marks:
+            self._unanswered[addressed.sender.name, addressed.receiver.name, name].append(journey)
+
+    def lost(self, at_us: int, addressed: AddressedMessage) -> None:
+        """The network drops a message, or its receiver is not running."""
+        journey = self._journeys.get(id(addressed))
+        if journey is not None and not journey.ends_us:
+            journey.marks.append("lost")
+            journey.fate, journey.ends_us = "It was lost.", [at_us]
+
+    def _handle_answer(self, answer: _Journey) -> None:
+        sender, receiver, _, message = answer.addressed
+        name = type(message).__name__.removesuffix(_ANSWER_SUFFIX)
+        answer.marks += ("answer", "refusal") if is_refusal(message) else ("answer",)
+        waiting = self._unanswered[receiver.name, sender.name, name]
+        # With a slow disk, a later request can arrive before an earlier one is answered.
+        round_ = getattr(message, "round", 0)
+        for request in [*waiting]:
+            if not round_ or getattr(request.addressed.message, "round", 0) <= round_:
+                waiting.remove(request)
+                request.fate = "It was refused." if is_refusal(message) else "It was answered."
+                answer.kind = request.kind
+
+    def arrows(self) -> list[Arrow]:
+        """All messages that are no longer on their way."""
+        found = []
+        for journey in self._journeys.values():
+            sender, receiver, _, message = journey.addressed
+            again = " It repeats an earlier message." if "again" in journey.marks else ""
+            text = f"{sender.name} to {receiver.name}: {message_text(message)}.{again}"
+            for copy, ended_us in enumerate(journey.ends_us):
+                found.append(
+                    Arrow(
+                        journey.sent_us,
+                        ended_us,
+                        sender.name,
+                        receiver.name,
+                        journey.kind,
+                        tuple(journey.marks),
+                        f"copy: {journey.label}" if copy else journey.label,
+                        f"{text} {'The network delivered it again.' if copy else journey.fate}",
+                    )
+                )
+        return sorted(found, key=attrgetter("sent_us"))
+
+
+def _contents(addressed: AddressedMessage) -> list[Hashable]:
+    """What a request has that its sender would need to send only once, without losses."""
+    match addressed.message:
+        case messages.AppendEntries(term=term, previous_log_index=previous, entries=entries):
+            return [(term, previous + place) for place in range(len(entries))]
+        case messages.InstallSnapshot() as piece:
+            return [(piece.term, piece.snapshot, piece.number)]
+        case messages.RequestVote() | messages.RequestPreVote() as request:
+            return [(type(request), request)]
+        case _:
+            return []

@@ -1,0 +1,53 @@
+"""Puts the events of an election in their true order, where the times of servers are not exact."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from operator import attrgetter
+from typing import Final
+
+from raftudp.timeline.events import Event
+
+MESSAGE_US: Final = 50
+"""An event is drawn at least so long after the event on another server that caused it."""
+_LINKS: Final = 3
+"""An election is a chain: the request, a vote, the win, and the news of it."""
+
+
+def in_causal_order(events: Sequence[Event], servers: int, tolerance_us: int) -> list[Event]:
+    """Delay each event that is before its cause, by up to `tolerance_us`. The events of one server
+    keep their order.
+    """
+    ordered = [*events]
+    for _ in range(_LINKS):
+        times_us: dict[tuple[str, str, int], list[int]] = defaultdict(list)
+        for event in ordered:
+            candidate = event.other if event.name == "grant_vote" else event.server
+            times_us[event.name, candidate, event.term].append(event.at_us)
+        latest_us: dict[str, int] = {}
+        for place, event in enumerate(ordered):
+            name, candidate, needed = _cause_of(event, servers)
+            # A later cluster has the same terms again.
+            causes_us = times_us.get((name, candidate, event.term), ())
+            near_us = [at_us for at_us in causes_us if abs(at_us - event.at_us) < tolerance_us]
+            earliest_us = [at_us + MESSAGE_US for at_us in near_us[:needed]]
+            at_us = max([event.at_us, latest_us.get(event.server, event.at_us), *earliest_us])
+            latest_us[event.server] = at_us
+            if at_us != event.at_us:
+                ordered[place] = event._replace(at_us=at_us)
+        ordered.sort(key=attrgetter("at_us"))
+    return ordered
+
+
+def _cause_of(event: Event, servers: int) -> tuple[str, str, int]:
+    """The name of the events that cause this one, their candidate, and how many are needed."""
+    match event.name:
+        case "grant_vote":
+            return "timeout", event.other, 1
+        case "become_leader":
+            return "grant_vote", event.server, servers // 2
+        case "follow":
+            return "become_leader", event.other, 1
+        case _:
+            return "", "", 0

@@ -1,0 +1,77 @@
+"""What only a simulation knows: each message, the election timers, and the logs over time."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Literal, NamedTuple, TypeAlias
+
+MessageKind: TypeAlias = Literal["election", "entries", "heartbeat", "membership"]
+Mark: TypeAlias = Literal["answer", "refusal", "lost", "again"]
+
+
+class Arrow(NamedTuple):
+    """One message between two servers."""
+
+    sent_us: int
+    ended_us: int
+    """When it arrived, or was lost."""
+    sender: str
+    receiver: str
+    kind: MessageKind
+    marks: tuple[Mark, ...]
+    label: str
+    """A few words for the picture."""
+    text: str
+    """Its fields and its fate, in sentences."""
+
+
+class Ramp(NamedTuple):
+    """A time in which the election timer of a server ran without a restart."""
+
+    server: str
+    from_us: int
+    to_us: int
+    from_percent: int
+    """How much of the election timeout has passed."""
+    to_percent: int
+
+
+class LogEnd(NamedTuple):
+    """The last entries of a server's log, from this time on."""
+
+    at_us: int
+    server: str
+    first_index: int
+    commit_index: int
+    entries: tuple[tuple[int, str], ...]
+    """The term of each entry, and what it says."""
+
+
+class Details(NamedTuple):
+    """Each list is in order of time."""
+
+    arrows: Sequence[Arrow] = ()
+    ramps: Sequence[Ramp] = ()
+    logs: Sequence[LogEnd] = ()
+
+
+def details_data(details: Details, servers: Sequence[str], zero_us: int) -> dict[str, object]:
+    """The JSON for `web/chart.js` and `web/logs.js`, with times in microseconds after `zero_us`."""
+    lane = {server: place for place, server in enumerate(servers)}
+    return {
+        "messages": [
+            (sent_us - zero_us, ended_us - zero_us, lane[sender], lane[receiver], *rest)
+            for sent_us, ended_us, sender, receiver, *rest in details.arrows
+            if sender in lane and receiver in lane
+        ],
+        "timers": [
+            (lane[server], from_us - zero_us, to_us - zero_us, *percents)
+            for server, from_us, to_us, *percents in details.ramps
+            if server in lane
+        ],
+        "logs": [
+            (at_us - zero_us, lane[server], *rest)
+            for at_us, server, *rest in details.logs
+            if server in lane
+        ],
+    }

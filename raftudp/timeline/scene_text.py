@@ -1,0 +1,40 @@
+"""A scene as text, for a terminal."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from raftudp.timeline.details import Arrow, LogEnd
+from raftudp.timeline.events import NOTHING
+from raftudp.timeline.page import Timeline
+
+
+def scene_lines(scene: Timeline) -> Iterator[str]:
+    """Each explanation, what happened after it, and the logs if they have changed."""
+    happened = [(arrow.ended_us, _arrow_line(arrow)) for arrow in scene.details.arrows]
+    for event in scene.events:
+        term = "" if event.term == NOTHING else f"term {event.term}"
+        happened.append((event.at_us, f"  {event.server}  {term:8}{event.text}"))
+    happened.sort(key=lambda each: each[0])
+    ends_us = [*(note.at_us for note in scene.notes[1:]), scene.end_us]
+    shown_logs: list[str] = []
+    for note, end_us in zip(scene.notes, ends_us, strict=True):
+        yield f"\n{note.text}"
+        yield from (line for at_us, line in happened if note.at_us < at_us <= end_us)
+        logs = {log.server: log for log in scene.details.logs if log.at_us <= end_us}
+        lines = [_log_line(logs[server]) for server in sorted(logs)]
+        if lines != shown_logs:
+            shown_logs = lines
+            yield "  The logs, as term:entry. A bar follows the committed entries."
+            yield from lines
+
+
+def _arrow_line(arrow: Arrow) -> str:
+    lost = " (lost)" if "lost" in arrow.marks else ""
+    return f"  {f'{arrow.sender} -> {arrow.receiver}':11}{arrow.label}{lost}"
+
+
+def _log_line(log: LogEnd) -> str:
+    words = [f"{term}:{text}" for term, text in log.entries]
+    words.insert(max(log.commit_index - log.first_index + 1, 0), "|")
+    return f"    {log.server}  {'… ' if log.first_index > 1 else ''}{' '.join(words)}"
