@@ -6,13 +6,13 @@ import pytest
 
 from raftudp.consensus.vocabulary import Entry, EntryKind
 from raftudp.encoding.records import encode_command
+from raftudp.simulation.bug_timeline import bug_timeline, catch
 from raftudp.simulation.checks.figure_3 import LEADER_APPEND_ONLY, Figure3, ServerView
-from raftudp.simulation.pictures.bug_timeline import bug_timeline, catch
 from raftudp.simulation.pictures.labels import entry_text
 from raftudp.simulation.pictures.links import Links
-from raftudp.simulation.pictures.scenes import BUG_SCENES, SCENES
 from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs
 from raftudp.simulation.planted_bugs.planting import PlantedBug
+from raftudp.simulation.schedules.scenes import BUG_SCENES, SCENES
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.world import World
 from raftudp.store.commands import Command, Put

@@ -12,9 +12,9 @@ import pytest
 
 from raftudp.simulation.checks.membership_rules import MembershipChecks
 from raftudp.simulation.checks.violations import Stuck, Violation
-from raftudp.simulation.pictures.scenes import BUG_SCENES, SCENES
 from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs, find_planted_bug
 from raftudp.simulation.planted_bugs.planting import Caught, PlantedBug, planted, run_planted_bug
+from raftudp.simulation.schedules.scenes import BUG_SCENES, SCENES
 from raftudp.simulation.schedules.script import SCRIPTS, SEPARATOR, Script, schedule
 
 SCENARIOS = Path(__file__).resolve().parent.parent / "scenarios"

@@ -6,8 +6,6 @@ from itertools import takewhile
 
 from raftudp.simulation.checks.figure_3 import MEANINGS, PROTECTED_BY
 from raftudp.simulation.checks.violations import Stuck, Violation
-from raftudp.simulation.pictures.scenes import BUG_SCENES, Scene
-from raftudp.simulation.pictures.stage import Stage
 from raftudp.simulation.planted_bugs.planting import (
     Caught,
     Missed,
@@ -16,7 +14,9 @@ from raftudp.simulation.planted_bugs.planting import (
     run_planted_bug,
 )
 from raftudp.simulation.runner import run_world
+from raftudp.simulation.schedules.scenes import BUG_SCENES, Scene
 from raftudp.simulation.schedules.script import SEPARATOR, read_script
+from raftudp.simulation.schedules.stage import Stage
 from raftudp.simulation.world import World
 from raftudp.timeline.page import Timeline
 

@@ -8,8 +8,8 @@ from raftudp.consensus.log import entry_bytes
 from raftudp.consensus.vocabulary import Entry, EntryKind
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES, ENTRY_DATA_BYTES_MAXIMUM
-from raftudp.simulation.pictures.stage import Stage
 from raftudp.simulation.schedules.script import read_script
+from raftudp.simulation.schedules.stage import Stage
 
 _LARGEST_ENTRY: Final = Entry(0, EntryKind.COMMAND, bytes(ENTRY_DATA_BYTES_MAXIMUM))
 BODY_BYTES: Final = APPEND_ENTRIES_OVERHEAD_BYTES + entry_bytes(_LARGEST_ENTRY)
