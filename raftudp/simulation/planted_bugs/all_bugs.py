@@ -15,6 +15,7 @@ from raftudp.simulation.planted_bugs import (
     read_bugs,
     replication_bugs,
     schedule_bugs,
+    transfer_bugs,
     watch_bugs,
 )
 from raftudp.simulation.planted_bugs.planting import PlantedBug
@@ -30,6 +31,7 @@ _MODULES: Final = (
     membership_bugs,
     epoch_bugs,
     schedule_bugs,
+    transfer_bugs,
     disk_bugs,
 )
 

@@ -1,0 +1,89 @@
+"""Schedules for a client's large messages. The script plays the replica."""
+
+from __future__ import annotations
+
+from random import Random
+
+from raftudp.client.requests import ListKeys
+from raftudp.client.results import Listing
+from raftudp.client.session.client_session import Session
+from raftudp.client.session.roster import Source
+from raftudp.consensus.vocabulary import ServerId
+from raftudp.errors import NotDone
+from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.schedules.scripted_cluster import BODY_BYTES, CLUSTER
+from raftudp.store.commands import Item, Outcome, Put
+from raftudp.wire import client_messages as wire
+from raftudp.wire.parts import PartReceiver
+
+_LEADER = Source("a:6000", ServerId("a", b"i" * 16), b"p" * 16, CLUSTER)
+_CLIENT_ID = b"c" * 16
+_LATE_US = 60_000_000
+
+
+def _session(seed: int) -> Session:
+    return Session(
+        [_LEADER.server], client_id=_CLIENT_ID, random=Random(seed), body_bytes=lambda _: BODY_BYTES
+    )
+
+
+def write_given_up_in_a_shared_message(seed: int) -> None:
+    """A write that ended as not done must never arrive, although it shares its message.
+
+    Two writes wait in one message behind a larger one. The caller of the first gives up. Then the
+    link has room again, and the second write is still wanted.
+    """
+    session = _session(seed)
+    session.submit(Put(b"ahead", bytes(50_000)), 0, _LATE_US)
+    given_up = session.submit(Put(b"given up", bytes(2_000)), 0, _LATE_US)
+    session.submit(Put(b"wanted", bytes(2_000)), 0, _LATE_US)
+    (hello,) = (one.request for one in session.take_outgoing(0))
+    assert isinstance(hello, wire.Hello)
+    hint = wire.LeaderHint("a", _LEADER.server)
+    session.receive_answer(_LEADER, wire.HelloAnswer(hello.request, _LEADER.process, hint, True), 0)
+    session.take_outgoing(0)
+    opened = wire.WriteAnswer(_CLIENT_ID, (wire.WriteResult(0, Outcome.DONE, 5),))
+    session.receive_answer(_LEADER, opened, 0)
+    outgoing = session.take_outgoing(0)
+    session.cancel(given_up)
+    ((_, outcome),) = session.take_completions()
+    assert isinstance(outcome, NotDone)
+    receiver, arrived = PartReceiver(), b""
+    for now_us in range(10_000, 1_000_000, 10_000):
+        parts = [one.request for one in outgoing if isinstance(one.request, wire.Part)]
+        arrived += b"".join(receiver.receive(b"", part, now_us) or b"" for part in parts)
+        for answer in receiver.acknowledgements(b"", {part.transfer: None for part in parts}):
+            session.receive_answer(_LEADER, answer, now_us)
+        session.handle_timer(now_us)
+        outgoing = session.take_outgoing(now_us)
+    assert b"wanted" in arrived
+    if b"given up" in arrived:
+        raise Violation("not done", "the leader got a write whose caller was told `not done`")
+
+
+def pages_of_two_series(seed: int) -> None:
+    """A list has each key once and in order, in whatever order its pages arrive.
+
+    The request was repeated, and a key was written between the two series of pages. So their pages
+    end at different keys.
+    """
+    session = _session(seed)
+    session.submit(ListKeys(stale=True, server=_LEADER.server), 0, _LATE_US)
+    (request,) = (one.request for one in session.take_outgoing(0))
+    assert isinstance(request, wire.List)
+    pages = []
+    for index, series in enumerate([(b"ac", b"de", b"f"), (b"ab", b"cd", b"ef")], 5):
+        after = None
+        for keys in series:
+            items = tuple(Item(bytes([key]), b"", 1) for key in keys)
+            more = keys is not series[-1]
+            pages.append(wire.ListPage(request.request, index, items, more, after, not more))
+            after = items[-1].key
+    Random(seed).shuffle(pages)
+    for page in pages:
+        session.receive_answer(_LEADER, page, 0)
+    ((_, listing),) = session.take_completions()
+    assert isinstance(listing, Listing)
+    listed = b"".join(item.key for item in listing.items)
+    if listed not in (b"acdef", b"abcdef"):
+        raise Violation("list", f"it has the keys {listed.decode()}")
