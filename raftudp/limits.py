@@ -89,11 +89,12 @@ ENTRY_OVERHEAD_BYTES = 16
 ENTRY_DATA_BYTES_MAXIMUM = 768
 """A larger command becomes several entries, so that each AppendEntries fits every path."""
 ENTRIES_PER_MESSAGE_MAXIMUM = 4_096
-PART_BYTES_OVERHEAD = 64
+PART_BYTES_OVERHEAD = 26
 """The fields of Part beside its data."""
 MESSAGE_BYTES_MAXIMUM = COMMAND_BYTES_MAXIMUM + 4 * KIB
 """A client message that is sent in parts."""
-PARTS_MAXIMUM = -(-MESSAGE_BYTES_MAXIMUM // (BODY_BYTES_MINIMUM - PART_BYTES_OVERHEAD))
+PARTS_MAXIMUM = -(-MESSAGE_BYTES_MAXIMUM // 880)
+"""Versions up to 0.4 send parts of 880 bytes. Later ones send larger parts."""
 TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM = 64
 PARTS_MISSING_MAXIMUM = 64
 """The missing parts that one acknowledgement lists."""

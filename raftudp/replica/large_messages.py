@@ -23,7 +23,7 @@ from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.wire.client_messages import PACED, ListPage, Part, PartsArrived, PartsReceived
 from raftudp.wire.codec import encode_answer
 from raftudp.wire.part_sender import PartSender
-from raftudp.wire.parts import PartReceiver
+from raftudp.wire.parts import PartReceiver, Unacknowledged
 
 ANSWERED_US: Final = 1_000_000
 """For so long after a large answer has arrived, the same request gets no second one. The client has
@@ -67,16 +67,17 @@ class LargeMessages:
     """All messages that one replica sends and receives in parts."""
 
     def __init__(self, responses: ResponseBatcher, body_bytes: int) -> None:
+        """`body_bytes`: the size of the largest encoded message in a datagram to a client."""
         self._responses = responses
         self._body_bytes = body_bytes
         self._receiver = PartReceiver()
-        self._to_acknowledge: dict[Origin, dict[int, None]] = {}
+        self._unacknowledged: Unacknowledged[Origin] = Unacknowledged()
         self._clients: OrderedDict[bytes, _Client] = OrderedDict()
         """By process. The one that was used last comes last."""
         self._timers: list[tuple[int, bytes]] = []
         """A heap of `due_us` and process. Entries with another time than the client's are stale."""
         self.next_deadline_us = NEVER
-        """When `take_parts` must be called."""
+        """When `acknowledge` and `take_parts` must be called."""
         self._transfer = 0
         self._outgoing_count = 0
         self.outgoing_bytes = 0
@@ -90,16 +91,19 @@ class LargeMessages:
         Raises DecodeError if the part contradicts the others.
         """
         body = self._receiver.receive(origin.process, part, now_us)
-        self._to_acknowledge.setdefault(origin, {})[part.transfer] = None
-        self._responses.is_empty = False
+        self._unacknowledged.add(origin, part.transfer, len(part.data), now_us)
+        if body is not None:  # the result may follow at once, and would end the client's transfer
+            self._unacknowledged.due_us = now_us
+        self.next_deadline_us = min(self.next_deadline_us, self._unacknowledged.due_us)
         return body
 
-    def acknowledge(self) -> None:
-        """Acknowledge the transfers that got parts in this iteration."""
-        for origin, transfers in self._to_acknowledge.items():
+    def acknowledge(self, now_us: int) -> None:
+        """Acknowledge the parts that have arrived, if that is due."""
+        if now_us < self._unacknowledged.due_us:
+            return
+        for origin, transfers in self._unacknowledged.take().items():
             for acknowledgement in self._receiver.acknowledgements(origin.process, transfers):
                 self._responses.add(origin, acknowledgement)
-        self._to_acknowledge.clear()
 
     # ---- answers
 
@@ -151,7 +155,7 @@ class LargeMessages:
             self._note_ended(client, now_us)
             taken += [AnswerTo(client.origin, part) for part in parts]
             room -= len(parts)
-        self.next_deadline_us = timers[0][0] if timers else NEVER
+        self.next_deadline_us = min(timers[0][0] if timers else NEVER, self._unacknowledged.due_us)
         for client in served:
             due_us = now_us if client.wants_page else client.sender.next_deadline_us()
             self._wake(client, max(due_us, now_us + 1))

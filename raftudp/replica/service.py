@@ -12,7 +12,7 @@ from raftudp.consensus.inputs import Input
 from raftudp.consensus.outputs import Proposal, ReadGrant, ServerStatus
 from raftudp.consensus.vocabulary import Cluster, Role
 from raftudp.errors import DecodeError
-from raftudp.limits import MESSAGE_BYTES_MAXIMUM
+from raftudp.limits import MESSAGE_BYTES_MAXIMUM, NAME_BYTES_MAXIMUM
 from raftudp.replica.admin_requests import Administration
 from raftudp.replica.application_rights import ApplicationRights, visible_status
 from raftudp.replica.backup_requests import Backups
@@ -132,7 +132,9 @@ class ClientService:
         self._responses = ResponseBatcher(body_bytes)
         self.reports: list[RequestReport] = []
         """Failed and slow requests, for the log. The caller empties the list."""
-        self.large_messages = LargeMessages(self._responses, body_bytes)
+        # The envelope has room for two names of the maximum length, but clients have no name.
+        spare_bytes = 2 * NAME_BYTES_MAXIMUM - len(status.identity.name.encode())
+        self.large_messages = LargeMessages(self._responses, body_bytes + spare_bytes)
         self.lock_queues = LockQueues(state_machine, self._responses)
         self._keyspace = KeyspaceRequests(state_machine, time_of_day_us)
         self._note_epoch()
@@ -394,7 +396,7 @@ class ClientService:
     def take_answers(self, now_us: int) -> list[AnswerTo]:
         """Returns all small answers, and then the parts of large ones that may be sent now."""
         large_messages = self.large_messages
-        large_messages.acknowledge()
+        large_messages.acknowledge(now_us)
         taken = self._responses.take_answers(self._leader)
         if self._responses.has_large:
             self._responses.has_large = False

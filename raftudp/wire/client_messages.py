@@ -848,7 +848,7 @@ class ArrivedParts(NamedTuple):
 
 
 class PartsArrived(NamedTuple):
-    """Acknowledges the transfers that got parts in one event-loop iteration."""
+    """Acknowledges the transfers that got parts since the last acknowledgement."""
 
     transfers: tuple[ArrivedParts, ...]
 

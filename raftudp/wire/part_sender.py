@@ -104,7 +104,7 @@ class PartSender:
         """Short and long messages with parts that were never sent."""
         self._turn = 0
         self._lost: deque[int] = deque()
-        self._heard_us = 0
+        self._heard_us = self._repeated_us = 0
         self.size_bytes = 0
         """The size of all messages that have not ended."""
         self.unsent_bytes = 0
@@ -167,6 +167,25 @@ class PartSender:
                 if message.arrived.bit_count() == message.count:
                     self._end(message)
         self._flight.arrived(keys, now_us)
+        if not keys and isinstance(acknowledgement, PartsReceived):
+            self._repeat_missing(acknowledgement, now_us)
+
+    def _repeat_missing(self, acknowledgement: PartsReceived, now_us: int) -> None:
+        """An old acknowledgement says nothing about the parts after its last gap. So it may never
+        show that the repetition of a missing part was overtaken.
+        """
+        message = self._messages.get(acknowledgement.transfer)
+        if (
+            message is None
+            or now_us < max(message.progress_us, self._repeated_us) + 2 * self.path.rtt_us
+        ):
+            return
+        self._repeated_us = now_us
+        for number in acknowledgement.missing:
+            key = message.transfer << _NUMBER_BITS | number
+            if key in self._flight:
+                self._flight.forget(key)
+                self._lost.append(key)
 
     def take_parts(self, now_us: int, maximum: int) -> list[Part]:
         """Up to `maximum` parts that may be sent now, lost ones first.

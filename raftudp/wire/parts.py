@@ -7,11 +7,13 @@ from __future__ import annotations
 
 from collections import Counter, OrderedDict
 from collections.abc import Iterable
-from typing import Final, TypeAlias
+from typing import Final, Generic, TypeAlias, TypeVar
 
+from raftudp.congestion.path import NEVER
 from raftudp.errors import DecodeError
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
+    KIB,
     PARTS_MISSING_MAXIMUM,
     TRANSFER_BYTES_MAXIMUM,
     TRANSFER_BYTES_PER_PEER_MAXIMUM,
@@ -26,6 +28,15 @@ TransferKey: TypeAlias = tuple[bytes, int]
 
 ARRIVED_OVERHEAD_BYTES: Final = 13
 """The size of an encoded `ArrivedParts` without its bits."""
+
+
+ACKNOWLEDGEMENT_DELAY_US: Final = 2_000
+ACKNOWLEDGEMENT_BYTES: Final = 16 * KIB
+"""Parts are acknowledged when so many bytes have arrived, or after the delay. One acknowledgement
+for each part would take a sixth of a link, and as much processor time as the part.
+"""
+
+PeerT = TypeVar("PeerT")
 
 
 class IncomingParts:
@@ -167,6 +178,29 @@ class PartReceiver:
         if group:
             messages.append(PartsArrived(tuple(group)))
         return messages
+
+
+class Unacknowledged(Generic[PeerT]):
+    """The transfers that got parts since their last acknowledgement, by sender."""
+
+    def __init__(self) -> None:
+        self._transfers: dict[PeerT, dict[int, None]] = {}
+        self._size_bytes = 0
+        self.due_us = NEVER
+        """When `take` must be called."""
+
+    def add(self, peer: PeerT, transfer: int, size_bytes: int, now_us: int) -> None:
+        """Record a part. Old senders wait for each acknowledgement, so theirs is due at once."""
+        self._transfers.setdefault(peer, {})[transfer] = None
+        self._size_bytes += size_bytes
+        is_due = transfer < PACED or self._size_bytes >= ACKNOWLEDGEMENT_BYTES
+        self.due_us = min(self.due_us, now_us if is_due else now_us + ACKNOWLEDGEMENT_DELAY_US)
+
+    def take(self) -> dict[PeerT, dict[int, None]]:
+        """Return all, and forget them."""
+        transfers, self._transfers = self._transfers, {}
+        self._size_bytes, self.due_us = 0, NEVER
+        return transfers
 
 
 def parts_received(transfer: int, arrived: int) -> PartsReceived:

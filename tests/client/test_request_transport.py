@@ -119,4 +119,4 @@ def test_gaps_are_reported_after_a_pause() -> None:
     transport.receive_part("a", PROCESS, parts.part(2), SECOND)
     assert told_by(transport) == []
     timers.fire(SECOND + GAP_PAUSE_US)
-    assert told_by(transport) == [PartsReceived(7, 0, (0, 1))]
+    assert told_by(transport, SECOND + GAP_PAUSE_US) == [PartsReceived(7, 0, (0, 1))]

@@ -331,7 +331,7 @@ def test_a_path_is_measured_with_a_request_that_every_version_acknowledges(
     for origin, request, _ in peer.transport.open_batch(me.wire.whole, 3).requests:
         assert isinstance(request, Part)
         assert large_messages.receive_part(origin, request, 0) is None
-    large_messages.acknowledge()
+    large_messages.acknowledge(0)
     peer.transport.send_answers(responses.take_answers(LeaderHint("", "")))
     me.transport.open_batch(peer.wire.sent, 4)
     me.wire.sent.clear()

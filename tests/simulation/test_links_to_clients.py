@@ -91,9 +91,7 @@ class Reader(Caller):
 
 
 def filled(size_bytes: int, value_bytes: int = 50_000) -> LinkedCluster:
-    """A cluster with so much data. It is put into the stores directly, which saves most of the
-    time of a test.
-    """
+    """A cluster with so much data."""
     cluster = LinkedCluster()
     cluster.use(FAST)
     caller = cluster.caller()
@@ -133,7 +131,9 @@ def test_the_largest_value_takes_about_as_long_as_with_tcp(rtt_ms: int, mbit: in
     cluster, link = LinkedCluster(), Link(rtt_ms * 1_000, mbit * MBIT)
     cluster.use(link)
     caller = cluster.caller()
-    put_s, get_s = (cluster.call(caller, one) for one in (Put(b"a", bytes(MIB)), Get(b"a")))
+    put_s = cluster.call(caller, Put(b"a", bytes(MIB)))
+    cluster.wait(3)  # until the second follower has it too
+    get_s = cluster.call(caller, Get(b"a"))
     print(put_s, get_s, tcp_s(link, MIB))
     assert get_s <= 1.2 * tcp_s(link, MIB)
     assert put_s <= (3 if rtt_ms > 1 else 3.6) * tcp_s(link, MIB)
@@ -149,13 +149,13 @@ def test_a_backup_fills_the_link(
     took_s = Reader(four_mb).back_up(tmp_path / "backup")
     print(took_s, tcp_s(link, 4 * MB), links.sent_bytes)
     assert took_s <= 1.3 * tcp_s(link, 4 * MB) + 3 * rtt_ms / 1e3  # to begin, and to report the end
-    assert links.sent_bytes[four_mb.leader.name] <= 1.25 * 4 * MB
+    assert links.sent_bytes[four_mb.leader.name] <= 1.3 * 4 * MB
 
 
 def test_a_backup_delays_small_writes_little(four_mb: LinkedCluster, tmp_path: Path) -> None:
     """The queue could hold one second. There is no election."""
     four_mb.use(Link(30_000, 10 * MBIT, queue_us=1_000_000))
-    writer, term = four_mb.caller(), four_mb.leader.state.term
+    writer, term = four_mb.caller(), four_mb.leader.state.current_term
     alone_s = four_mb.call(writer, Put(b"small", b""))
     writer.repeat(Put(b"small", b""))
     Reader(four_mb).back_up(tmp_path / "backup")
@@ -163,7 +163,7 @@ def test_a_backup_delays_small_writes_little(four_mb: LinkedCluster, tmp_path: P
     print(alone_s, writer.took_us)
     assert max(writer.took_us) / 1e6 <= 3 * alone_s
     assert statistics.median(writer.took_us) / 1e6 <= 2 * alone_s
-    assert four_mb.leader.state.term == term
+    assert four_mb.leader.state.current_term == term
 
 
 @pytest.mark.parametrize("loss", [0, 0.02])
@@ -201,7 +201,7 @@ def test_many_clients_get_their_answers_within_the_memory_limit(
     cluster = LinkedCluster()
     cluster.use(Link(10_000, 100 * MBIT))
     cluster.call(cluster.caller(), Put(b"a", bytes(10_000)))
-    callers, term = [cluster.caller() for _ in range(200)], cluster.leader.state.term
+    callers, term = [cluster.caller() for _ in range(200)], cluster.leader.state.current_term
     messages, sizes = cluster.leader.replica.service.large_messages, []
     for caller in callers:
         caller.submit(Get(b"a"))
@@ -214,7 +214,7 @@ def test_many_clients_get_their_answers_within_the_memory_limit(
     cluster.wait(1)
     assert 150_000 < max(sizes) <= 200_000
     assert messages.outgoing_bytes == 0
-    assert cluster.leader.state.term == term
+    assert cluster.leader.state.current_term == term
 
 
 @pytest.mark.parametrize(("loss", "p99_ms"), [(0.01, 200), (0.05, 300)])

@@ -98,7 +98,7 @@ def carry(
 
 
 @pytest.mark.parametrize("first_transfer", [PACED, 1], ids=["new", "old acknowledgements"])
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(12))
 def test_messages_arrive_once_although_datagrams_are_lost(first_transfer: int, seed: int):
     """A tenth of all parts and acknowledgements is lost."""
     random = Random(seed)
@@ -185,8 +185,9 @@ def test_acknowledgements_of_many_transfers_fit_into_datagrams():
 def test_the_largest_message_in_the_smallest_datagrams():
     """A message of maximum size needs at most PARTS_MAXIMUM parts, and each fits a datagram."""
     parts = cut(bytes(MESSAGE_BYTES_MAXIMUM), BODY_BYTES_MINIMUM - PART_BYTES_OVERHEAD)
-    assert len(parts) == PARTS_MAXIMUM
-    assert all(len(encode_answer(part)) <= BODY_BYTES_MINIMUM for part in (parts[0], parts[-1]))
+    assert len(parts) <= PARTS_MAXIMUM
+    parts = [part._replace(transfer=2 * PACED - 1) for part in parts]
+    assert all(len(encode_answer(part)) <= BODY_BYTES_MINIMUM for part in parts[-2:])
     assert decode_answer(encode_answer(parts[-1])) == parts[-1]
 
 

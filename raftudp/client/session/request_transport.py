@@ -15,7 +15,7 @@ from raftudp.limits import PARTS_MAXIMUM, TRANSFER_BYTES_PER_PEER_MAXIMUM, TRANS
 from raftudp.wire.client_messages import PACED, Part, PartsArrived, PartsReceived, Request
 from raftudp.wire.codec import encode_request
 from raftudp.wire.part_sender import OutgoingParts, PartSender
-from raftudp.wire.parts import PartReceiver, TransferKey
+from raftudp.wire.parts import PartReceiver, TransferKey, Unacknowledged
 
 UNANSWERED_MAXIMUM: Final = 6
 """How often an acknowledgement is repeated for a replica up to version 0.4."""
@@ -149,8 +149,8 @@ class RequestTransport:
         """By transfer: the cluster that all parts name, also after a recovery."""
         self._wake_up: tuple[int, Timer] | None = None
         self._receiver = PartReceiver()
-        self._to_acknowledge: dict[tuple[str, bytes], dict[int, None]] = {}
-        """By server and process: the transfers."""
+        self._unacknowledged: Unacknowledged[tuple[str, bytes]] = Unacknowledged()
+        """By server and process."""
         self._latest_parts: dict[str, tuple[int, bool]] = {}
         """By server: when its latest part arrived, and whether that was `PACED`."""
         self._reminders: dict[TransferKey, _Reminder] = {}
@@ -158,13 +158,15 @@ class RequestTransport:
     def take_outgoing(self, now_us: int) -> list[Outgoing]:
         """The messages to send now: small requests, acknowledgements, and then parts."""
         out, self._out = self._out, []
-        if self._to_acknowledge:
-            for (server, process), transfers in self._to_acknowledge.items():
+        if now_us >= self._unacknowledged.due_us:
+            for (server, process), transfers in self._unacknowledged.take().items():
                 for message in self._receiver.acknowledgements(process, transfers):
                     out.append(Outgoing(server, encode_request(message), None, message))
-            self._to_acknowledge.clear()
+        due_us = self._unacknowledged.due_us
         if self._clusters:
-            self._add_parts(out, now_us)
+            due_us = min(due_us, self._add_parts(out, now_us))
+        if due_us < NEVER or self._wake_up is not None:
+            self._wake_up_at(due_us, now_us)
         return out
 
     # ---- requests
@@ -206,7 +208,8 @@ class RequestTransport:
             if sender:
                 sender.acknowledge(answer, now_us)
 
-    def _add_parts(self, out: list[Outgoing], now_us: int) -> None:
+    def _add_parts(self, out: list[Outgoing], now_us: int) -> int:
+        """Returns when to call it again."""
         clusters, due_us = self._clusters, NEVER
         for server, sender in self._senders.items():
             out += [
@@ -215,6 +218,9 @@ class RequestTransport:
             ]
             self._forget_ended(sender)
             due_us = min(due_us, sender.next_deadline_us())
+        return due_us
+
+    def _wake_up_at(self, due_us: int, now_us: int) -> None:
         if self._wake_up is not None:
             when_us, timer = self._wake_up
             if now_us < when_us <= due_us < NEVER:
@@ -242,7 +248,9 @@ class RequestTransport:
         is_paced = part.transfer >= PACED
         self._latest_parts[server] = (now_us, is_paced)
         if is_paced:
-            self._acknowledge(server, (process, part.transfer))
+            self._unacknowledged.add((server, process), part.transfer, len(part.data), now_us)
+            if body is not None:  # the program may end now
+                self._unacknowledged.due_us = now_us
         else:
             self._pull(server, (process, part.transfer), now_us)
         return body
@@ -260,15 +268,12 @@ class RequestTransport:
         heard_us, is_paced = self._latest_parts.get(server, (0, False))
         return is_paced and now_us - heard_us < TRANSFER_SILENCE_US
 
-    def _acknowledge(self, server: str, key: TransferKey) -> None:
-        self._to_acknowledge.setdefault((server, key[0]), {})[key[1]] = None
-
     # ---- answers of replicas up to version 0.4. They send parts only when they get an
     # acknowledgement, so the client must repeat it.
 
     def _pull(self, server: str, key: TransferKey, now_us: int) -> None:
         if key not in self._receiver:
-            self._acknowledge(server, key)
+            self._unacknowledged.add((server, key[0]), key[1], 0, now_us)
             ended = self._reminders.pop(key, None)
             if ended is not None and ended.timer is not None:
                 ended.timer.cancel()
@@ -283,7 +288,7 @@ class RequestTransport:
             self._remind_at(now_us + GAP_PAUSE_US, key, reminder)
 
     def _ask_for_more(self, key: TransferKey, reminder: _Reminder, now_us: int) -> None:
-        self._acknowledge(reminder.server, key)
+        self._unacknowledged.add((reminder.server, key[0]), key[1], 0, now_us)
         reminder.is_pausing = False
         self._remind_at(now_us + retry_us(reminder.unanswered_count, self._random), key, reminder)
 
