@@ -309,6 +309,9 @@ COMMANDS_PER_REQUEST_MAXIMUM = 1_024
 LIST_ITEMS_MAXIMUM = 1_000
 LIST_BYTES_MAXIMUM = VALUE_BYTES_MAXIMUM
 """Keys and values in one page. A page has at least one item."""
+LONG_PAGE_BYTES = 16 * MIB
+LONG_PAGE_ITEMS = 100_000
+"""What exports and restores read at a time. The pause before the next page then matters little."""
 LIST_PAGES_BYTES_MAXIMUM = 32 * MIB
 """Keys and values in all pages that a replica sends for one request, without the last one."""
 

@@ -33,7 +33,7 @@ from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis import advice
 from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NotDone
-from raftudp.limits import CODE_PREFIX, LIST_ITEMS_MAXIMUM, REQUEST_RECORD_PREFIX
+from raftudp.limits import CODE_PREFIX, LONG_PAGE_ITEMS, REQUEST_RECORD_PREFIX
 from raftudp.marker.content import Marker
 from raftudp.store.commands import Item
 from raftudp.store.slices import MachineSlice
@@ -209,7 +209,7 @@ def _count_held(
     wanted = backup_file.items(path, facts.leased)
     held = 0
     after: bytes | None = None
-    while page := target.list_page(after, LIST_ITEMS_MAXIMUM, timeout=timeout_s):
+    while page := target.list_page(after, LONG_PAGE_ITEMS, timeout=timeout_s):
         for item in page:
             if item.key.startswith((LOCK_PREFIX, CODE_PREFIX, REQUEST_RECORD_PREFIX)):
                 continue

@@ -296,11 +296,12 @@ class AsyncClient(ClientBase):
         after: bytes | None = None,
         *,
         limit: int | None = None,
+        size_bytes: int = 0,
         server: str | None = None,
         timeout: float | None = None,
     ) -> Listing:
         """As many keys after `after` as one answer has, up to `limit`. See `Client.read_page`."""
-        operation = calls.read_page(prefix, after, server, limit)
+        operation = calls.read_page(prefix, after, server, limit, size_bytes)
         return await self._call(operation, Listing, timeout)
 
     def watch(

@@ -264,10 +264,22 @@ def list_keys(
 
 
 def read_page(
-    prefix: str | bytes, after: bytes | None, server: str | None, limit: int | None = None
+    prefix: str | bytes,
+    after: bytes | None,
+    server: str | None,
+    limit: int | None = None,
+    size_bytes: int = 0,
 ) -> ListKeys:
     """Build the request for one page of keys, from the leader or from one server's own store."""
-    return ListKeys(in_bytes(prefix), after, limit, server is not None, server, is_one_page=True)
+    return ListKeys(
+        in_bytes(prefix),
+        after,
+        limit,
+        server is not None,
+        server,
+        is_one_page=True,
+        page_bytes=size_bytes,
+    )
 
 
 def store(address: str, prefix: str | bytes) -> ListKeys:

@@ -195,6 +195,8 @@ def _check_other(operation: _Other) -> None:
             _check_key_length("`after`", after or b"")
             if limit is not None and (type(limit) is not int or limit < 1):
                 raise InvalidRequest(f"a limit is an integer of at least 1, not {limit!r}")
+            if type(size := operation.page_bytes) is not int or size < 0:
+                raise InvalidRequest(f"`size_bytes` is an integer of at least 0, not {size!r}")
         case Administer(_, Transfer(target)):
             _check_name(target)
         case Administer(_, RemoveMember(member) | AddMember(member)):

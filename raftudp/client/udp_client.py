@@ -63,6 +63,7 @@ from raftudp.limits import (
     INTEGER_MAXIMUM,
     KIB,
     LEASE_MS_MINIMUM,
+    LONG_PAGE_BYTES,
     MIB,
     SESSION_OUTSTANDING_MAXIMUM,
     TOKEN_MINIMUM_MAXIMUM,
@@ -441,14 +442,20 @@ class Client(ClientBase):
         after: bytes | None = None,
         *,
         limit: int | None = None,
+        size_bytes: int = 0,
         server: str | None = None,
         timeout: float | None = None,
     ) -> Listing:
         """As many keys after `after` as one answer has, in order, and at most `limit`. So a long
         list needs little memory. The read is linearizable; or with `server`, a `HOST:PORT`, from
         that server's own store.
+
+        With `size_bytes`, further answers are added until keys and values have this size. Over a
+        long distance, that is much faster than asking for each one.
         """
-        return self._call(calls.read_page(prefix, after, server, limit), Listing, timeout)
+        return self._call(
+            calls.read_page(prefix, after, server, limit, size_bytes), Listing, timeout
+        )
 
     # -- servers ----------------------------------------------------------------------------------
 
@@ -670,9 +677,11 @@ class Client(ClientBase):
         self._call(PutLeased(key, b"restore", LEASE_MS_MINIMUM, 0, minimum), Swapped, timeout)
 
     def list_page(self, after: bytes | None, limit: int, *, timeout: float) -> Sequence[Item]:
-        """Up to `limit` keys after `after`, in order. The read is linearizable."""
-        operation = calls.list_keys(b"", after, limit, stale=False)
-        return self._call(operation, Listing, timeout).items
+        """Up to `limit` keys after `after`, in order, with about 16 MiB at most. The read is
+        linearizable.
+        """
+        page = self.read_page(b"", after, limit=limit, size_bytes=LONG_PAGE_BYTES, timeout=timeout)
+        return page.items
 
     def create_all(
         self, items: Iterable[Item], *, timeout: float

@@ -17,14 +17,13 @@ from typing import Final, TypeAlias
 from raftudp.encoding.changes import encode_changes
 from raftudp.limits import (
     MESSAGE_BYTES_MAXIMUM,
-    PART_BYTES_OVERHEAD,
     WATCH_ANSWER_BYTES,
     WATCHES_MAXIMUM,
 )
 from raftudp.replica.application_rights import is_visible
 from raftudp.replica.keyspace_requests import next_events
 from raftudp.replica.received import Origin
-from raftudp.replica.response_batcher import ResponseBatcher
+from raftudp.replica.response_batcher import ANSWER_OVERHEAD_BYTES, ResponseBatcher
 from raftudp.store.change_history import ChangesMissing, Place
 from raftudp.store.key_intervals import common_prefix
 from raftudp.store.state_machine import ReplicatedState
@@ -264,7 +263,9 @@ class Watches:
         if is_application:
             changes = [change for change in changes if is_visible(change.key)]
         encoded = encode_changes(changes) if changes else b""
-        if len(encoded) > MESSAGE_BYTES_MAXIMUM - PART_BYTES_OVERHEAD:  # one deletion of long keys
+        if (
+            len(encoded) > MESSAGE_BYTES_MAXIMUM - ANSWER_OVERHEAD_BYTES
+        ):  # one deletion of long keys
             raise ChangesMissing(revision)
         return revision, encoded
 

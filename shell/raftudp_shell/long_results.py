@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp.client.results import Listing
+from raftudp.limits import LONG_PAGE_BYTES, LONG_PAGE_ITEMS
 from raftudp.store.commands import Item
 from raftudp_shell.command_results import TableLayout
 from raftudp_shell.item_table import ROWS_PER_PAGE, Row, table_texts
@@ -35,7 +36,13 @@ def read_items(
     page = page or client.read_page(prefix, server=server)
     yield from (item for item in page.items if not is_hidden(item.key, prefix))
     while page.more:
-        page = client.read_page(prefix, page.items[-1].key, server=server)
+        page = client.read_page(
+            prefix,
+            page.items[-1].key,
+            limit=LONG_PAGE_ITEMS,
+            size_bytes=LONG_PAGE_BYTES,
+            server=server,
+        )
         yield from (item for item in page.items if not is_hidden(item.key, prefix))
 
 

@@ -286,3 +286,27 @@ def test_a_backup_on_standard_input_has_a_maximum_size(monkeypatch: pytest.Monke
     monkeypatch.setattr(backup_places, "BACKUP_INPUT_BYTES_MAXIMUM", size - 1)
     with pytest.raises(BackupError, match="Standard input has more than"):
         verify(source_at(Path("-"), lambda: io.BytesIO(stream.getvalue())))
+
+
+class SourceWithoutWaiting(Source):
+    """May be asked for several blocks at a time. The script answers when the caller waits."""
+
+    def __init__(self, *script: ClientError | bytes | None) -> None:
+        super().__init__(*script)
+        self.ahead: list[int] = []
+
+    def ask_for_block(
+        self, token: bytes, number: int, server: str, *, timeout: float
+    ) -> Callable[[], Fetched]:
+        self.ahead.append(number - self.asked[-1][1])
+        return lambda: self.fetch_backup(token, number, server, timeout=timeout)
+
+
+@pytest.mark.parametrize("third", [None, b"", NoAnswer("late", "slow")], ids=repr)
+def test_blocks_are_asked_for_ahead(tmp_path: Path, third: ClientError | bytes | None) -> None:
+    """One that is late or not ready is asked for again, in the same backup."""
+    source = SourceWithoutWaiting(None, None, third)
+    backed_up(source, tmp_path / "backup")
+    assert (tmp_path / "backup").read_bytes().endswith(source.data)
+    assert max(source.ahead) >= 3
+    assert len({token for token, _, _ in source.asked}) == 1

@@ -203,7 +203,7 @@ class FakeCluster:
         return [Item(key, *self.values[key]) for key in keys][:limit]
 
     def read_page(
-        self, prefix: bytes, after: bytes | None = None, *, server: str | None = None
+        self, prefix: bytes, after: bytes | None = None, *, server: str | None = None, **_sizes: int
     ) -> Listing:
         """Up to `page_keys` keys, from any server. Here, all have the same."""
         assert NAMES.get(server) not in self.silent, "it takes long to wait for an answer"

@@ -18,6 +18,8 @@ from raftudp.limits import (
     IMPORT_BYTES_MAXIMUM,
     KEY_BYTES_MAXIMUM,
     KEY_MEMORY_BYTES,
+    LONG_PAGE_BYTES,
+    LONG_PAGE_ITEMS,
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp_shell.arguments import CommandCall, WrongUsage
@@ -215,12 +217,16 @@ def _data_use(context: CommandContext) -> DataUse | None:
 def _present_values(client: Client, keys: Iterable[bytes]) -> Iterator[tuple[bytes, bytes | None]]:
     """Each of the sorted keys with its value. Pages between them are skipped."""
     values: dict[bytes, bytes] = {}
-    last, has_more = b"", True
+    last, has_more, wanted_count = b"", True, 0
     for key in keys:
         while has_more and (key > last or not values):
-            page = client.read_page(b"", max(last, key[:-1]) or None)
+            # If most keys of a page were wanted, those after it probably are too.
+            size_bytes = LONG_PAGE_BYTES if 2 * wanted_count > len(values) > 0 else 0
+            after, wanted_count = max(last, key[:-1]) or None, 0
+            page = client.read_page(b"", after, limit=LONG_PAGE_ITEMS, size_bytes=size_bytes)
             values = {item.key: item.value for item in page.items}
             last, has_more = max(values, default=last), page.more
+        wanted_count += key in values
         yield key, values.get(key)
 
 
