@@ -171,6 +171,16 @@ def check_limits(operation: Operation) -> None:
         _check_other(operation)
 
 
+def _check_list(wanted: ListKeys) -> None:
+    _check_key_length("a prefix", wanted.prefix)
+    _check_key_length("`after`", wanted.after or b"")
+    limit, size = wanted.limit, wanted.page_bytes
+    if limit is not None and (type(limit) is not int or limit < 1):
+        raise InvalidRequest(f"a limit is an integer of at least 1, not {limit!r}")
+    if type(size) is not int or size < 0:
+        raise InvalidRequest(f"`size_bytes` is an integer of at least 0, not {size!r}")
+
+
 def _check_other(operation: _Other) -> None:
     match operation:
         case Put():
@@ -190,13 +200,8 @@ def _check_other(operation: _Other) -> None:
             _check_call(data)
         case PutLeased() | RenewLease():
             _check_lease(operation)
-        case ListKeys(prefix, after, limit):
-            _check_key_length("a prefix", prefix)
-            _check_key_length("`after`", after or b"")
-            if limit is not None and (type(limit) is not int or limit < 1):
-                raise InvalidRequest(f"a limit is an integer of at least 1, not {limit!r}")
-            if type(size := operation.page_bytes) is not int or size < 0:
-                raise InvalidRequest(f"`size_bytes` is an integer of at least 0, not {size!r}")
+        case ListKeys():
+            _check_list(operation)
         case Administer(_, Transfer(target)):
             _check_name(target)
         case Administer(_, RemoveMember(member) | AddMember(member)):

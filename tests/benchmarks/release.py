@@ -24,9 +24,10 @@ def build_release(directory: Path) -> Path:
     source.mkdir()
     folder = source / "raftudp" / "native"
     try:
-        archive = ["git", "-C", str(ROOT), "archive", COMMIT, "raftudp"]
+        archive = ["git", "-C", str(ROOT), "archive", COMMIT, "raftudp", "shell"]
         packed = subprocess.run(archive, capture_output=True, check=True).stdout
         subprocess.run(["tar", "-x", "-C", source], input=packed, check=True)
+        (source / "shell" / "raftudp_shell").rename(source / "raftudp_shell")
         if native.IS_ACTIVE:
             headers, built = f"-I{sysconfig.get_path('include')}", folder / "_native.abi3.so"
             subprocess.run([*COMPILER, headers, *folder.glob("*.c"), "-o", built], check=True)
