@@ -10,6 +10,7 @@ from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.recovered import RecoveredState
 from raftudp.consensus.server import Server, ServerConfiguration
 from raftudp.simulation.checks.between_servers import Checks
+from raftudp.simulation.checks.violations import Violation
 
 
 class WatchedServer(Server):
@@ -37,5 +38,9 @@ class WatchedServer(Server):
             if type(happened) is ReadRequested:
                 self.checks.before_step(self._state.identity, happened)
         outputs = super().step(inputs, now_us)
-        self.checks.after_step(self._state, outputs)
+        try:
+            self.checks.after_step(self._state, outputs)
+        except Violation as violation:
+            violation.server, violation.trace = self._state.identity.name, outputs.trace
+            raise
         return outputs

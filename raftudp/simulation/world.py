@@ -208,6 +208,10 @@ class World:
             nemesis.stop()
             self._heal()
             return self._judge()
+        except Violation as violation:
+            if self._recorder is not None:
+                self._recorder.violated(violation)
+            raise
         except MachineError as error:
             raise Violation("machine", str(error)) from error
         finally:

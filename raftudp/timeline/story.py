@@ -42,6 +42,7 @@ _FACTS: Final[Mapping[str, tuple[Severity, str]]] = {
     "remove": ("warning", "{other} was removed from the cluster"),
     "evict": ("error", "{other} lost data that it had acknowledged"),
     "adopt_epoch": ("good", "The cluster was recovered with the data of {server}"),
+    "broken": ("error", "A safety rule is broken on {server}"),
     "data_full": ("error", "The store of {server} is full"),
 }
 _LOSSES: Final[Mapping[str, str]] = {

@@ -91,7 +91,9 @@ def test_figure_8(page: Page, tmp_path: Path) -> None:
     next_until(page, "a majority. May A commit it?")
     expect(page.locator("#subject")).to_have_text("x=1 is on 3 of 5 servers, not committed")
     expect(page.locator("#logs .subject.uncommitted")).to_have_count(3)
-    expect(page.locator("#footer")).to_be_in_viewport(ratio=1)
+    for _ in ("desktop", "projector"):
+        expect(page.locator("#subject")).to_be_in_viewport(ratio=1)
+        page.click("#projector")
     check_screens(page, "scene")
     next_until(page, "(d)")
     expect(page.locator("#logs del")).to_have_text(["x=1", "x=1"])

@@ -10,7 +10,7 @@ from raftudp.simulation.bug_timeline import bug_timeline, catch
 from raftudp.simulation.checks.figure_3 import LEADER_APPEND_ONLY, Figure3, ServerView
 from raftudp.simulation.pictures.labels import entry_text
 from raftudp.simulation.pictures.links import Links
-from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs
+from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs, find_planted_bug
 from raftudp.simulation.planted_bugs.planting import PlantedBug
 from raftudp.simulation.schedules.scenes import BUG_SCENES, SCENES
 from raftudp.simulation.settings import Settings
@@ -145,3 +145,13 @@ def test_a_recorded_run() -> None:
         if seen >= {"cut_off", "healed", "paused", "resumed", "lost", "answer"}:
             return
     pytest.fail(f"only {sorted(seen)} were recorded")
+
+
+@pytest.mark.parametrize("name", ["vote-counted-twice", "half-is-a-quorum"])
+def test_the_step_that_breaks_a_rule_is_drawn(name: str) -> None:
+    """In a script and in a random run. The check ends both before the step has any effect."""
+    bug = find_planted_bug(name)
+    shown, _ = bug_timeline(bug, catch(bug, 0))
+    (broken,) = (event for event in shown.events if event.name == "broken")
+    own = [event.name for event in shown.events if event[:2] == broken[:2]]
+    assert "become_leader" in own

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 
 class Violation(Exception):
     """A safety rule was broken. `check` names the kind of check that found it."""
@@ -9,6 +11,10 @@ class Violation(Exception):
     def __init__(self, check: str, message: str) -> None:
         super().__init__(f"{check}: {message}")
         self.check = check
+        self.server = ""
+        """The server in whose step it was found, if any."""
+        self.trace: Sequence[object] = ()
+        """What that server did in this step. Its outputs are never processed."""
 
 
 class Stuck(Exception):

@@ -7,10 +7,12 @@ from typing import Final
 
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.vocabulary import Role
+from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.simulation.network import EncryptedPacket, Network
 from raftudp.simulation.pictures.links import Links
 from raftudp.simulation.pictures.server_samples import ServerSamples
+from raftudp.simulation.pictures.timeline_events import violation_events
 from raftudp.simulation.pictures.traffic import Traffic
 from raftudp.simulation.process import Process
 from raftudp.timeline import lanes
@@ -79,6 +81,11 @@ class RunRecorder:
         """A process has ended."""
         self._paused.pop(process.name, None)
         self._samples.end(self._schedule.now_us, process.name, keeps_log=process.disk is not None)
+
+    def violated(self, violation: Violation) -> None:
+        """A check ends the run."""
+        self._faults += violation_events(self._schedule.now_us, violation)
+        self.observe(violation.server)
 
     def _observe_faults(self) -> None:
         now_us = self._schedule.now_us

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from raftudp.consensus.trace import TraceEvent
 from raftudp.runtime.log_messages import message_of
 from raftudp.runtime.telemetry import LEVELS, snake_case
+from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.trace_lines import Event, Incident
 from raftudp.timeline import events as timeline
 
@@ -33,3 +34,11 @@ def timeline_events(events: Iterable[Event]) -> list[timeline.Event]:
             text = f"{what.text[:1].upper()}{what.text[1:]}."
             found.append(timeline.Event(at_us, server, what.name, text, log_index=what.log_index))
     return found
+
+
+def violation_events(at_us: int, violation: Violation) -> list[timeline.Event]:
+    """The step in which a check failed, and a mark for it."""
+    if not violation.server:
+        return []
+    happened = (*violation.trace, Incident("broken", f"the check “{violation.check}” fails"))
+    return timeline_events((at_us, violation.server, each) for each in happened)

@@ -303,6 +303,7 @@ class Chart {
   #labelMessages(arrows) {
     const importance = ({ message }) => Number(message.kind === "entries") + message.marks.filter((mark) => mark !== "answer").length;
     for (const { message, tail, head } of arrows.sort((a, b) => importance(b) - importance(a))) {
+      if (arrows.length > FEW_ARROWS && Math.abs(head[0] - tail[0]) < 12) continue; // upright arrows are too close together
       const ends = message.marks.includes("answer") ? [tail, head] : [head, tail];
       const label = this.labels.place(message.label, `message ${message.kind} ${message.marks.join(" ")}`, (width) => placesAlong(...ends, width, this.laneHeight * 0.4 - 17));
       if (!label) continue;

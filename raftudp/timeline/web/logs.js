@@ -45,7 +45,7 @@ class Logs {
       const [term, text] = log.entries[index - log.first], [oldTerm = term, oldText] = before.entries[index - before.first] ?? [];
       const isCommitted = index <= log.commit;
       const entry = html("span", { class: "entry", style: termColour(term), title: `Index ${index}, term ${term}: ${text}, ${isCommitted ? "" : "not "}committed` },
-        html("b", {}, text), html("small", {}, `term ${term}`));
+        html("b", { class: text.length > 6 ? "long" : "" }, text), html("small", {}, `term ${term}`));
       entry.classList.toggle("uncommitted", !isCommitted);
       entry.classList.toggle("subject", text === this.subject);
       return html("span", { class: "cell" }, entry, ...(oldTerm === term ? [] : [html("del", { title: "This entry was overwritten" }, oldText)]));

@@ -1,6 +1,6 @@
 // Draws the messages of scenes and simulated runs as arrows between the lanes, and places labels.
 
-const ARROWS_MAXIMUM = 400, LABELLED_ARROWS_MAXIMUM = 80;
+const ARROWS_MAXIMUM = 400, LABELLED_ARROWS_MAXIMUM = 80, FEW_ARROWS = 24;
 /** The kinds of messages, and what can become of one. Both are classes in chart.css. */
 const MESSAGE_KINDS = { election: "Election", entries: "Entries", heartbeat: "Heartbeat", membership: "Membership" };
 const FATES = { answer: "Answer", refusal: "Refused", lost: "Lost", again: "Sent again" };

@@ -8,6 +8,7 @@ const isScene = data.notes.length > 0;
 document.body.classList.toggle("scene", isScene);
 document.body.classList.toggle("detailed", data.messages.length > 0);
 document.body.classList.toggle("few", data.servers.length <= 3);
+document.documentElement.style.setProperty("--servers", data.servers.length);
 chart.load(data);
 chart.hasCaptions = isScene;
 // In a scene the arrows show the votes.
@@ -155,7 +156,10 @@ story.open(location.hash);
 $("uneventful").hidden = data.story.length > 0;
 $("in").addEventListener("click", () => chart.zoom(0.5));
 $("out").addEventListener("click", () => chart.zoom(2));
-$("closer").addEventListener("click", () => chart.zoom(LABELLED_ARROWS_MAXIMUM / 2 / chart.messagesLeftOut));
+$("closer").addEventListener("click", () => {
+  const inView = chart.messages.filter(({ sent }) => sent >= chart.from && sent <= chart.to);
+  chart.zoom(FEW_ARROWS / 2 / chart.messagesLeftOut, inView[inView.length >> 1]?.sent);
+});
 $("all").addEventListener("click", showAll);
 filled($("overview"), { pointerdown: pointInOverview, pointermove: pointInOverview });
 document.addEventListener("keydown", handleKey);

@@ -8,8 +8,9 @@ const hasNewLeader = (view, { term }) => view.leader !== null && view.leader.ter
 const isUnchanged = (view, { term }) => isHealthy(view) && view.leader.term === term;
 /** The action that brings a server back; undefined if it has no fault. */
 const remedyFor = (view, name) => BUTTONS.find(([, fault]) => view.faults[fault]?.includes(name))?.[2];
-const isAway = (view, name) => Boolean(remedyFor(view, name)) || ["empty", "catching up"].includes(serverOf(view, name).role);
+const isAway = (view, name) => Boolean(remedyFor(view, name)) || ["empty", "catching up"].includes(serverOf(view, name)?.role);
 const termAt = ({ log }, index) => log?.entries[index - log.first]?.[0];
+const hasWriteAfter = ({ first, entries, commit }, index) => entries.some(([, kind], place) => kind === "command" && first + place > index && first + place <= commit);
 
 /** The index of the first entry that only `first` has, where the leader has another one. */
 function strandedIndex(view, { first, term }) {
@@ -80,7 +81,7 @@ const LESSONS = [
     steps: [
       {
         begins: true,
-        isDone: (view, { first, term, commit }) => view.leader?.term === term && serverOf(view, first).log?.commit > commit,
+        isDone: (view, { first, term, commit }) => view.leader?.term === term && hasWriteAfter(serverOf(view, first).log, commit),
         show: (_, { first }) => ({ writes: true, text: `${first} leads. It commits a write when a majority has it in the log.` }),
       },
       {
