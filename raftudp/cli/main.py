@@ -29,6 +29,7 @@ COMMANDS: Final = {
     "recover": "raftudp.cli.recover:recover",
     "restore": "raftudp.cli.restore:restore_command",
     "serve": "raftudp.cli.serve:serve",
+    "setup": "raftudp.cli.setup:setup",
     "shell": "raftudp_shell.shell_program:main",
     "simulate": "raftudp.cli.simulate:simulate",
     "skip": "raftudp.cli.skip:skip",

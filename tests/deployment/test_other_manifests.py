@@ -10,7 +10,9 @@ import kubernetes_validate
 import pytest
 import yaml
 
-from tests.deployment.manifests import DEPLOY, find, kustomized, objects, pod_specs, run
+from tests.deployment.manifests import DEPLOY, ROOT, find, kustomized, objects, pod_specs, run
+
+UNITS = ROOT / "raftudp" / "systemd" / "units"
 
 
 @pytest.fixture(scope="module")
@@ -54,12 +56,13 @@ def test_prometheus_finds_the_replicas(replica: dict[str, Any]) -> None:
 
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="systemd is not installed")
-@pytest.mark.parametrize("name", ["raftudp@.service", "raftudp-http.service"])
+@pytest.mark.parametrize("name", sorted(path.name for path in UNITS.iterdir()))
 def test_systemd_accepts_the_unit(tmp_path: Path, name: str) -> None:
     """Without a warning. The test replaces the program by one that is installed."""
-    text = (DEPLOY / name).read_text().replace("/opt/raftudp/bin/raftudp", "/bin/true")
+    for source in UNITS.iterdir():
+        text = source.read_text().replace("/opt/raftudp/bin/raftudp", "/bin/true")
+        (tmp_path / source.name.replace("@", "@ss-0")).write_text(text)
     unit = tmp_path / name.replace("@", "@ss-0")
-    unit.write_text(text)
     done = run("systemd-analyze", "verify", str(unit))
     assert (done.returncode, done.stderr) == (0, "")
 

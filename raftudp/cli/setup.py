@@ -1,0 +1,181 @@
+"""`raftudp setup`: set up a replica as a service of systemd."""
+
+from __future__ import annotations
+
+import socket
+import sysconfig
+from pathlib import Path
+from typing import Final
+
+import click
+
+from raftudp.client.results import Reported
+from raftudp.client.udp_client import Client
+from raftudp.common.program import examples
+from raftudp.common.user_files import read_limited
+from raftudp.common.user_text import decode
+from raftudp.errors import ConfigurationError, RaftudpError, TextError
+from raftudp.limits import KEY_FILE_BYTES_MAXIMUM
+from raftudp.network.addresses import parse_host_port
+from raftudp.runtime.configuration import configuration_from
+from raftudp.systemd import installation
+from raftudp.systemd.machine_files import (
+    COMMANDS,
+    KEY,
+    MARKER,
+    SETTINGS,
+    TOKEN,
+    MachineSettings,
+    machine_files,
+)
+from raftudp_shell.entry import WrongSettings
+
+ANSWER_TIMEOUT_S: Final = 20.0
+_SERVERS: Final = "ss-0=10.0.0.1:6000,ss-1=10.0.0.2:6000,ss-2=10.0.0.3:6000"
+
+
+@click.command(
+    short_help="Set up a replica as a service of systemd.",
+    epilog=examples(f"raftudp setup --name ss-0 --servers {_SERVERS} --new-key"),
+)
+@click.option("--name", required=True, metavar="NAME", help="The replica of this machine.")
+@click.option(
+    "--servers",
+    required=True,
+    metavar="NAME=HOST:PORT,...",
+    help="All servers of the cluster. The ports are UDP.",
+)
+@click.option("--new-key", is_flag=True, help="On the first machine: create the cluster key.")
+@click.option(
+    "--key-file",
+    metavar="FILE",
+    help=f"On all other machines: a copy of /{KEY} of the first one; `-` is standard input.",
+)
+@click.option(
+    "--metrics", metavar="HOST:PORT", help="Serve /metrics at this TCP port, such as [::]:9600."
+)
+@click.option("--backups", is_flag=True, help="Take a backup every night, and keep 14.")
+@click.option("--gateway", is_flag=True, help="Run the HTTP gateway at 127.0.0.1:8080.")
+@click.option(
+    "--token-file",
+    metavar="FILE",
+    help=f"With --gateway: a copy of /{TOKEN} of another gateway. By default a new token.",
+)
+@click.option(
+    "--root",
+    type=click.Path(file_okay=False, path_type=Path),
+    metavar="DIR",
+    help="Only write the files below DIR, to see them. No user is created, and nothing is started.",
+)
+def setup(
+    *,
+    name: str,
+    servers: str,
+    new_key: bool,
+    key_file: str | None,
+    metrics: str | None,
+    backups: bool,
+    gateway: bool,
+    token_file: str | None,
+    root: Path | None,
+) -> None:
+    """Set up a replica on this machine, and start it. Run this as root on each machine.
+
+    It creates the user `raftudp`, and writes key, settings and units with the right owners. Run it
+    again to change them: it keeps key, data and the settings that you added, and restarts the
+    replica.
+    """
+    if new_key and key_file is not None:
+        raise click.UsageError("--new-key is for the first machine, --key-file for the others")
+    if token_file is not None and not gateway:
+        raise click.UsageError("--token-file needs --gateway")
+    try:
+        options = {"name": name, "servers": servers, "http": metrics}
+        checked = configuration_from({**options, "listen": "[::]:6000", "insecure": "1"})
+        wanted = MachineSettings(
+            name,
+            dict(checked.servers),
+            Path(sysconfig.get_path("scripts")),
+            key=_read("--key-file", key_file),
+            may_create_key=new_key,
+            metrics=checked.http and str(checked.http),
+            has_gateway=gateway,
+            token=_read("--token-file", token_file),
+            has_backups=backups,
+        )
+        if root is None:
+            _set_up(wanted)
+        else:
+            files = machine_files(root, wanted)
+            installation.write_files(root, files)
+            click.echo("\n".join(str(root / path) for path in files))
+    except (ConfigurationError, TextError) as error:
+        raise WrongSettings(f"nothing was changed: {error}") from None
+    except (RaftudpError, OSError) as error:
+        raise click.ClickException(f"the setup is not complete: {error}") from None
+
+
+def _read(option: str, path: str | None) -> str | None:
+    if path is None:
+        return None
+    try:
+        text = decode(read_limited("/dev/stdin" if path == "-" else path, KEY_FILE_BYTES_MAXIMUM))
+    except (OSError, TextError) as error:
+        why = getattr(error, "strerror", None) or error
+        raise ConfigurationError(f"{option} {path} can't be read ({why})") from None
+    if not text.strip():
+        raise ConfigurationError(f"{option} {path} is empty. Copy it again")
+    return text
+
+
+def _set_up(wanted: MachineSettings) -> None:
+    installation.require_suitable_machine(wanted.programs)
+    root = Path("/")
+    files = machine_files(root, wanted)
+    if not _is_own_address(wanted.servers[wanted.name]):
+        click.echo(
+            f"Warning: {wanted.servers[wanted.name]} is no address of this machine. That is right"
+            " only behind NAT. Otherwise correct --name or --servers.",
+            err=True,
+        )
+    installation.write_files(root, files, installation.create_user())
+    services = installation.start_services(wanted, files)
+    is_empty = _wait_for_replica(wanted.name, files[f"{SETTINGS}/{wanted.name}.env"].text)
+    click.echo(f"Started {', '.join(services)}.")
+    click.echo(
+        f"The firewall must admit the other machines and all clients to UDP port {wanted.port}."
+    )
+    if TOKEN in files:
+        click.echo(f"The administrator's token for the gateway is in /{TOKEN}.")
+    if f"{COMMANDS}/raftudp" not in files:
+        variables = f"RAFTUDP_SERVERS={wanted.servers_text} RAFTUDP_KEY_FILE=/{KEY}"
+        click.echo(f"Commands need these settings:\nexport {variables} RAFTUDP_MARKER=/{MARKER}")
+    if is_empty:
+        click.echo("When all machines are set up, this shows the next step:\nraftudp status")
+
+
+def _is_own_address(address: str) -> bool:
+    try:
+        found = socket.getaddrinfo(parse_host_port(address).host, 0, type=socket.SOCK_DGRAM)
+        family, kind, _, _, place = found[0]
+        with socket.socket(family, kind) as probe:
+            probe.bind(place)
+    except OSError:
+        return False
+    return True
+
+
+def _wait_for_replica(name: str, settings: str) -> bool:
+    """Returns whether it is empty. systemd reports success before the program has checked its
+    settings.
+    """
+    listen = settings.partition("RAFTUDP_LISTEN=")[2].split()[0]
+    address = listen.replace("[::]", "127.0.0.1").replace("0.0.0.0", "127.0.0.1")  # noqa: S104  # no bind
+    with Client([address], key_file=f"/{KEY}") as client:
+        outcome = client.ask_status([address], timeout=ANSWER_TIMEOUT_S)[address]
+    if not isinstance(outcome, Reported):
+        raise RaftudpError(
+            f"{name} does not answer yet. It may still read its data. Its log says more:\n"
+            f"journalctl -u raftudp@{name} -n 20"
+        )
+    return outcome.answer.cluster is None

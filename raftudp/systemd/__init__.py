@@ -1,0 +1,1 @@
+"""Sets up a replica as a service of systemd: user, key, settings and units."""

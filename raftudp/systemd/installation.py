@@ -1,0 +1,104 @@
+"""Changes a machine: creates the user, writes the files, and starts the services."""
+
+from __future__ import annotations
+
+import grp
+import os
+import pwd
+import re
+import shlex
+import subprocess
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from tempfile import NamedTemporaryFile
+from typing import Final
+
+from raftudp.disk.durability import sync
+from raftudp.errors import ConfigurationError, RaftudpError
+from raftudp.systemd.machine_files import UNITS, USER, MachineFile, MachineSettings
+
+HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108  # nothing is put there
+"""The units hide these directories from the services."""
+
+
+def require_suitable_machine(programs: Path) -> None:
+    """Raises ConfigurationError if the services could not be set up, or could not start."""
+    if not Path("/run/systemd/system").is_dir():
+        raise ConfigurationError(
+            "this machine does not run systemd. Start `raftudp serve` with its service manager, or"
+            " see the files with --root DIR"
+        )
+    if os.geteuid() != 0:
+        raise ConfigurationError("only root can set up services. Run this command with sudo")
+    for path in (programs, Path(sys.executable).resolve()):
+        is_hidden = any(path.is_relative_to(hidden) for hidden in HIDDEN)
+        is_closed = any(not each.stat().st_mode & 0o001 for each in (path, *path.parents))
+        if is_hidden or is_closed or not re.fullmatch(r"[\w./+-]+", str(path)):
+            raise ConfigurationError(
+                f"a service can't run a program in {path}. Install raftudp with the system's"
+                " Python, where all users can read it:\n"
+                "umask 022 && python3 -m venv /opt/raftudp"
+                " && /opt/raftudp/bin/pip install '.[http]'"
+            )
+
+
+def create_user() -> int:
+    """Create the user of the services, unless it exists. Returns the ID of its group."""
+    try:
+        pwd.getpwnam(USER)
+    except KeyError:
+        _run("useradd", "--system", "--user-group", "--shell", "/usr/sbin/nologin", USER)
+    try:
+        return grp.getgrnam(USER).gr_gid
+    except KeyError:
+        raise RaftudpError(
+            f"the user {USER} exists without a group of that name. Create it:\n"
+            f"groupadd --system {USER}"
+        ) from None
+
+
+def write_files(root: Path, files: Mapping[str, MachineFile], group: int = -1) -> None:
+    """Replace each file in one step. No other user can read a secret at any moment."""
+    for name, file in files.items():
+        path = (root / name).resolve()
+        for directory in reversed(path.parents):
+            if not directory.exists():
+                directory.mkdir()
+                directory.chmod(0o755)  # whatever the umask is: the services must get in
+        with NamedTemporaryFile("w", encoding="utf-8", dir=path.parent, delete=False) as aside:
+            try:
+                os.fchown(aside.fileno(), -1, -1 if file.mode & 0o004 else group)
+                os.fchmod(aside.fileno(), file.mode)
+                aside.write(file.text)
+                aside.flush()
+                os.fsync(aside.fileno())
+                Path(aside.name).replace(path)
+            finally:
+                Path(aside.name).unlink(missing_ok=True)
+        sync(path.parent)
+
+
+def start_services(wanted: MachineSettings, files: Mapping[str, MachineFile]) -> list[str]:
+    """Start them now and at each boot, and return their names. Those that run are restarted."""
+    services = [f"raftudp@{wanted.name}.service"]
+    services += ["raftudp-http.service"] if wanted.has_gateway else []
+    services += ["raftudp-backup.timer"] if wanted.has_backups else []
+    _run("systemctl", "daemon-reload")
+    _run("systemctl", "enable", *services)
+    # systemd refuses to start a service that has failed too often. It fails for one that it has
+    # not loaded yet, which needs no reset.
+    _run("systemctl", "reset-failed", *services, may_fail=True)
+    _run("systemctl", "restart", *services)
+    if f"{UNITS}/raftudp-http.service" in files and not wanted.has_gateway:
+        _run("systemctl", "try-restart", "raftudp-http.service")
+    return services
+
+
+def _run(*words: str, may_fail: bool = False) -> None:
+    done = subprocess.run(words, capture_output=True, text=True, check=False)  # noqa: S603  # no shell
+    if done.returncode and not may_fail:
+        raise RaftudpError(
+            f"`{shlex.join(words)}` failed: {done.stderr.strip()}\nCorrect that, and run the same"
+            " command again."
+        )

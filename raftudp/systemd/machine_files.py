@@ -1,0 +1,180 @@
+"""The files of a machine with systemd. This module only decides what they contain."""
+
+from __future__ import annotations
+
+import re
+import secrets
+import shlex
+from collections.abc import Mapping
+from importlib import resources
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from raftudp.common.user_text import decode
+from raftudp.errors import ConfigurationError
+from raftudp.network.addresses import parse_host_port
+from raftudp.runtime.key_creation import new_key_text
+from raftudp.wire.envelope import KeyRing
+
+USER: Final = "raftudp"
+SETTINGS: Final = "etc/raftudp"
+KEY: Final = f"{SETTINGS}/key"
+TOKEN: Final = f"{SETTINGS}/token"
+MARKER: Final = "var/lib/raftudp-marker/marker"
+UNITS: Final = "etc/systemd/system"
+COMMANDS: Final = "usr/local/bin"
+PROGRAMS_IN_UNITS: Final = "/opt/raftudp/bin"
+OTHER_SETTINGS: Final = ("http", "backup")
+"""The names of the files of settings that are not those of a replica."""
+TOKEN_BYTES: Final = 32
+SECRET_MODE: Final = 0o640
+"""For root, and the group of the services."""
+_COMMAND_HEADER: Final = (
+    "#!/bin/sh\n# Written by `raftudp setup`: the program with this cluster's settings.\n"
+)
+
+
+class MachineSettings(NamedTuple):
+    """What the administrator asks for."""
+
+    name: str
+    servers: Mapping[str, str]
+    """`host:port` by name."""
+    programs: Path
+    """The directory of the program `raftudp`."""
+    key: str | None = None
+    """The text of the cluster key. None: the one that the machine has."""
+    may_create_key: bool = False
+    metrics: str | None = None
+    has_gateway: bool = False
+    token: str | None = None
+    has_backups: bool = False
+
+    @property
+    def port(self) -> int:
+        """The UDP port of this machine's replica."""
+        return parse_host_port(self.servers[self.name]).port
+
+    @property
+    def servers_text(self) -> str:
+        """As in RAFTUDP_SERVERS."""
+        return ",".join(f"{name}={address}" for name, address in self.servers.items())
+
+
+class MachineFile(NamedTuple):
+    """A file to write. It belongs to root and to the group of the services."""
+
+    text: str
+    mode: int = 0o644
+
+
+def machine_files(root: Path, wanted: MachineSettings) -> dict[str, MachineFile]:
+    """All files, by their path below `root`. It reads those that exist, and keeps what the
+    administrator has added to the settings. Raises ConfigurationError.
+    """
+    _require_only_replica(root, wanted.name)
+    servers = {"RAFTUDP_SERVERS": wanted.servers_text}
+    replica = {**servers, **({"RAFTUDP_HTTP": wanted.metrics} if wanted.metrics else {})}
+    files = {KEY: MachineFile(_key(root, wanted), SECRET_MODE)}
+    settings = {wanted.name: replica}
+    units = ["raftudp@.service"]
+    if has_part(root, "http", is_wanted=wanted.has_gateway):
+        token = wanted.token or _existing(root, TOKEN) or secrets.token_hex(TOKEN_BYTES) + "\n"
+        files[TOKEN] = MachineFile(token, SECRET_MODE)
+        settings["http"] = servers
+        units += ["raftudp-http.service"]
+    if has_part(root, "backup", is_wanted=wanted.has_backups):
+        settings["backup"] = servers
+        units += ["raftudp-backup.service", "raftudp-backup.timer"]
+    for name, values in settings.items():
+        path = f"{SETTINGS}/{name}.env"
+        text = _existing(root, path)
+        if name == wanted.name:
+            text = _with_listening_port(text, wanted.port)
+        files[path] = MachineFile(_with_values(text, values), SECRET_MODE)
+    for unit in units:
+        text = (resources.files("raftudp.systemd") / "units" / unit).read_text("utf-8")
+        text = text.replace(PROGRAMS_IN_UNITS, str(wanted.programs))
+        files[f"{UNITS}/{unit}"] = MachineFile(text)
+    for program in ("raftudp", "raftudp-shell"):
+        if _is_free_for_command(root / COMMANDS / program):
+            files[f"{COMMANDS}/{program}"] = MachineFile(_command(program, wanted), 0o755)
+    return files
+
+
+def has_part(root: Path, name: str, *, is_wanted: bool) -> bool:
+    """A gateway or a timer that was set up before gets the new list of servers too."""
+    return is_wanted or (root / SETTINGS / f"{name}.env").exists()
+
+
+def _require_only_replica(root: Path, name: str) -> None:
+    if name in OTHER_SETTINGS or not re.fullmatch(r"[A-Za-z0-9][\w.-]*", name, re.ASCII):
+        raise ConfigurationError(
+            f"--name {name}: this can't be the name of a service. Use letters, digits and hyphens,"
+            " but not `http` or `backup`"
+        )
+    others = {path.stem for path in (root / SETTINGS).glob("*.env")} - {*OTHER_SETTINGS}
+    if others and name not in others:
+        other = min(others)
+        raise ConfigurationError(
+            f"this machine has the replica {other} already, and each replica needs a machine of its"
+            f" own. Use --name {other}. Or, if that name was a mistake, remove it first:\n"
+            f"systemctl disable --now raftudp@{other} && rm /{SETTINGS}/{other}.env"
+        )
+
+
+def _key(root: Path, wanted: MachineSettings) -> str:
+    present = _existing(root, KEY)
+    if not present and wanted.key is None and not wanted.may_create_key:
+        raise ConfigurationError(
+            f"this machine has no key yet. On the first machine, add --new-key. On all others, add"
+            f" --key-file with a copy of its /{KEY}"
+        )
+    texts = [text for text in (present, wanted.key) if text] or [new_key_text()]
+    # The application key stands for the keys, however the file is written.
+    if len({KeyRing.parse(text).application_text() for text in texts}) > 1:
+        raise ConfigurationError(
+            f"/{KEY} has another key than --key-file. To keep it, leave out --key-file. If it is"
+            " not the key of this cluster, delete it first"
+        )
+    return texts[0]
+
+
+def _existing(root: Path, path: str) -> str:
+    """The text of a file; empty if there is none."""
+    try:
+        return decode((root / path).read_bytes())
+    except FileNotFoundError:
+        return ""
+
+
+def _with_listening_port(text: str, port: int) -> str:
+    """The administrator may have chosen one address to listen on. It stays."""
+    hosts = re.findall(r"^\s*RAFTUDP_LISTEN=[\"']?(.+):\d+", text, re.MULTILINE)
+    return _with_values(text, {"RAFTUDP_LISTEN": f"{hosts[-1] if hosts else '[::]'}:{port}"})
+
+
+def _with_values(text: str, values: Mapping[str, str]) -> str:
+    """A file of settings with these values, and all other lines as they were."""
+    kept = [line for line in text.splitlines() if line.partition("=")[0].strip() not in values]
+    lines = [*(f"{name}={value}" for name, value in values.items()), *kept]
+    return "".join(f"{line}\n" for line in lines)
+
+
+def _is_free_for_command(path: Path) -> bool:
+    """The program itself may be installed there."""
+    return not path.is_symlink() and (
+        not path.exists() or path.read_bytes().startswith(_COMMAND_HEADER.encode())
+    )
+
+
+def _command(program: str, wanted: MachineSettings) -> str:
+    return (
+        f"{_COMMAND_HEADER}"
+        'if [ -z "${RAFTUDP_SERVERS:-}" ]; then\n'
+        f"  export RAFTUDP_SERVERS={shlex.quote(wanted.servers_text)}\n"
+        f'  export RAFTUDP_KEY_FILE="${{RAFTUDP_KEY_FILE:-/{KEY}}}"\n'
+        f'  export RAFTUDP_MARKER="${{RAFTUDP_MARKER:-/{MARKER}}}"\n'
+        "fi\n"
+        f'exec {shlex.quote(str(wanted.programs / program))} "$@"\n'
+    )

@@ -1,0 +1,127 @@
+"""`raftudp setup` writes the files of a machine, here below a temporary directory."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner, Result
+
+from raftudp.cli.setup import setup
+from raftudp.errors import RaftudpError
+from raftudp.runtime.key_creation import new_key_text
+from raftudp.systemd import installation
+from raftudp.systemd.machine_files import KEY, TOKEN, MachineSettings, machine_files
+from raftudp.wire.keys import application_key_text
+
+SERVERS = "ss-0=10.0.0.1:6000,ss-1=10.0.0.2:6001,ss-2=10.0.0.3:6000"
+WANTED = MachineSettings("ss-0", {"ss-0": "h:1"}, Path("/opt/x/bin"), may_create_key=True)
+
+
+def set_up(root: Path, *options: str, name: str = "ss-1", servers: str = SERVERS) -> Result:
+    words = ["--root", str(root), "--name", name, "--servers", servers, *options]
+    return CliRunner().invoke(setup, words, catch_exceptions=False)
+
+
+def contents(root: Path) -> dict[Path, bytes]:
+    return {path: path.read_bytes() for path in root.rglob("*") if path.is_file()}
+
+
+@pytest.mark.parametrize("umask", [0, 0o077])
+def test_only_root_and_the_services_can_read_secrets(tmp_path: Path, umask: int) -> None:
+    """The services can reach them, whatever the umask is."""
+    before = os.umask(umask)
+    try:
+        assert set_up(tmp_path, "--new-key", "--gateway", "--backups").exit_code == 0
+    finally:
+        os.umask(before)
+    settings = tmp_path / "etc" / "raftudp"
+    modes = {path.name: path.stat().st_mode & 0o777 for path in settings.iterdir()}
+    assert modes == dict.fromkeys(["key", "token", "ss-1.env", "http.env", "backup.env"], 0o640)
+    assert settings.stat().st_mode & 0o777 == 0o755
+    assert "RAFTUDP_LISTEN=[::]:6001\n" in (settings / "ss-1.env").read_text()
+
+
+def test_a_second_run_changes_only_what_was_asked(tmp_path: Path) -> None:
+    """Key, token and added settings stay. Gateway and backups get the new servers too."""
+    set_up(tmp_path, "--new-key", "--gateway", "--backups", "--metrics", "[::]:9600")
+    settings = tmp_path / "etc" / "raftudp"
+    added = (settings / "ss-1.env").read_text() + "# mine\nRAFTUDP_LOG_LEVEL=debug\n"
+    (settings / "ss-1.env").write_text(added.replace("[::]:6001", "10.0.0.2:6001"))
+    before = contents(tmp_path)
+    assert set_up(tmp_path, "--new-key", servers=SERVERS.replace(".3:", ".9:")).exit_code == 0
+    for path, text in contents(tmp_path).items():
+        expected = before[path].replace(b"10.0.0.3:", b"10.0.0.9:")
+        assert sorted(text.splitlines()) == sorted(expected.splitlines()), path
+
+
+def test_the_key_is_copied_also_with_other_line_ends(tmp_path: Path) -> None:
+    """The same copy is accepted again."""
+    key = new_key_text()
+    (tmp_path / "copy").write_bytes(key.replace("\n", "\r\n").encode("utf-16"))
+    for _ in range(2):
+        assert set_up(tmp_path, "--key-file", str(tmp_path / "copy")).exit_code == 0
+    assert (tmp_path / KEY).read_text().split() == key.split()
+
+
+@pytest.mark.parametrize(
+    ("name", "key", "error"),
+    [
+        ("ss-1", new_key_text(), "has another key"),
+        ("ss-1", application_key_text(new_key_text()), "the cluster key is needed"),
+        ("ss-1", "", "is empty"),
+        ("ss-2", None, "has the replica ss-1 already"),
+        ("ss-7", None, "ss-7 is not among"),
+    ],
+    ids=["another key", "application key", "no key", "another name", "unknown name"],
+)
+def test_a_mistake_changes_nothing(tmp_path: Path, name: str, key: str | None, error: str) -> None:
+    """The machine was set up before."""
+    set_up(tmp_path, "--new-key")
+    (tmp_path / "copy").write_text(key or "")
+    before = contents(tmp_path)
+    options = [] if key is None else ["--key-file", str(tmp_path / "copy")]
+    result = set_up(tmp_path, *options, name=name)
+    assert (result.exit_code, contents(tmp_path)) == (2, before)
+    assert error in " ".join(result.output.split())
+
+
+def test_no_key_is_created_without_the_option(tmp_path: Path) -> None:
+    """Otherwise each machine would get another one."""
+    assert "--new-key" in set_up(tmp_path).output
+    assert not contents(tmp_path)
+
+
+def test_commands_get_the_settings_of_the_cluster(tmp_path: Path) -> None:
+    """Not if the user names other servers. Another program of that name is never replaced."""
+    commands = tmp_path / "usr" / "local" / "bin"
+    commands.mkdir(parents=True)
+    (commands / "raftudp-shell").write_text("mine")
+    (tmp_path / "raftudp").write_text('#!/bin/sh\necho "$RAFTUDP_SERVERS $RAFTUDP_KEY_FILE $1"')
+    (tmp_path / "raftudp").chmod(0o755)
+    installation.write_files(tmp_path, machine_files(tmp_path, WANTED._replace(programs=tmp_path)))
+    for environment, told in (({}, f"ss-0=h:1 /{KEY} a b"), ({"RAFTUDP_SERVERS": "x"}, "x  a b")):
+        output = subprocess.check_output([commands / "raftudp", "a b"], env=environment, text=True)
+        assert output == told + "\n"
+    assert (commands / "raftudp-shell").read_text() == "mine"
+
+
+def test_services_are_enabled_and_started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A stand-in records the calls of `systemctl`. Its error is shown."""
+    systemctl = tmp_path / "systemctl"
+    systemctl.write_text(f'#!/bin/sh\necho "$*" >> {tmp_path}/calls')
+    systemctl.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    wanted = WANTED._replace(has_backups=True)
+    files = machine_files(tmp_path, wanted)
+    assert TOKEN not in files
+    assert "ExecStart=/opt/x/bin/raftudp serve" in files["etc/systemd/system/raftudp@.service"].text
+    installation.start_services(wanted, files)
+    both = "raftudp@ss-0.service raftudp-backup.timer"
+    calls = ["daemon-reload", f"enable {both}", f"reset-failed {both}", f"restart {both}"]
+    assert (tmp_path / "calls").read_text().splitlines() == calls
+    systemctl.write_text("#!/bin/sh\necho masked >&2; exit 1")
+    with pytest.raises(RaftudpError, match="`systemctl daemon-reload` failed: masked"):
+        installation.start_services(wanted, files)
