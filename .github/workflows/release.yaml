@@ -36,6 +36,7 @@ jobs:
           sed -i "s|localhost:5001|$REGISTRY|; s|tag: latest|tag: \"$version\"|" deploy/chart/values.yaml
           helm package deploy/chart --version "$version" --app-version "$version" --destination kubernetes
           sed -E "s|localhost:5001/([a-z]+):latest|$REGISTRY/\1:$version|" deploy/raftudp.yaml >kubernetes/raftudp.yaml
+          cp deploy/backups.sh deploy/chart/monitoring/* kubernetes/
       - uses: actions/upload-artifact@v4
         with:
           name: release
