@@ -1,6 +1,6 @@
 # Made from deploy/chart by deploy/render.py.
 # Regular backups, on a volume of their own: see "Back up and restore" in deploy/README.md.
-# Needs Kubernetes 1.21 or later. Copy the files to another place: a volume may be lost too.
+# Needs Kubernetes 1.21 or later. deploy/backups.sh lists, fetches and restores them.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -28,6 +28,9 @@ spec:
           labels:
             app: raftudp-backup
             raftudp-client: "true"
+            sidecar.istio.io/inject: "false"
+          annotations:
+            linkerd.io/inject: disabled
         spec:
           automountServiceAccountToken: false
           restartPolicy: Never

@@ -4,7 +4,7 @@
 
 # The replicas' pods, a line each: name, whether it is Ready, since when its container runs.
 pods_seen() {
-  kubectl_here get pods --selector app=rep --output 'jsonpath={range .items[*]}{.metadata.name}{"|"}{.status.conditions[?(@.type=="Ready")].status}{"|"}{.status.containerStatuses[0].state.running.startedAt}{"\n"}{end}' \
+  kubectl_here get pods --selector app=rep --output 'jsonpath={range .items[*]}{.metadata.name}{"|"}{.status.conditions[?(@.type=="Ready")].status}{"|"}{.status.containerStatuses[?(@.name=="servidor")].state.running.startedAt}{"\n"}{end}' \
     | grep -E '^ss-[0-9]+\|' || true
 }
 
@@ -35,6 +35,27 @@ check_upgrade_keeps_data() {
   [[ $running == "$wanted" ]] \
     || die "another image restarts the replicas, and fewer than three without volumes lose their data then; the cluster was not changed. To accept the loss, add --force. To keep the data, scale to three, wait until all are Ready, and deploy without --replicas:
   kubectl scale$in_namespace statefulset ss --replicas=3"
+}
+
+# A member leaves only while it runs. One that never starts again counts as a failure for ever.
+check_all_members_start() {
+  local marker last
+  [[ -z $force && -n $claims && $replicas != 0 && (-z $whose || $scale == 0) ]] || return 0
+  doing='asking for the members'
+  marker=$(kubectl_here get configmap raftudp-marker --ignore-not-found --output 'jsonpath={.data.marker}')
+  # The current members follow the first ones, if they differ.
+  last=$(sed -n 's/.*"name": "ss-\([0-9]*\)".*/\1/p' <<<"${marker#*current_members}" | sort -n | tail -n 1)
+  ((${last:-0} < replicas)) \
+    || die "the cluster on these volumes has members up to ss-$last. With $replicas replicas the last ones would stay members and count as failed; nothing was changed. Deploy with --replicas $((last + 1)), and then again with --replicas $replicas"
+}
+
+# A size such as 1024Mi in bytes: the API server rewrites it as 1Gi.
+bytes_of() { # bytes_of SIZE
+  awk -v size="$1" 'BEGIN {
+    unit = size; sub(/^[0-9.]+/, "", unit)
+    power = unit == "" ? 0 : index("KMGTP", toupper(substr(unit, 1, 1)))
+    printf "%.0f\n", size * (unit ~ /i$/ ? 1024 : 1000) ^ power
+  }'
 }
 
 # Puts the key back if its Secret was deleted or emptied: replicas that run still have it.

@@ -28,7 +28,8 @@ again to apply changes, one replica after the other. Key, marker, scale and data
   --helm-values       only print the values with which Helm can take over the running cluster
   --force             deploy although replicas are not Ready: the last that has the data may be replaced.
                       It then waits for you to recover the others, and 'kubectl describe pod' says how.
-                      Also upgrade one or two replicas without volumes, which lose their data
+                      Also upgrade one or two replicas without volumes, which lose their data,
+                      and start fewer replicas than the cluster on the volumes has members
   --timeout SECONDS   how long to wait for the cluster (default: $timeout)
   --help              this
 
@@ -243,13 +244,14 @@ fi
 replicas=${replicas:-${scale:-3}}
 if [[ -n $volumes && -n $whose$claims ]]; then
   [[ -n $size ]] || die "the replicas that are there have no volumes, and can't be given any: keep the data by 'raftudp backup', remove them with deploy/undeploy.sh --namespace $namespace, deploy with --volumes, and restore"
-  [[ ${storage_class:-$class}/${volume_size:-$size} == "$class/$size" ]] \
-    || die "the volumes that are there have the storage class ${class:-(default)} and the size $size, which can't be changed here: leave these options out"
+  [[ ${storage_class:-$class}/$(bytes_of "${volume_size:-$size}") == "$class/$(bytes_of "$size")" ]] \
+    || die "the volumes that are there have the storage class ${class:-(default)} and the size $size, which can't be changed here: leave these options out, or see 'Enlarge the volumes' in deploy/README.md"
   storage_class=$class volume_size=$size
 elif [[ -n $volumes ]]; then
   check_storage_class "$classes"
 fi
 [[ -n $volumes || -z $claims ]] || die "the volumes of an earlier deployment are there, and replicas without them would take all data for lost: give --volumes, or remove them with deploy/undeploy.sh --namespace $namespace --purge"
+check_all_members_start
 
 [[ -z $build ]] || command -v docker >/dev/null || die 'docker is not installed; --no-build takes images that are published'
 for image in servidor cliente; do
@@ -311,6 +313,11 @@ wait_for 'the replicas' kubectl_here rollout status statefulset/ss "--timeout=${
 wait_for 'the gateway' kubectl_here rollout status deployment/raftudp-http "--timeout=${timeout}s"
 wait_for 'the pod that writes the application key' kubectl_here rollout status deployment/raftudp-secrets "--timeout=${timeout}s"
 wait_for 'the client' wait_for_client
+wait_for 'the disruption budget' kubectl_here wait --for=condition=complete job/raftudp-budget "--timeout=${timeout}s"
+# The last two are of earlier versions. The Role raftudp-operator has these rights now.
+doing='removing the Jobs, whose work is done'
+kubectl_here delete --ignore-not-found job/raftudp-key job/raftudp-founding job/raftudp-budget \
+  rolebinding/raftudp-founding role/raftudp-founding >/dev/null
 
 say 'done; see it with: kubectl get pods'"$in_namespace"
 echo "next: kubectl exec$in_namespace c1 -ti -- raftudp-shell"

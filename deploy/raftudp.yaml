@@ -24,11 +24,6 @@ spec:
         - protocol: UDP
           port: 6000
 ---
-# Access rights at the API server. A replica that is told to stop asks whether its StatefulSet
-# is scaled down or removed, and writes an Event if it has to wait. It watches the StatefulSet all
-# the time, because its rights may be deleted before it is told to stop. Commands that create or
-# recover the cluster change its marker, and ask why a pod does not run. The rights to create a
-# Secret and a ConfigMap can't be limited to one name: see "Access rights" in deploy/README.md.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -47,15 +42,29 @@ metadata:
   name: raftudp-key
 automountServiceAccountToken: false
 ---
+# Access rights at the API server: see "Access rights" in deploy/README.md. Each account has one Role.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: raftudp-replica
 rules:
+  # The leader writes the members into the marker. `init` and `recover` change it too, and work in a
+  # replica's pod, because the shell's pod may be gone.
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [raftudp-marker]
+    verbs: [get, update]
+  # A replica that is told to stop asks whether the StatefulSet is scaled down or removed. It watches
+  # it all the time, because its rights may be deleted before it is told to stop.
   - apiGroups: [apps]
     resources: [statefulsets]
     resourceNames: [ss]
     verbs: [get, watch]
+  # To see whether a replica runs, and why not.
+  - apiGroups: [""]
+    resources: [pods]
+    resourceNames: [ss-0, ss-1, ss-2, ss-3, ss-4, ss-5, ss-6]
+    verbs: [get]
   # To see whether this namespace is being deleted.
   - apiGroups: [""]
     resources: [namespaces]
@@ -69,29 +78,28 @@ kind: Role
 metadata:
   name: raftudp-operator
 rules:
+  # The leader writes the members into the marker. `init` and `recover` change it too, and work in a
+  # replica's pod, because the shell's pod may be gone.
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [raftudp-marker]
     verbs: [get, update]
+  # A replica that is told to stop asks whether the StatefulSet is scaled down or removed. It watches
+  # it all the time, because its rights may be deleted before it is told to stop.
   - apiGroups: [apps]
     resources: [statefulsets]
     resourceNames: [ss]
     verbs: [get]
+  # To see whether a replica runs, and why not.
   - apiGroups: [""]
     resources: [pods]
     resourceNames: [ss-0, ss-1, ss-2, ss-3, ss-4, ss-5, ss-6]
     verbs: [get]
----
-# Only for the Job raftudp-founding and the shell. To delete a pod that does not run is necessary
-# when a wrong image or setting is corrected: Kubernetes waits for such a pod.
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-metadata:
-  name: raftudp-founding
-rules:
+  # For the marker. A right to create can't be limited to one name.
   - apiGroups: [""]
     resources: [configmaps]
     verbs: [create]
+  # After a wrong image or setting is corrected, Kubernetes waits for the old pods that do not run.
   - apiGroups: [""]
     resources: [pods]
     resourceNames: [ss-0, ss-1, ss-2, ss-3, ss-4, ss-5, ss-6]
@@ -102,6 +110,11 @@ kind: Role
 metadata:
   name: raftudp-key
 rules:
+  # To see whether a replica runs, and why not.
+  - apiGroups: [""]
+    resources: [pods]
+    resourceNames: [ss-0, ss-1, ss-2, ss-3, ss-4, ss-5, ss-6]
+    verbs: [get]
   - apiGroups: [""]
     resources: [secrets]
     resourceNames:
@@ -112,11 +125,6 @@ rules:
   - apiGroups: [""]
     resources: [secrets]
     verbs: [create]
-  # To see whether replicas still run with a key that was deleted.
-  - apiGroups: [""]
-    resources: [pods]
-    resourceNames: [ss-0, ss-1, ss-2, ss-3, ss-4, ss-5, ss-6]
-    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -138,21 +146,6 @@ roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: raftudp-operator
-subjects:
-  - kind: ServiceAccount
-    name: raftudp-operator
-  # So that `kubectl exec ss-0 -- raftudp recover` works: the client's pod may be gone.
-  - kind: ServiceAccount
-    name: raftudp-replica
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-metadata:
-  name: raftudp-founding
-roleRef:
-  apiGroup: rbac.authorization.k8s.io
-  kind: Role
-  name: raftudp-founding
 subjects:
   - kind: ServiceAccount
     name: raftudp-operator
@@ -219,6 +212,9 @@ spec:
     metadata:
       labels:
         app: raftudp-budget
+        sidecar.istio.io/inject: "false"
+      annotations:
+        linkerd.io/inject: disabled
     spec:
       serviceAccountName: raftudp-budget
       automountServiceAccountToken: true
@@ -298,7 +294,7 @@ spec:
         raftudp-client: "true"
     spec:
       automountServiceAccountToken: false
-      # So the gateway is not process 1: for that, the kernel ignores SIGTERM until there is a handler.
+      # So the server is not process 1: for that, the kernel ignores SIGTERM until there is a handler.
       shareProcessNamespace: true
       securityContext:
         fsGroup: 10001
@@ -692,6 +688,9 @@ spec:
     metadata:
       labels:
         app: raftudp-key
+        sidecar.istio.io/inject: "false"
+      annotations:
+        linkerd.io/inject: disabled
     spec:
       serviceAccountName: raftudp-key
       automountServiceAccountToken: true
@@ -747,6 +746,9 @@ spec:
       labels:
         app: raftudp-founding
         raftudp-client: "true"
+        sidecar.istio.io/inject: "false"
+      annotations:
+        linkerd.io/inject: disabled
     spec:
       serviceAccountName: raftudp-operator
       automountServiceAccountToken: true

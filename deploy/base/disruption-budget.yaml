@@ -49,6 +49,9 @@ spec:
     metadata:
       labels:
         app: raftudp-budget
+        sidecar.istio.io/inject: "false"
+      annotations:
+        linkerd.io/inject: disabled
     spec:
       serviceAccountName: raftudp-budget
       automountServiceAccountToken: true

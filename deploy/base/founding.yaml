@@ -15,6 +15,9 @@ spec:
     metadata:
       labels:
         app: raftudp-key
+        sidecar.istio.io/inject: "false"
+      annotations:
+        linkerd.io/inject: disabled
     spec:
       serviceAccountName: raftudp-key
       automountServiceAccountToken: true
@@ -70,6 +73,9 @@ spec:
       labels:
         app: raftudp-founding
         raftudp-client: "true"
+        sidecar.istio.io/inject: "false"
+      annotations:
+        linkerd.io/inject: disabled
     spec:
       serviceAccountName: raftudp-operator
       automountServiceAccountToken: true

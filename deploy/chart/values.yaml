@@ -11,11 +11,23 @@ image:
 # For example [{name: my-registry}].
 imagePullSecrets: []
 
+# Values that a parent chart gives to all its dependencies.
+global:
+  # Replaces the registry in image.repository.
+  imageRegistry: ""
+  # Added to imagePullSecrets. For example [my-registry].
+  imagePullSecrets: []
+
 # The beginning of all names. Default: RELEASE-raftudp, or RELEASE if that contains "raftudp".
+# If a parent chart has this chart twice, set it for one of the aliases or for both.
 fullnameOverride: ""
 
+# For all objects. The labels are also for all pods, so a change of them restarts the replicas.
+commonLabels: {}
+commonAnnotations: {}
+
 # A volume for each replica. Without volumes, the data is lost if a majority of the pods is killed
-# at the same time. These values can't be changed after the installation.
+# at the same time. Only the size can be changed later: `helm upgrade` then shows the steps.
 persistence:
   enabled: false
   # Default: the cluster's default class.
@@ -49,6 +61,17 @@ podLabels: {}
 podAnnotations: {}
 affinity: {}
 topologySpreadConstraints: []
+# As in `volumes` and `volumeMounts` of a pod.
+extraVolumes: []
+extraVolumeMounts: []
+
+# The replicas' service account. The chart gives it the rights that they need.
+serviceAccount:
+  # false: it exists already.
+  create: true
+  # Default: NAME-replica.
+  name: ""
+  annotations: {}
 
 # For all pods.
 nodeSelector: {}
@@ -71,9 +94,22 @@ gateway:
   # A Secret of the type kubernetes.io/tls. With it, the gateway serves HTTPS.
   tlsSecret: ""
   extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  podLabels: {}
+  podAnnotations: {}
+  # An account that exists. The gateway needs no rights, and gets no token.
+  serviceAccountName: ""
   service:
     type: ClusterIP
     port: 8080
+    annotations: {}
+  ingress:
+    enabled: false
+    host: ""
+    className: ""
+    # A Secret of the type kubernetes.io/tls for this host. Without it, tokens travel unencrypted.
+    tlsSecret: ""
     annotations: {}
   resources:
     requests:
@@ -88,8 +124,11 @@ applicationKey:
   namespaces: []
 
 # A pod for the administrator's shell. All commands also work in the replicas' pods.
+# It also keeps the application key and the token current. Without it, the Deployment NAME-secrets does.
 shell:
   enabled: true
+  podLabels: {}
+  podAnnotations: {}
   resources:
     requests:
       cpu: 10m
@@ -97,8 +136,12 @@ shell:
     limits:
       memory: 512Mi
 
-# The Jobs that create the key and the cluster, and the Deployment NAME-secrets.
+# The Jobs that create the key and the cluster, and the container that keeps the Secrets current.
 setup:
+  # The pods of all Jobs refuse the sidecars of Istio and Linkerd. For another mesh, add its label
+  # or annotation here and in `backup`.
+  podLabels: {}
+  podAnnotations: {}
   # The right to create Secrets, which Kubernetes can't limit to some names. Without it, create
   # the Secrets yourself. They may be empty.
   createSecrets: true
@@ -114,6 +157,9 @@ backup:
   enabled: false
   schedule: 15 2 * * *
   keep: 14
+  podLabels: {}
+  podAnnotations: {}
+  serviceAccountName: ""
   storageClass: ""
   size: 5Gi
   resources:
@@ -130,6 +176,23 @@ serviceMonitor:
   # Many installations only take a ServiceMonitor with a label such as `release: prometheus`.
   labels: {}
 
+# The alerts of monitoring/alerts.yaml for this cluster. Needs serviceMonitor.
+prometheusRule:
+  enabled: false
+  # As for serviceMonitor.
+  labels: {}
+  # Alerts to leave out, for example [RaftudpSlowDisk].
+  disabled: []
+  # RaftudpBackupTooOld fires if there was no backup for this long. Only with backup.enabled.
+  backupAgeHours: 26
+
+# monitoring/dashboard.json in a ConfigMap. One release is enough: the dashboard shows all clusters.
+grafanaDashboard:
+  enabled: false
+  # The label by which Grafana's sidecar finds it.
+  labels:
+    grafana_dashboard: "1"
+
 # Only members, and pods with the label `raftudp-client: "true"`, reach the replicas.
 networkPolicy:
   enabled: true
@@ -142,8 +205,9 @@ networkPolicy:
   # Further rules, as in `spec.ingress` of a NetworkPolicy.
   extraIngress: []
 
-# Upgrade although that can lose data: there are no volumes, and replicas are not Ready or none would run.
-# It also allows an existingSecret with another key.
+# Upgrade although that can lose data: there are no volumes, and replicas are not Ready, fewer than three
+# would restart, or none would run. It also allows an existingSecret with another key, and fewer pods
+# than the cluster on the volumes has members.
 force: false
 
 # Use the names of deployCluster.sh: ss, ss-service, c1, raftudp-... and the label app=rep.

@@ -34,6 +34,9 @@ EVERYTHING = (
     "machine.class=bank:Bank,machine.configMap=bank,podLabels.a=b,podAnnotations.c=d",
     "nodeSelector.disk=ssd,tolerations[0].operator=Exists,priorityClassName=high",
     "imagePullSecrets[0].name=registry,image.pullPolicy=Always,image.tag=20250101",
+    "gateway.ingress.enabled=true,gateway.ingress.host=a.example,gateway.ingress.tlsSecret=host",
+    "prometheusRule.enabled=true,grafanaDashboard.enabled=true",
+    "commonLabels.team=shop,commonLabels.year=2026,commonAnnotations.owner=me",
 )
 
 
@@ -70,7 +73,7 @@ def test_the_chart_is_valid() -> None:
     done = run("helm", "lint", "--strict", str(CHART))
     assert done.returncode == 0, done.stdout
     for one in templated(*EVERYTHING):
-        if one["kind"] != "ServiceMonitor":
+        if one["apiVersion"] != "monitoring.coreos.com/v1":
             kubernetes_validate.validate(one, "1.37", strict=True)
 
 
@@ -81,14 +84,14 @@ def test_releases_share_no_name_and_no_label() -> None:
         assert not by_name(first).keys() & by_name(other).keys()
         ours, theirs = ({its["app"] for its in pod_labels(x).values()} for x in (first, other))
         assert not ours & theirs
-    text = json.dumps(first).replace('"raftudp-client"', "")
+    text = json.dumps(first).replace('"raftudp-client"', "").replace('chart": "raftudp-', "")
     assert not [name for name in ('"raftudp-', '"ss"', "ss-0", '"rep"') if name in text]
 
 
 def test_all_pods_use_the_private_registry() -> None:
     """Also those of Jobs. One image is enough."""
     pods = pod_specs(templated(*EVERYTHING, "image.repository=private/store"))
-    assert len(pods) == 6
+    assert len(pods) == 5
     for pod in pods.values():
         assert pod["imagePullSecrets"] == [{"name": "registry"}]
         assert pod["containers"][0]["image"] == "private/store:20250101"
@@ -107,15 +110,17 @@ def test_existing_secrets_are_only_read() -> None:
     found = templated("existingSecret=ours,gateway.existingSecret=token,setup.createSecrets=false")
     volumes = [volume for pod in pod_specs(found).values() for volume in pod.get("volumes", ())]
     assert {one["secret"]["secretName"] for one in volumes if "secret" in one} == {"ours", "token"}
-    rules = find(found, "Role", "a-raftudp-key")["rules"]
-    assert [rule["verbs"] for rule in rules if "ours" in rule["resourceNames"]] == [["get"]]
+    rules = find(found, "Role", "a-raftudp-operator")["rules"]
+    assert [rule["verbs"] for rule in rules if "ours" in rule.get("resourceNames", ())] == [["get"]]
     assert "keygen" not in json.dumps(found)
 
 
 def test_parts_can_be_left_out() -> None:
     """The shell, the gateway and the NetworkPolicy."""
     small = templated("shell.enabled=false,gateway.enabled=false,networkPolicy.enabled=false")
-    assert by_name(templated()).keys() - by_name(small).keys() == {
+    left_out = by_name(templated()).keys() - by_name(small).keys()
+    assert ("Deployment", "a-raftudp-secrets") in by_name(small)
+    assert {name for name in left_out if name[0] != "Job"} == {
         ("Deployment", "a-raftudp-shell"),
         ("Deployment", "a-raftudp-http"),
         ("Service", "a-raftudp-http"),
@@ -151,6 +156,9 @@ def test_prometheus_reaches_replicas_and_gateways() -> None:
         ("persistence.enable=true", "enable"),
         ("persistence.storageClass=fast", "--set persistence.enabled=true"),
         ("machine.configMap=bank", "--set machine.class=MODULE:CLASS"),
+        ("gateway.ingress.enabled=true", "gateway.ingress.host=HOST"),
+        ("serviceAccount.create=false", "serviceAccount.name=NAME"),
+        ("prometheusRule.enabled=true", "--set serviceMonitor.enabled=true"),
         ("fullnameOverride=a.b", "lower-case letters"),
         ("fullnameOverride=" + "a" * 46, "up to 45"),
     ],
@@ -183,3 +191,99 @@ def test_backups_are_kept_when_they_are_switched_off() -> None:
         "helm.sh/resource-policy": "keep",
         "argocd.argoproj.io/sync-options": "Prune=false",
     }
+
+
+def pod_templates(among: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Of all objects that create pods, also of the CronJob."""
+    specifications = [one.get("spec", {}) for one in among]
+    specifications = [each.get("jobTemplate", {}).get("spec", each) for each in specifications]
+    return [each["template"] for each in specifications if "template" in each]
+
+
+def test_an_installation_is_small_and_no_pod_with_a_port_reads_secrets() -> None:
+    """The shell's pod keeps the Secrets current."""
+    found = templated()
+    assert len(found) == 16
+    roles = [one for one in found if one["kind"] == "Role"]
+    readers = {one["metadata"]["name"] for one in roles if '"secrets"' in json.dumps(one["rules"])}
+    assert readers == {"a-raftudp-operator"}
+    pods = pod_specs(found)
+    assert [each["name"] for each in pods["a-raftudp-shell"]["containers"]][-1] == "secrets"
+    for pod in pods.values():
+        has_port = any("ports" in container for container in pod["containers"])
+        assert not has_port or pod.get("serviceAccountName") not in readers
+
+
+def test_all_objects_and_pods_have_the_usual_and_the_common_labels() -> None:
+    """The selectors stay as they were released, because Kubernetes can't change them."""
+    found = templated(*EVERYTHING)
+    wanted = {"app.kubernetes.io/name": "raftudp", "app.kubernetes.io/instance": "a"}
+    for one in (*found, *pod_templates(found)):
+        assert one["metadata"]["labels"].items() >= {**wanted, "year": "2026"}.items()
+    for one in found:
+        assert one["metadata"]["annotations"]["owner"] == "me"
+        if one["kind"] in {"StatefulSet", "Deployment"}:
+            assert one["spec"]["selector"] == {"matchLabels": {"app": one["metadata"]["name"]}}
+
+
+def test_jobs_refuse_sidecars_and_get_their_values() -> None:
+    """A Job never ends beside a sidecar."""
+    values = "setup.podAnnotations.mesh=false,backup.podAnnotations.mesh=false"
+    pods = pod_templates(templated("backup.enabled=true", values))
+    jobs = [pod["metadata"] for pod in pods if "restartPolicy" in pod["spec"]]
+    assert len(jobs) == 3
+    for job in jobs:
+        assert job["labels"]["sidecar.istio.io/inject"] == "false"
+        assert job["annotations"] == {"linkerd.io/inject": "disabled", "mesh": "false"}
+
+
+@pytest.mark.parametrize(
+    "repository", ["localhost:5001/me/store", "a.example/me/store", "me/store"]
+)
+def test_global_values_reach_all_pods(repository: str) -> None:
+    """The registry replaces that of the image, and the Secrets are added."""
+    values = "global.imageRegistry=mirror.example,global.imagePullSecrets={mirror}"
+    for pod in pod_templates(templated(*EVERYTHING, values, f"image.repository={repository}")):
+        assert pod["spec"]["imagePullSecrets"] == [{"name": "registry"}, {"name": "mirror"}]
+        images = {container["image"] for container in pod["spec"]["containers"]}
+        assert images == {"mirror.example/me/store:20250101"}
+
+
+def test_an_own_account_and_own_volumes_are_used() -> None:
+    """The account gets the rights of the replicas, and is not created."""
+    found = templated(
+        "serviceAccount.create=false,serviceAccount.name=mine,gateway.serviceAccountName=web",
+        "extraVolumes[0].name=extra,extraVolumeMounts[0].name=extra",
+        "gateway.extraVolumes[0].name=extra,gateway.extraVolumeMounts[0].name=extra",
+    )
+    assert ("ServiceAccount", "mine") not in by_name(found)
+    assert find(found, "RoleBinding", "a-raftudp-replica")["subjects"][0]["name"] == "mine"
+    for name, account in (("a-raftudp", "mine"), ("a-raftudp-http", "web")):
+        pod = pod_specs(found)[name]
+        assert pod["serviceAccountName"] == account
+        assert pod["volumes"][-1] == pod["containers"][0]["volumeMounts"][-1] == {"name": "extra"}
+
+
+def parent_chart(directory: Path, chart: Path = CHART) -> Path:
+    """A chart that has this one twice, as `orders` and `users`."""
+    shutil.copytree(chart, directory / "charts" / "raftudp")
+    both = [{"name": "raftudp", "version": "*", "alias": name} for name in ("orders", "users")]
+    content = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": both}
+    (directory / "Chart.yaml").write_text(json.dumps(content))
+    return directory
+
+
+def test_two_aliases_never_share_a_cluster(tmp_path: Path) -> None:
+    """The error has the value that gives each its own."""
+    done = run("helm", "template", "a", str(parent_chart(tmp_path)))
+    assert "would be one cluster" in done.stderr
+    found = templated(done.stderr.partition("--set ")[2].split()[0], chart=tmp_path)
+    assert len(by_name(found)) == len(found) == 2 * len(templated())
+
+
+def test_the_values_of_the_released_chart_are_enough(tmp_path: Path) -> None:
+    """`helm upgrade --reuse-values` has no defaults for values that were added later."""
+    shutil.copytree(CHART, tmp_path, dirs_exist_ok=True)
+    shutil.copy(Path(__file__).with_name("values-0.4.0.yaml"), tmp_path / "values.yaml")
+    values = "backup.enabled=true,serviceMonitor.enabled=true,prometheusRule.enabled=true"
+    assert templated(values, chart=tmp_path) == templated(values)

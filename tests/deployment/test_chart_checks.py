@@ -13,13 +13,13 @@ from typing import Any
 import pytest
 
 from tests.deployment.manifests import run
-from tests.deployment.test_chart import CHART, by_name, templated
+from tests.deployment.test_chart import CHART, by_name, parent_chart, templated
 
 pytestmark = pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not installed")
 KINDS = ("StatefulSet", "PersistentVolumeClaim", "ConfigMap", "Secret", "Pod")
 
 
-def refusal(values: str, *present: dict[str, Any]) -> str:
+def refusal(values: str, *present: dict[str, Any], as_aliases: bool = False) -> str:
     """The error for the release `raftudp` in a namespace with these objects, or ""."""
     resources = [{"name": f"{kind.lower()}s", "kind": kind, "namespaced": True} for kind in KINDS]
     answers: dict[str, Any] = {"v1": {"resources": resources}, "api": {"versions": ["v1"]}}
@@ -37,12 +37,15 @@ def refusal(values: str, *present: dict[str, Any]) -> str:
             self.end_headers()
             self.wfile.write(json.dumps({"apiVersion": "v1", **(answer or {})}).encode())
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server, TemporaryDirectory() as chart:
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server, TemporaryDirectory() as work:
+        chart = f"{work}/chart"
         # Only the checks: for objects, Helm would need the whole API.
         shutil.copytree(CHART, chart, dirs_exist_ok=True)
         for template in Path(chart).glob("templates/*.yaml"):
             if template.name != "checks.yaml":
                 template.unlink()
+        if as_aliases:
+            chart = str(parent_chart(Path(work, "parent"), Path(chart)))
         threading.Thread(target=server.serve_forever, daemon=True).start()
         done = run(
             *("helm", "template", "raftudp", chart, f"--set={values}", "--dry-run=server"),
@@ -82,3 +85,76 @@ def test_kept_volumes_keep_their_marker(name: str, script_names: str) -> None:
     assert f"raft-{name}-0" in refusal(f"scriptNames={script_names}", claim)
     assert not refusal(f"persistence.enabled=true,scriptNames={name == 'ss'}", claim)
     assert not refusal("fullnameOverride=other", claim)
+
+
+def running(values: str, ready: int = 3) -> dict[str, Any]:
+    """The StatefulSet of the release with these values."""
+    (found,) = (one for one in templated(values, release="raftudp") if one["kind"] == "StatefulSet")
+    return found | {"status": {"readyReplicas": ready}}
+
+
+def marker(first: int, current: int = 0) -> dict[str, Any]:
+    """A marker with so many first and current members."""
+    counts = {"members": first, "current_members": current}
+    content = {k: [{"name": f"raftudp-{n}"} for n in range(v)] for k, v in counts.items() if v}
+    data = {"marker": json.dumps(content)}
+    return {"kind": "ConfigMap", "metadata": {"name": "raftudp-marker"}, "data": data}
+
+
+CLAIM = {
+    "kind": "PersistentVolumeClaim",
+    "metadata": {"name": "raft-raftudp-0"},
+    "spec": {},
+    "status": {"phase": "Bound"},
+}
+
+
+@pytest.mark.parametrize("count", [1, 2])
+def test_few_replicas_without_volumes_are_not_restarted(count: int) -> None:
+    """Upgrades that restart none, or that scale to three, are allowed."""
+    few = f"replicaCount={count}"
+    present = (running(few, count), marker(count))
+    for change in ("image.tag=2", "resources.limits.memory=2Gi"):
+        assert "--set replicaCount=3" in refusal(f"{few},{change}", *present)
+    for change in (
+        "gateway.replicaCount=2",
+        "image.tag=2,force=true",
+        "image.tag=2,replicaCount=3",
+    ):
+        assert not refusal(f"{few},{change}", *present)
+    del present[0]["metadata"]["annotations"]  # the released chart wrote none
+    assert "--set replicaCount=3" in refusal(few, *present)
+
+
+def test_a_cluster_on_volumes_starts_with_all_its_members() -> None:
+    """After a removal, and after a scale to 0. Members that have left need no pod."""
+    values = "persistence.enabled=true"
+    paused = running(f"{values},replicaCount=0", 0)
+    assert "--set replicaCount=5" in refusal(values, CLAIM, marker(5))
+    assert "--set replicaCount=5" in refusal(values, CLAIM, marker(3, 5), paused)
+    assert not refusal(f"{values},replicaCount=5", CLAIM, marker(3, 5), paused)
+    assert not refusal(values, CLAIM, marker(5, 3), paused)
+    assert not refusal(values, CLAIM, marker(5), running(f"{values},replicaCount=5", 5))
+
+
+def test_sizes_of_volumes_are_compared_as_numbers() -> None:
+    """The API server writes 1024Mi as 1Gi. For a larger size, the error has the steps."""
+    values = "persistence.enabled=true,persistence.size="
+    present = (running(values + "1Gi"), CLAIM)
+    assert not refusal(values + "1024Mi", *present)
+    assert "--cascade=orphan" in refusal(values + "1.5Gi", *present)
+    assert "can't be changed" in refusal(values + "1G", *present)
+    assert "is not a size" in refusal(values + "1GB", *present)
+
+
+def test_two_aliases_can_be_upgraded(tmp_path: Path) -> None:
+    """Each alias knows its own StatefulSet, and refuses another name for it."""
+    values = "orders.fullnameOverride=orders,users.fullnameOverride=users"
+    found = templated(values, release="raftudp", chart=parent_chart(tmp_path))
+    both = [one for one in found if one["kind"] == "StatefulSet"]
+    assert not refusal(values, *both, as_aliases=True)
+    assert not refusal(values, both[0], as_aliases=True)
+    assert "users would be replaced" in refusal(values + "2", *both, as_aliases=True)
+    for one in both:
+        del one["metadata"]["annotations"]  # the released chart wrote none
+    assert not refusal(values, *both, as_aliases=True)

@@ -102,26 +102,33 @@ def test_roles_name_the_one_object_that_they_are_for(base: list[dict[str, Any]])
         name: [(rule["resources"], rule.get("resourceNames"), rule["verbs"]) for rule in rules]
         for name, rules in roles.items()
     }
+    marker, reads_pods = (
+        (["configmaps"], ["raftudp-marker"], ["get", "update"]),
+        (["pods"], pods, ["get"]),
+    )
     assert granted == {
         "raftudp-replica": [
+            marker,
             (["statefulsets"], ["ss"], ["get", "watch"]),
+            reads_pods,
             (["namespaces"], None, ["get"]),
             (["events"], None, ["create"]),
         ],
         "raftudp-operator": [
-            (["configmaps"], ["raftudp-marker"], ["get", "update"]),
+            marker,
             (["statefulsets"], ["ss"], ["get"]),
-            (["pods"], pods, ["get"]),
+            reads_pods,
+            (["configmaps"], None, ["create"]),
+            (["pods"], pods, ["delete"]),
         ],
-        "raftudp-founding": [(["configmaps"], None, ["create"]), (["pods"], pods, ["delete"])],
         "raftudp-key": [
+            reads_pods,
             (
                 ["secrets"],
                 ["raftudp-key", "raftudp-application-key", "raftudp-admin-token"],
                 ["get", "update"],
             ),
             (["secrets"], None, ["create"]),
-            (["pods"], pods, ["get"]),
         ],
         "raftudp-budget": [
             (["statefulsets"], ["ss"], ["get"]),
@@ -264,9 +271,11 @@ def test_commands_work_in_a_replicas_pod(base: list[dict[str, Any]]) -> None:
     for name in ("RAFTUDP_SERVERS", "RAFTUDP_KEY_FILE", "RAFTUDP_MARKER"):
         assert environment_of(replica)[name] == environment_of(client)[name]
     assert replica["containers"][0]["args"] == ["serve", "--marker", "/etc/raftudp/marker/marker"]
-    subjects = find(base, "RoleBinding", "raftudp-operator")["subjects"]
-    accounts = {subject["name"] for subject in subjects}
-    assert accounts == {pod["serviceAccountName"] for pod in (replica, client)}
+    for account in (pod["serviceAccountName"] for pod in (replica, client)):
+        binding = find(base, "RoleBinding", account)
+        assert binding["subjects"] == [{"kind": "ServiceAccount", "name": account}]
+        rules = find(base, "Role", binding["roleRef"]["name"])["rules"]
+        assert rules[0]["resourceNames"] == ["raftudp-marker"] and "update" in rules[0]["verbs"]
 
 
 def test_either_ip_family_is_served(base: list[dict[str, Any]]) -> None:

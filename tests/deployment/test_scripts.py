@@ -550,3 +550,45 @@ def test_what_helm_has_kept_is_not_changed(cluster: StandIns, script: str) -> No
     assert done.returncode == 1
     assert "volumes of the Helm release raftudp" in done.stderr
     assert not any("apply" in call or "delete" in call for call in cluster.calls)
+
+
+def test_a_cluster_on_volumes_starts_with_all_its_members(cluster: StandIns) -> None:
+    """It was scaled to 0. The size of its volumes may be written in another unit."""
+    here = "kubectl --namespace default get"
+    cluster.answer(f"{here} statefulset ss", "ss/raftudp-replica|0||standard|1Gi")
+    cluster.answer(
+        f"{here} persistentvolumeclaims --selector app=rep", "raft-ss-0|Bound|standard|1Gi"
+    )
+    marker = (
+        '"members": [\n"name": "ss-6",\n],\n"current_members": [\n"name": "ss-4",\n"name": "ss-0",'
+    )
+    cluster.answer(f"{here} configmap raftudp-marker", marker)
+    options = ("deployCluster.sh", "--no-build", "--volumes", "--volume-size", "1024Mi")
+    assert "Deploy with --replicas 5" in cluster.run(*options, "--replicas", "3").stderr
+    assert not cluster.called("kubectl apply")
+    done = cluster.run(*options, "--replicas", "5")
+    assert done.returncode == 0, done.stderr
+    assert "job/raftudp-founding" in cluster.calls[-1] and " delete " in cluster.calls[-1]
+
+
+@pytest.mark.parametrize(
+    ("cronjobs", "words", "error"),
+    [
+        ("", ["list"], "no cluster in the namespace default takes nightly backups"),
+        ("a-backup\nb-backup\n", ["list"], "choose a cluster with --name: a b"),
+        ("a-backup\n", ["fetch", "../key"], "is no name of a backup"),
+        ("a-backup\n", ["restore", "monday"], "The volume has:\nraftudp-1"),
+        ("a-backup\n", ["fetch", "latest", __file__], "exists already"),
+    ],
+)
+def test_backups_are_not_guessed(
+    cluster: StandIns, cronjobs: str, words: list[str], error: str
+) -> None:
+    """A pod that was started is removed again."""
+    here = "kubectl --namespace default"
+    cluster.answer(f"{here} get cronjobs", cronjobs)
+    cluster.answer(f"{here} get pods", "pod/files\n")
+    cluster.answer(f"{here} exec pod/files --container backup -- ls", "raftudp-1\n")
+    done = cluster.run("backups.sh", *words)
+    assert done.returncode != 0 and error in done.stderr
+    assert cluster.called(f"{here} create") == cluster.called(f"{here} delete job")

@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
+import json
+import re
+import shutil
+import socket
+import subprocess
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -12,7 +18,14 @@ from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.backup import back_up
 from raftudp.administration.backup_places import InMemory
 from raftudp.errors import BackupError
-from tests.integration.replicas import STABLE_LEADER, TIMEOUT_S, RealCluster, wait_until
+from tests.integration.replicas import (
+    ROOT,
+    STABLE_LEADER,
+    TIMEOUT_S,
+    RealCluster,
+    free_ports,
+    wait_until,
+)
 
 LAST_BACKUP = "raftudp_last_backup_timestamp_seconds"
 
@@ -70,3 +83,50 @@ def test_the_leader_reports_a_dead_member(cluster: RealCluster) -> None:
     seen = metrics(cluster, leader)
     assert seen[f'raftudp_peer_last_contact_seconds{{peer="{dead}"}}'] >= 2
     assert seen[f'raftudp_peer_lag_entries{{peer="{dead}"}}'] >= 1
+
+
+@contextmanager
+def prometheus(cluster: RealCluster, rules: str) -> Iterator[Callable[[], dict[str, str]]]:
+    """A Prometheus for this cluster. Gives a function for the summaries of the alerts that fire."""
+    (port,) = free_ports(1, socket.SOCK_STREAM)
+    targets = [f"127.0.0.1:{each}" for each in cluster.http.values()]
+    settings = {
+        "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+        "rule_files": ["alerts.yaml"],
+        "scrape_configs": [{"job_name": "store", "static_configs": [{"targets": targets}]}],
+    }
+    (cluster.directory / "alerts.yaml").write_text(rules)
+    (cluster.directory / "prometheus.yaml").write_text(json.dumps(settings))
+
+    def firing() -> dict[str, str]:
+        url, alerts = f"http://127.0.0.1:{port}/api/v1/alerts", []
+        with suppress(OSError), urllib.request.urlopen(url, timeout=TIMEOUT_S) as page:
+            alerts = [one for one in json.load(page)["data"]["alerts"] if one["state"] == "firing"]
+        return {one["labels"]["alertname"]: one["annotations"]["summary"] for one in alerts}
+
+    words = ["prometheus", "--config.file=prometheus.yaml", "--storage.tsdb.path=prometheus"]
+    words += [f"--web.listen-address=127.0.0.1:{port}", "--log.level=error"]
+    with subprocess.Popen(words, cwd=cluster.directory) as process:
+        try:
+            yield firing
+        finally:
+            process.kill()
+
+
+@pytest.mark.skipif(shutil.which("prometheus") is None, reason="prometheus is not installed")
+def test_an_alert_names_a_dead_replica(tmp_path: Path) -> None:
+    """In a real Prometheus, with the alerts of the chart. Here they do not wait for minutes."""
+    rules = re.sub(r" *for: .*\n", "", (ROOT / "deploy/chart/monitoring/alerts.yaml").read_text())
+    with (
+        RealCluster(tmp_path, 3, options=STABLE_LEADER) as three,
+        prometheus(three, rules) as firing,
+    ):
+        with three.client() as client:
+            dead = min({*three.names} - {three.leader(client)})
+        three.kill(dead)
+        expected = {
+            "RaftudpMemberDown": f"{dead} of store does not answer the leader.",
+            "RaftudpNoFailureTolerated": "The next failure stops store.",
+        }
+        wait_until(lambda: "RaftudpNoFailureTolerated" in firing())
+        wait_until(lambda: firing() == expected)

@@ -14,7 +14,10 @@ import pytest
 from tests.kubernetes.cluster import REGISTRY, ROOT, TAG, TIMEOUT_S, Cluster, run
 
 BURIAL_INTERVAL_S = 1.0
-LONGEST_FIRST = ("mistakes", "helm_changes", "volumes", "helm", "changes", "losses", "clients")
+LONGEST_FIRST = (
+    *("mistakes", "helm_changes", "volumes", "helm", "operations"),
+    *("changes", "losses", "clients"),
+)
 """These files run first, so that all workers end at about the same time."""
 
 

@@ -2,7 +2,14 @@
 {{- define "raftudp.pod" -}}
 securityContext:
   {{- toYaml .Values.podSecurityContext | nindent 2 }}
-{{- range $field := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
+{{- $secrets := .Values.imagePullSecrets | default list }}
+{{- range (.Values.global).imagePullSecrets }}
+{{- $secrets = append $secrets (kindIs "string" . | ternary (dict "name" .) .) }}
+{{- end }}
+{{- with uniq $secrets }}
+{{ toYaml (dict "imagePullSecrets" .) }}
+{{- end }}
+{{- range $field := list "nodeSelector" "tolerations" "priorityClassName" }}
 {{- with get $.Values $field }}
 {{ toYaml (dict $field .) }}
 {{- end }}
@@ -10,10 +17,15 @@ securityContext:
 {{- end }}
 
 {{- define "raftudp.image" -}}
+{{- $repository := .Values.image.repository -}}
+{{- with (.Values.global).imageRegistry -}}
+{{- /* As for Docker, the first part is a registry if it has a dot or a port, or is localhost. */ -}}
+{{- $repository = print (trimSuffix "/" .) "/" (regexReplaceAll "^([^/]*[.:][^/]*|localhost)/" $repository "") -}}
+{{- end -}}
 {{- with .Values.image -}}
 {{- /* Helm reads a number in a file as a float, and would print 20250101 with an exponent. */ -}}
 {{- $tag := kindIs "float64" .tag | ternary (int64 .tag) .tag -}}
-image: {{ .repository }}{{ if .digest }}@{{ .digest }}{{ else if $tag }}:{{ $tag }}{{ end }}
+image: {{ $repository }}{{ if .digest }}@{{ .digest }}{{ else if $tag }}:{{ $tag }}{{ end }}
 {{- with .pullPolicy }}
 imagePullPolicy: {{ . }}
 {{- end }}
@@ -107,10 +119,10 @@ pod or the replicas change.
 {{- $root := first . }}
 {{- $name := index . 1 }}
 {{- $pod := include (last .) $root }}
-{{- $suffix := print $pod (include (print $root.Template.BasePath "/statefulset.yaml") $root) $root.Release.Revision | sha256sum | trunc 6 | print "-" -}}
+{{- $suffix := print $pod (include "raftudp.replicaPod" $root) $root.Values.replicaCount $root.Release.Revision | sha256sum | trunc 6 | print "-" -}}
 apiVersion: batch/v1
 kind: Job
-{{ include "raftudp.metadata" (list $root (print $name ($root.Values.plainManifests | ternary "" $suffix)) $name) }}
+{{ include "raftudp.metadata" (list $root (print $name ($root.Values.plainManifests | ternary "" $suffix)) (dict "app" $name "component" "setup")) }}
 spec:
   # Repeated until it succeeds: an image or a node may be missing for hours.
   backoffLimit: 1000000
@@ -120,4 +132,23 @@ spec:
   {{- end }}
   template:
     {{- $pod | nindent 4 }}
+{{- end }}
+
+{{/* The container that writes the application key and the administrator's token. */}}
+{{- define "raftudp.secretsContainer" -}}
+{{- $names := include "raftudp.names" . | fromYaml -}}
+- name: secrets
+  {{- include "raftudp.image" . | nindent 2 }}
+  args:
+    - sync-secrets
+    - --cluster-key=$(NAMESPACE)/{{ $names.key }}
+    {{- range prepend (without .Values.applicationKey.namespaces .Release.Namespace | uniq) "$(NAMESPACE)" }}
+    - --application-key={{ . }}/{{ $names.applicationKey }}
+    {{- end }}
+    {{- if and (or .Values.gateway.enabled (.Values.etcd).enabled) (not .Values.gateway.existingSecret) }}
+    - --token=$(NAMESPACE)/{{ $names.token }}
+    {{- end }}
+  env:
+    {{- include "raftudp.env.namespace" . | nindent 4 }}
+  {{- include "raftudp.container" .Values.setup.resources | nindent 2 }}
 {{- end }}

@@ -1,32 +1,37 @@
 {{- $names := include "raftudp.names" . | fromYaml -}}
-# Access rights at the API server. A replica that is told to stop asks whether its StatefulSet
-# is scaled down or removed, and writes an Event if it has to wait. It watches the StatefulSet all
-# the time, because its rights may be deleted before it is told to stop. Commands that create or
-# recover the cluster change its marker, and ask why a pod does not run. The rights to create a
-# Secret and a ConfigMap can't be limited to one name: see "Access rights" in deploy/README.md.
-apiVersion: v1
-kind: ServiceAccount
-{{ include "raftudp.metadata" (list . (print $names.prefix "-replica")) }}
-automountServiceAccountToken: false
+{{- $own := .Values.serviceAccount | default dict -}}
+# Access rights at the API server: see "Access rights" in deploy/README.md. Each account has one Role.
+{{- range $role := list "replica" "operator" (trimPrefix (print $names.prefix "-") $names.secretsAccount) | uniq }}
+{{- $name := print $names.prefix "-" $role }}
+{{- $isReplica := eq $role "replica" }}
+{{- $account := $isReplica | ternary $names.replicaAccount $name }}
+{{- if not $isReplica }}
 ---
-apiVersion: v1
-kind: ServiceAccount
-{{ include "raftudp.metadata" (list . (print $names.prefix "-operator")) }}
-automountServiceAccountToken: false
----
-apiVersion: v1
-kind: ServiceAccount
-{{ include "raftudp.metadata" (list . (print $names.prefix "-key")) }}
-automountServiceAccountToken: false
----
+{{- end }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
-{{ include "raftudp.metadata" (list . (print $names.prefix "-replica")) }}
+{{ include "raftudp.metadata" (list $ $name) }}
 rules:
+  {{- if ne $role "key" }}
+  # The leader writes the members into the marker. `init` and `recover` change it too, and work in a
+  # replica's pod, because the shell's pod may be gone.
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ $names.prefix }}-marker]
+    verbs: [get, update]
+  # A replica that is told to stop asks whether the StatefulSet is scaled down or removed. It watches
+  # it all the time, because its rights may be deleted before it is told to stop.
   - apiGroups: [apps]
     resources: [statefulsets]
     resourceNames: [{{ $names.statefulSet }}]
-    verbs: [get, watch]
+    verbs: [get{{ if $isReplica }}, watch{{ end }}]
+  {{- end }}
+  # To see whether a replica runs, and why not.
+  - apiGroups: [""]
+    resources: [pods]
+    resourceNames: {{ include "raftudp.podNames" $ }}
+    verbs: [get]
+  {{- if $isReplica }}
   # To see whether this namespace is being deleted.
   - apiGroups: [""]
     resources: [namespaces]
@@ -34,111 +39,56 @@ rules:
   - apiGroups: [""]
     resources: [events]
     verbs: [create]
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-{{ include "raftudp.metadata" (list . (print $names.prefix "-operator")) }}
-rules:
-  - apiGroups: [""]
-    resources: [configmaps]
-    resourceNames: [{{ $names.prefix }}-marker]
-    verbs: [get, update]
-  - apiGroups: [apps]
-    resources: [statefulsets]
-    resourceNames: [{{ $names.statefulSet }}]
-    verbs: [get]
-  - apiGroups: [""]
-    resources: [pods]
-    resourceNames: {{ include "raftudp.podNames" . }}
-    verbs: [get]
----
-# Only for the Job {{ $names.prefix }}-founding and the shell. To delete a pod that does not run is necessary
-# when a wrong image or setting is corrected: Kubernetes waits for such a pod.
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-{{ include "raftudp.metadata" (list . (print $names.prefix "-founding")) }}
-rules:
+  {{- end }}
+  {{- if eq $role "operator" }}
+  # For the marker. A right to create can't be limited to one name.
   - apiGroups: [""]
     resources: [configmaps]
     verbs: [create]
+  # After a wrong image or setting is corrected, Kubernetes waits for the old pods that do not run.
   - apiGroups: [""]
     resources: [pods]
-    resourceNames: {{ include "raftudp.podNames" . }}
+    resourceNames: {{ include "raftudp.podNames" $ }}
     verbs: [delete]
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-{{ include "raftudp.metadata" (list . (print $names.prefix "-key")) }}
-rules:
+  {{- end }}
+  {{- if eq $name $names.secretsAccount }}
   - apiGroups: [""]
     resources: [secrets]
     resourceNames:
-      {{- if not .Values.existingSecret }}
+      {{- if not $.Values.existingSecret }}
       - {{ $names.key }}
       {{- end }}
       - {{ $names.applicationKey }}
       - {{ $names.prefix }}-admin-token
     verbs: [get, update]
-  {{- with .Values.existingSecret }}
+  {{- with $.Values.existingSecret }}
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [{{ . }}]
     verbs: [get]
   {{- end }}
-  {{- if .Values.setup.createSecrets }}
+  {{- if $.Values.setup.createSecrets }}
   - apiGroups: [""]
     resources: [secrets]
     verbs: [create]
   {{- end }}
-  # To see whether replicas still run with a key that was deleted.
-  - apiGroups: [""]
-    resources: [pods]
-    resourceNames: {{ include "raftudp.podNames" . }}
-    verbs: [get]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
-{{ include "raftudp.metadata" (list . (print $names.prefix "-replica")) }}
+{{ include "raftudp.metadata" (list $ $name) }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: {{ $names.prefix }}-replica
+  name: {{ $name }}
 subjects:
   - kind: ServiceAccount
-    name: {{ $names.prefix }}-replica
+    name: {{ $account }}
+{{- if or (not $isReplica) (dig "create" true $own) }}
 ---
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-{{ include "raftudp.metadata" (list . (print $names.prefix "-operator")) }}
-roleRef:
-  apiGroup: rbac.authorization.k8s.io
-  kind: Role
-  name: {{ $names.prefix }}-operator
-subjects:
-  - kind: ServiceAccount
-    name: {{ $names.prefix }}-operator
-  # So that `kubectl exec {{ $names.statefulSet }}-0 -- raftudp recover` works: the client's pod may be gone.
-  - kind: ServiceAccount
-    name: {{ $names.prefix }}-replica
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-{{ include "raftudp.metadata" (list . (print $names.prefix "-founding")) }}
-roleRef:
-  apiGroup: rbac.authorization.k8s.io
-  kind: Role
-  name: {{ $names.prefix }}-founding
-subjects:
-  - kind: ServiceAccount
-    name: {{ $names.prefix }}-operator
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-{{ include "raftudp.metadata" (list . (print $names.prefix "-key")) }}
-roleRef:
-  apiGroup: rbac.authorization.k8s.io
-  kind: Role
-  name: {{ $names.prefix }}-key
-subjects:
-  - kind: ServiceAccount
-    name: {{ $names.prefix }}-key
+apiVersion: v1
+kind: ServiceAccount
+{{ include "raftudp.metadata" (list $ $account (dict "annotations" ($isReplica | ternary $own.annotations dict))) }}
+automountServiceAccountToken: false
+{{- end }}
+{{- end }}

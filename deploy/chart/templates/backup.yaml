@@ -1,15 +1,11 @@
 {{- $names := include "raftudp.names" . | fromYaml -}}
 {{- if .Values.backup.enabled -}}
 # Regular backups, on a volume of their own: see "Back up and restore" in deploy/README.md.
-# Needs Kubernetes 1.21 or later. Copy the files to another place: a volume may be lost too.
+# Needs Kubernetes 1.21 or later. deploy/backups.sh lists, fetches and restores them.
 apiVersion: v1
 kind: PersistentVolumeClaim
-{{ include "raftudp.metadata" (list . (print $names.prefix "-backups")) }}
-  {{- if not .Values.plainManifests }}
-  annotations:
-    helm.sh/resource-policy: keep
-    argocd.argoproj.io/sync-options: Prune=false
-  {{- end }}
+{{- $kept := dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false" }}
+{{ include "raftudp.metadata" (list . (print $names.prefix "-backups") (dict "component" "backup" "annotations" (.Values.plainManifests | ternary dict $kept))) }}
 spec:
   accessModes: [ReadWriteOnce]
   {{- with .Values.backup.storageClass }}
@@ -21,7 +17,7 @@ spec:
 ---
 apiVersion: batch/v1
 kind: CronJob
-{{ include "raftudp.metadata" (list . (print $names.prefix "-backup")) }}
+{{ include "raftudp.metadata" (list . (print $names.prefix "-backup") (dict "component" "backup")) }}
 spec:
   schedule: {{ .Values.backup.schedule | quote }}
   concurrencyPolicy: Forbid
@@ -31,11 +27,11 @@ spec:
       backoffLimit: 4
       activeDeadlineSeconds: 3600
       template:
-        metadata:
-          labels:
-            app: {{ $names.prefix }}-backup
-            raftudp-client: "true"
+        {{- include "raftudp.podMetadata" (list . (print $names.prefix "-backup") "backup" .Values.backup) | nindent 8 }}
         spec:
+          {{- with .Values.backup.serviceAccountName }}
+          serviceAccountName: {{ . }}
+          {{- end }}
           automountServiceAccountToken: false
           restartPolicy: Never
           {{- include "raftudp.pod" . | nindent 10 }}

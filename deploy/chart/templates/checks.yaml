@@ -15,16 +15,38 @@ Refuses changes that would lose data or can't work, before anything is changed. 
 {{- if and $persistence.storageClass (not $persistence.enabled) }}
 {{- fail "persistence.storageClass is set, but the replicas would have no volumes. Add --set persistence.enabled=true." }}
 {{- end }}
+{{- with .Values.gateway.ingress }}
+{{- if and .enabled (not (and .host $.Values.gateway.enabled)) }}
+{{- fail "gateway.ingress needs the gateway and a host name. Add --set gateway.enabled=true,gateway.ingress.host=HOST." }}
+{{- end }}
+{{- end }}
+{{- if and (eq (toString (.Values.serviceAccount).create) "false") (not .Values.serviceAccount.name) }}
+{{- fail "serviceAccount.create is false, so the account must exist. Add --set serviceAccount.name=NAME." }}
+{{- end }}
+
+{{- /*
+A parent chart can have this chart twice, with aliases. The alias is not part of the names, because
+that would replace the clusters of existing releases. .Release is all that such charts share.
+*/}}
+{{- $dependency := include "raftudp.dependency" . }}
+{{- range list $names.prefix $names.statefulSet | uniq }}
+{{- with get $.Release (print "raftudp/" .) }}
+{{- fail (printf "%s and %s would be one cluster, because both have the name %s. Give one of them another name in the values of the parent chart. A cluster that exists already must keep its name. For example:\n--set %s.fullnameOverride=%s-%s" (base .) $.Chart.Name $names.prefix $.Chart.Name $.Release.Name (kebabcase $.Chart.Name)) }}
+{{- end }}
+{{- $_ := set $.Release (print "raftudp/" .) $dependency }}
+{{- end }}
 
 {{- /* Helm deletes a StatefulSet that gets another name. */}}
-{{- $statefulSet := dict }}
+{{- $statefulSet := lookup "apps/v1" "StatefulSet" $namespace $names.statefulSet }}
 {{- range (lookup "apps/v1" "StatefulSet" $namespace "").items }}
 {{- $labels := .metadata.labels | default dict }}
 {{- $isOfRelease := and (eq (get $labels "app.kubernetes.io/instance") $.Release.Name) (eq (get $labels "app.kubernetes.io/name") "raftudp") }}
+{{- /* Older charts wrote no annotation. If ours exists too, the other one is that of another alias. */}}
+{{- $isOurs := eq $dependency (dig "metadata" "annotations" "raftudp/dependency" (empty $statefulSet | ternary $dependency "") .) }}
 {{- if eq .metadata.name $names.statefulSet }}
-{{- $statefulSet = . }}
-{{- else if $isOfRelease }}
-{{- fail (printf "The StatefulSet %s would be replaced by an empty one, %s. Keep fullnameOverride and scriptNames as they were, for example with --reset-then-reuse-values." .metadata.name $names.statefulSet) }}
+{{- else if and $isOfRelease $isOurs }}
+{{- $orAlias := eq $dependency "." | ternary "" " If you add an alias, first upgrade without it." }}
+{{- fail (printf "The StatefulSet %s would be replaced by an empty one, %s. Keep fullnameOverride and scriptNames as they were, for example with --reset-then-reuse-values.%s" .metadata.name $names.statefulSet $orAlias) }}
 {{- else if eq (get .spec.template.spec "serviceAccountName") (print $names.prefix "-replica") }}
 {{- fail (printf "The StatefulSet %s already uses the names %s-.... Choose another release name, or see \"Move to Helm\" in deploy/KUBECTL.md." .metadata.name $names.prefix) }}
 {{- end }}
@@ -60,13 +82,22 @@ Refuses changes that would lose data or can't work, before anything is changed. 
 {{- if $statefulSet }}
 {{- $format := "persistence.enabled=true,persistence.size=%s,persistence.storageClass=%s" }}
 {{- $present := "persistence.enabled=false" }}
-{{- $wanted := $persistence.enabled | ternary (printf $format $persistence.size $persistence.storageClass) $present }}
+{{- $isSame := not $persistence.enabled }}
+{{- $isLarger := false }}
 {{- range $statefulSet.spec.volumeClaimTemplates }}
-{{- $present = printf $format .spec.resources.requests.storage (get .spec "storageClassName") }}
+{{- $size := .spec.resources.requests.storage }}
+{{- $present = printf $format $size (get .spec "storageClassName") }}
+{{- $isSameClass := and $persistence.enabled (eq $persistence.storageClass (get .spec "storageClassName")) }}
+{{- $growth := sub (include "raftudp.bytes" $persistence.size) (include "raftudp.bytes" $size) }}
+{{- $isSame = and $isSameClass (eq $growth 0) }}
+{{- $isLarger = and $isSameClass (gt $growth 0) }}
 {{- end }}
-{{- if and (ne $present $wanted) $claims (not $hasVolume) }}
+{{- if and (not $isSame) $claims (not $hasVolume) }}
 {{- fail (printf "No replica got a volume of the storage class %q, and the class can't be changed. There is no data yet. Run this, then install again:\nhelm uninstall -n %s %s --ignore-not-found && %s" $class $namespace .Release.Name $deleteClaims) }}
-{{- else if ne $present $wanted }}
+{{- else if $isLarger }}
+{{- $patch := dict "spec" (dict "resources" (dict "requests" (dict "storage" $persistence.size))) | toJson }}
+{{- fail (printf "Helm can't enlarge the volumes of a StatefulSet. To keep their size, add --set %s. To enlarge them, run this, and then the same upgrade again. The pods continue to run:\nkubectl patch pvc -n %s %s -p '%s' && kubectl delete statefulset -n %s %s --cascade=orphan" $present $namespace (join " " $claims) $patch $namespace $names.statefulSet) }}
+{{- else if not $isSame }}
 {{- fail (printf "The volumes of a StatefulSet can't be changed. To get others, restore a backup into a new release. To keep them, add:\n--set %s" $present) }}
 {{- end }}
 {{- else if and $claims (not $hasVolume) }}
@@ -75,8 +106,22 @@ Refuses changes that would lose data or can't work, before anything is changed. 
 {{- fail (printf "The volumes of an earlier installation still exist. To continue with their data, add --set persistence.enabled=true. To delete the data:\n%s && kubectl delete configmap -n %s %s-marker" $deleteClaims $namespace $names.prefix) }}
 {{- end }}
 
+{{- /* A member leaves only while it runs. One that never starts again counts as a failure for ever. */}}
+{{- $marker := lookup "v1" "ConfigMap" $namespace (print $names.prefix "-marker") }}
+{{- $wanted := int .Values.replicaCount }}
+{{- if and $claims $wanted (not (dig "spec" "replicas" 0 $statefulSet)) (not .Values.force) }}
+{{- $content := dig "data" "marker" "{}" $marker | fromJson }}
+{{- $needed := 0 }}
+{{- range $content.current_members | default $content.members }}
+{{- $needed = max $needed (splitList "-" .name | last | add1) }}
+{{- end }}
+{{- if lt $wanted $needed }}
+{{- fail (printf "The cluster on these volumes has members up to %s-%d. With replicaCount=%d the last ones would stay members and count as failed, because a member leaves only while it runs. Start all of them, wait until they are Ready, and scale down in a second upgrade. Add:\n--set replicaCount=%d" $names.statefulSet (sub $needed 1) $wanted $needed) }}
+{{- end }}
+{{- end }}
+
 {{- /* Without volumes, the data is only in the replicas that run. */}}
-{{- if and $statefulSet (not $persistence.enabled) (not .Values.force) (lookup "v1" "ConfigMap" $namespace (print $names.prefix "-marker")) }}
+{{- if and $statefulSet (not $persistence.enabled) (not .Values.force) $marker }}
 {{- if not .Values.replicaCount }}
 {{- fail "replicaCount=0 deletes all data, because the replicas have no volumes. To do that, add --set force=true." }}
 {{- end }}
@@ -86,9 +131,16 @@ Refuses changes that would lose data or can't work, before anything is changed. 
 {{- range $ordinal := untilStep $ready $scale 1 }}
 {{- $pod := printf "%s-%d" $names.statefulSet $ordinal }}
 {{- range dig "status" "containerStatuses" list (lookup "v1" "Pod" $namespace $pod) }}
-{{- if and .state.running (or .ready (not $ready)) }}
+{{- if and (eq .name "servidor") .state.running (or .ready (not $ready)) }}
 {{- fail (printf "Only %d of %d replicas are Ready, and an upgrade could replace those that have the data. Wait until all are Ready, or add --set force=true. This shows what helps:\nkubectl exec -n %s -ti %s -- raftudp-shell -c status" $ready $scale $namespace $pod) }}
 {{- end }}
 {{- end }}
+{{- end }}
+{{- /* Without a checksum, which older charts did not write, the pods count as changed. */}}
+{{- $checksum := dig "metadata" "annotations" "raftudp/pod-checksum" "" $statefulSet }}
+{{- $image := (first $statefulSet.spec.template.spec.containers).image }}
+{{- $restarts := or (ne $checksum (include "raftudp.replicaChecksum" .)) (ne $image (include "raftudp.image" . | fromYaml).image) }}
+{{- if and $restarts $ready (lt $wanted 3) }}
+{{- fail "This upgrade restarts the replicas, and fewer than three without volumes lose their data then. To keep the data, upgrade with --set replicaCount=3, wait until all are Ready, and scale down in a second upgrade. To accept the loss, add --set force=true." }}
 {{- end }}
 {{- end }}

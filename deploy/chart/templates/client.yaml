@@ -3,25 +3,22 @@
 # The administrator's shell, with the cluster key: kubectl exec {{ $names.shell }} -ti -- raftudp-shell
 apiVersion: v1
 kind: Pod
-{{ include "raftudp.metadata" (list . $names.shell "cliente") }}
-    raftudp-client: "true"
+{{ include "raftudp.metadata" (list . $names.shell (dict "app" "cliente" "labels" (dict "raftudp-client" "true"))) }}
 spec:
   {{- include "raftudp.shellPod" . | nindent 2 }}
 {{- else if .Values.shell.enabled -}}
 # The administrator's shell, with the cluster key. Unlike a single pod, it can be changed and evicted.
+# Its second container keeps the application key current, and creates the administrator's token.
 apiVersion: apps/v1
 kind: Deployment
-{{ include "raftudp.metadata" (list . $names.shell $names.shell) }}
+{{ include "raftudp.metadata" (list . $names.shell (dict "app" $names.shell "component" "shell")) }}
 spec:
   replicas: 1
   selector:
     matchLabels:
       app: {{ $names.shell }}
   template:
-    metadata:
-      labels:
-        app: {{ $names.shell }}
-        raftudp-client: "true"
+    {{- include "raftudp.podMetadata" (list . $names.shell "shell" .Values.shell) | nindent 4 }}
     spec:
       {{- include "raftudp.shellPod" . | nindent 6 }}
 {{- end }}
@@ -47,6 +44,9 @@ containers:
       {{- include "raftudp.keyMount" $names | nindent 6 }}
       - name: scratch
         mountPath: /tmp
+  {{- if $names.shellKeepsSecrets }}
+  {{- include "raftudp.secretsContainer" . | nindent 2 }}
+  {{- end }}
 volumes:
   {{- include "raftudp.keyVolume" $names | nindent 2 }}
   # The shell's history, for the arrow keys.

@@ -47,9 +47,7 @@ subjects:
 
 {{- define "raftudp.budgetPod" -}}
 {{- $names := include "raftudp.names" . | fromYaml -}}
-metadata:
-  labels:
-    app: {{ $names.prefix }}-budget
+{{ include "raftudp.podMetadata" (list . (print $names.prefix "-budget") "budget" .Values.setup) }}
 spec:
   serviceAccountName: {{ $names.prefix }}-budget
   automountServiceAccountToken: true

@@ -10,11 +10,9 @@
 
 {{- define "raftudp.keyPod" -}}
 {{- $names := include "raftudp.names" . | fromYaml -}}
-metadata:
-  labels:
-    app: {{ $names.prefix }}-key
+{{ include "raftudp.podMetadata" (list . (print $names.prefix "-key") "key" .Values.setup) }}
 spec:
-  serviceAccountName: {{ $names.prefix }}-key
+  serviceAccountName: {{ $names.secretsAccount }}
   automountServiceAccountToken: true
   restartPolicy: OnFailure
   {{- include "raftudp.pod" . | nindent 2 }}
@@ -30,10 +28,7 @@ spec:
 
 {{- define "raftudp.foundingPod" -}}
 {{- $names := include "raftudp.names" . | fromYaml -}}
-metadata:
-  labels:
-    app: {{ $names.prefix }}-founding
-    raftudp-client: "true"
+{{ include "raftudp.podMetadata" (list . (print $names.prefix "-founding") "founding" .Values.setup) }}
 spec:
   serviceAccountName: {{ $names.prefix }}-operator
   automountServiceAccountToken: true

@@ -3,7 +3,7 @@
 {{- if .Values.serviceMonitor.enabled -}}
 apiVersion: v1
 kind: Service
-{{ include "raftudp.metadata" (list . $name $name) }}
+{{ include "raftudp.metadata" (list . $name (dict "app" $name "component" "replica")) }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -16,11 +16,7 @@ spec:
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
-metadata:
-  name: {{ $names.prefix }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- merge (dict) .Values.serviceMonitor.labels (include "raftudp.labels" . | fromYaml) | toYaml | nindent 4 }}
+{{ include "raftudp.metadata" (list . $names.prefix (dict "labels" .Values.serviceMonitor.labels)) }}
 spec:
   selector:
     matchExpressions:

@@ -3,7 +3,7 @@
 # replica is ready, because replicas need each other to become ready.
 apiVersion: v1
 kind: Service
-{{ include "raftudp.metadata" (list . $names.service $names.label) }}
+{{ include "raftudp.metadata" (list . $names.service (dict "app" $names.label "component" "replica")) }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true

@@ -1,7 +1,13 @@
 {{- $names := include "raftudp.names" . | fromYaml -}}
+{{- $annotations := dict -}}
+{{- if not .Values.plainManifests -}}
+{{- /* checks.yaml reads them in the next upgrade. */ -}}
+{{- $_ := set $annotations "raftudp/pod-checksum" (include "raftudp.replicaChecksum" .) -}}
+{{- $_ := set $annotations "raftudp/dependency" (include "raftudp.dependency" .) -}}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
-{{ include "raftudp.metadata" (list . $names.statefulSet $names.label) }}
+{{ include "raftudp.metadata" (list . $names.statefulSet (dict "app" $names.label "component" "replica" "annotations" $annotations)) }}
 spec:
   replicas: {{ .Values.replicaCount }}
   serviceName: {{ $names.service }}
@@ -10,137 +16,7 @@ spec:
     matchLabels:
       app: {{ $names.label }}
   template:
-    metadata:
-      labels:
-        app: {{ $names.label }}
-        {{- with omit .Values.podLabels "app" }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
-      {{- with .Values.podAnnotations }}
-      annotations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-    spec:
-      serviceAccountName: {{ $names.prefix }}-replica
-      automountServiceAccountToken: true
-      # A week, and longer than RAFTUDP_LAST_COPY_TIMEOUT. A replica usually ends within seconds. It
-      # takes longer only while it may hold the only copy of the data, so that a rollout does not
-      # delete that. `kubectl describe pod` says so.
-      terminationGracePeriodSeconds: 604800
-      # So a replica is not process 1: for that, the kernel ignores SIGTERM until there is a handler.
-      shareProcessNamespace: true
-      {{- include "raftudp.pod" . | nindent 6 }}
-      affinity:
-        {{- with .Values.affinity }}
-        {{- toYaml . | nindent 8 }}
-        {{- else }}
-        podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels:
-                    app: {{ $names.label }}
-        {{- end }}
-      topologySpreadConstraints:
-        {{- with .Values.topologySpreadConstraints }}
-        {{- toYaml . | nindent 8 }}
-        {{- else }}
-        - maxSkew: 1
-          topologyKey: topology.kubernetes.io/zone
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels:
-              app: {{ $names.label }}
-        {{- end }}
-      containers:
-        - name: servidor
-          {{- include "raftudp.image" . | nindent 10 }}
-          # Replicas read the marker from a file. The variable RAFTUDP_MARKER is for commands that are
-          # run in this pod, as `kubectl exec {{ $names.statefulSet }}-0 -- raftudp recover`, which also write it.
-          args: [serve, --marker, /etc/raftudp/marker/marker]
-          env:
-            {{- include "raftudp.env.administrator" $names | nindent 12 }}
-            - name: RAFTUDP_NAME
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.name
-            - name: POD_UID
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.uid
-            # With the namespace, so that clients in other namespaces find the leader.
-            - name: RAFTUDP_ADDRESS
-              value: $(RAFTUDP_NAME).{{ $names.service }}.$(NAMESPACE).svc:6000
-            - name: RAFTUDP_LISTEN
-              value: "[::]:6000"
-            - name: RAFTUDP_HTTP
-              value: "[::]:8080"
-            {{- $defaults := dict "RAFTUDP_ON_STOP" "auto" "RAFTUDP_LOG_FORMAT" "json" }}
-            {{- $_ := set $defaults "RAFTUDP_STOP_TIMEOUT" "285" }}
-            {{- $_ := set $defaults "RAFTUDP_LAST_COPY_TIMEOUT" "604785" }}
-            {{- with .Values.machine.class }}{{ $_ := set $defaults "RAFTUDP_MACHINE" . }}{{ end }}
-            {{- if .Values.machine.configMap }}{{ $_ := set $defaults "PYTHONPATH" "/etc/raftudp/machine" }}{{ end }}
-            {{- include "raftudp.env.settings" (list $defaults .Values.extraEnv) | nindent 12 }}
-            {{- if .Values.persistence.enabled }}
-            - name: RAFTUDP_DATA_DIRECTORY
-              value: /data
-            {{- end }}
-          ports:
-            - name: servidor-port
-              containerPort: 6000
-              protocol: UDP
-            - name: http
-              containerPort: 8080
-              protocol: TCP
-          # Half an hour: a replica is live when it has loaded its disk. If it were killed before that,
-          # it would start again from the beginning. If it can't load the disk, it ends by itself.
-          startupProbe:
-            httpGet:
-              path: /livez
-              port: http
-            periodSeconds: 1
-            failureThreshold: 1800
-          livenessProbe:
-            httpGet:
-              path: /livez
-              port: http
-            periodSeconds: 5
-            timeoutSeconds: 3
-            failureThreshold: 6
-          readinessProbe:
-            httpGet:
-              path: /readyz
-              port: http
-            periodSeconds: 1
-            timeoutSeconds: 2
-          {{- include "raftudp.container" .Values.resources | nindent 10 }}
-          volumeMounts:
-            {{- include "raftudp.keyMount" $names | nindent 12 }}
-            - name: marker
-              mountPath: /etc/raftudp/marker
-              readOnly: true
-            {{- if .Values.machine.configMap }}
-            - name: machine
-              mountPath: /etc/raftudp/machine
-              readOnly: true
-            {{- end }}
-            {{- if .Values.persistence.enabled }}
-            - name: raft
-              mountPath: /data
-            {{- end }}
-      volumes:
-        {{- include "raftudp.keyVolume" $names | nindent 8 }}
-        - name: marker
-          configMap:
-            name: {{ $names.prefix }}-marker
-            optional: true
-        {{- with .Values.machine.configMap }}
-        - name: machine
-          configMap:
-            name: {{ . }}
-        {{- end }}
+    {{- include "raftudp.replicaPod" . | nindent 4 }}
   {{- if .Values.persistence.enabled }}
   volumeClaimTemplates:
     - metadata:

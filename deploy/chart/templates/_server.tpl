@@ -1,0 +1,132 @@
+{{/*
+The Service and the Deployment of a stateless server in front of the replicas. Takes a list: the
+context, the server's values, and a dict with `component`, `command` and `port`, and optionally
+`portName` and `settings`.
+*/}}
+{{- define "raftudp.server" -}}
+{{- $values := index . 1 }}
+{{- $server := last . }}
+{{- with first . }}
+{{- $names := include "raftudp.names" . | fromYaml }}
+{{- $name := print $names.prefix "-" $server.command }}
+{{- $scheme := empty $values.tlsSecret | ternary "HTTP" "HTTPS" -}}
+apiVersion: v1
+kind: Service
+{{ include "raftudp.metadata" (list . $name (dict "app" $name "component" $server.component "annotations" $values.service.annotations)) }}
+spec:
+  type: {{ $values.service.type }}
+  selector:
+    app: {{ $name }}
+  ports:
+    - name: {{ $server.portName | default (lower $scheme) }}
+      port: {{ $values.service.port }}
+      protocol: TCP
+      targetPort: http
+---
+apiVersion: apps/v1
+kind: Deployment
+{{ include "raftudp.metadata" (list . $name (dict "app" $name "component" $server.component)) }}
+spec:
+  replicas: {{ $values.replicaCount }}
+  selector:
+    matchLabels:
+      app: {{ $name }}
+  template:
+    {{- include "raftudp.podMetadata" (list . $name $server.component $values) | nindent 4 }}
+    spec:
+      {{- with $values.serviceAccountName }}
+      serviceAccountName: {{ . }}
+      {{- end }}
+      automountServiceAccountToken: false
+      # So the server is not process 1: for that, the kernel ignores SIGTERM until there is a handler.
+      shareProcessNamespace: true
+      {{- include "raftudp.pod" . | nindent 6 }}
+      {{- if gt (int $values.replicaCount) 1 }}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    app: {{ $name }}
+      {{- end }}
+      containers:
+        - name: {{ $server.component }}
+          {{- include "raftudp.image" . | nindent 10 }}
+          args: [{{ $server.command }}, --listen, "[::]:{{ $server.port }}"]
+          env:
+            {{- include "raftudp.env.client" $names | nindent 12 }}
+            {{- $defaults := dict "RAFTUDP_TOKEN_FILE" "/etc/raftudp/token/token" "RAFTUDP_LOG_FORMAT" "json" }}
+            {{- $defaults = merge $defaults ($server.settings | default dict) }}
+            {{- if $values.tlsSecret }}
+            {{- $_ := set $defaults "RAFTUDP_TLS_CERTIFICATE_FILE" "/etc/raftudp/tls/tls.crt" }}
+            {{- $_ := set $defaults "RAFTUDP_TLS_KEY_FILE" "/etc/raftudp/tls/tls.key" }}
+            {{- end }}
+            {{- include "raftudp.env.settings" (list $defaults $values.extraEnv) | nindent 12 }}
+          ports:
+            - name: http
+              containerPort: {{ $server.port }}
+              protocol: TCP
+          startupProbe:
+            httpGet:
+              path: /livez
+              port: http
+              scheme: {{ $scheme }}
+            periodSeconds: 1
+            failureThreshold: 300
+          livenessProbe:
+            httpGet:
+              path: /livez
+              port: http
+              scheme: {{ $scheme }}
+            periodSeconds: 5
+            timeoutSeconds: 3
+            failureThreshold: 6
+          readinessProbe:
+            httpGet:
+              path: /readyz
+              port: http
+              scheme: {{ $scheme }}
+            periodSeconds: 3
+            timeoutSeconds: 3
+          # Nodes still send new connections to a pod for a moment after it is told to stop.
+          lifecycle:
+            preStop:
+              exec:
+                command: [sleep, "3"]
+          {{- include "raftudp.container" $values.resources | nindent 10 }}
+          volumeMounts:
+            {{- include "raftudp.keyMount" $names | nindent 12 }}
+            - name: token
+              mountPath: /etc/raftudp/token
+              readOnly: true
+            {{- if $values.tlsSecret }}
+            - name: tls
+              mountPath: /etc/raftudp/tls
+              readOnly: true
+            {{- end }}
+            {{- with $values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      volumes:
+        {{- include "raftudp.keyVolume" $names | nindent 8 }}
+        - name: token
+          secret:
+            secretName: {{ $names.token }}
+            defaultMode: 0440
+            items:
+              - key: token
+                path: token
+        {{- with $values.tlsSecret }}
+        - name: tls
+          secret:
+            secretName: {{ . }}
+            defaultMode: 0440
+        {{- end }}
+        {{- with $values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+{{- end }}
+{{- end }}
