@@ -24,6 +24,10 @@ KEYSPACE: Final = 5
 """From this level on, the log may have the commands of `store.keyspace_commands`, and keys count
 their versions.
 """
+LARGE_WINDOWS: Final = KEYSPACE
+"""A follower that supports this level keeps `limits.REORDER_BYTES_MAXIMUM` after a lost datagram.
+The log's own level does not matter for that.
+"""
 LEVEL_OF_NEW_CLUSTERS: Final = MACHINES
 """A new cluster has this level from the beginning, if all its members support it."""
 LEVEL_SUPPORTED: Final = 5

@@ -114,17 +114,21 @@ SNAPSHOT_PIECE_OVERHEAD_BYTES = 64
 """The fields of InstallSnapshot beside its data."""
 SNAPSHOT_PIECE_BYTES_MAXIMUM = 32 * KIB
 """The data of one piece. It is less if the path allows only less."""
-SNAPSHOT_PIECES_PER_WINDOW = 1_024
-"""The most pieces of a snapshot that are sent before they are acknowledged, or that the receiver
-keeps out of order.
-"""
-SNAPSHOT_WINDOW_BYTES = 1 * MIB
-"""The same window in bytes, for each follower."""
+SNAPSHOT_PIECES_AHEAD_MAXIMUM = 16_384
+"""The most pieces of a snapshot that a follower keeps after a missing one."""
+SNAPSHOT_PIECES_AHEAD_OLD = 1_024
+"""The same before version 0.5.0."""
+SNAPSHOT_RUNS_MAXIMUM = 64
+"""The runs of pieces that one report lists."""
 SNAPSHOT_MISSING_MAXIMUM = 64
-"""The missing pieces that one response lists."""
+"""The missing pieces that one report lists, before version 0.5.0."""
 SNAPSHOTS_PER_PROCESS_BITS = 24
 """The low bits of a snapshot's number, which count the snapshots of a process. The high bits are
 the term.
+"""
+SNAPSHOT_WANTS_RUNS = 1 << (SNAPSHOTS_PER_PROCESS_BITS - 1)
+"""This bit of a snapshot's number says that its leader can read `PiecesReceived`. Older leaders
+count from 0, and never reach it.
 """
 SNAPSHOT_PIECES_MAXIMUM = 2**32
 SNAPSHOT_SLICE_BYTES = 64 * KIB
@@ -220,8 +224,10 @@ CBOR_DEPTH_MAXIMUM = 8
 DATAGRAMS_PER_WAKEUP = 256
 IN_FLIGHT_BYTES_MAXIMUM = 16 * MIB
 """What was sent to one receiver and is not acknowledged yet: 1 Gbit/s for 134 ms."""
-IN_FLIGHT_BYTES_PER_FOLLOWER = 1 * MIB
-"""Entries that were sent to a follower and not acknowledged yet."""
+REORDER_BYTES_MAXIMUM = IN_FLIGHT_BYTES_MAXIMUM
+"""Entries, or pieces of a snapshot, that a follower keeps after a missing one."""
+REORDER_BYTES_OLD = 1 * MIB
+"""The same for entries before version 0.5.0."""
 UNCOMMITTED_BYTES_MAXIMUM = 64 * MIB
 """Commands that a leader has appended and not committed yet. More are refused as overload."""
 COMMITTED_PER_STEP_MAXIMUM = 3_072
@@ -383,11 +389,10 @@ assert BACKUP_BLOCK_BYTES + 4 * KIB <= MESSAGE_BYTES_MAXIMUM
 assert WATCH_ANSWER_BYTES <= COMMAND_BYTES_MAXIMUM, "changes of one revision are one command"
 assert WATCHES_MAXIMUM <= SENDING_PROCESSES_MAXIMUM
 assert TRANSFER_BYTES_MAXIMUM >= TRANSFER_BYTES_PER_PEER_MAXIMUM >= 8 * MESSAGE_BYTES_MAXIMUM
-assert IN_FLIGHT_BYTES_PER_FOLLOWER >= DATAGRAM_BYTES_MAXIMUM
+assert REORDER_BYTES_MAXIMUM >= REORDER_BYTES_OLD >= DATAGRAM_BYTES_MAXIMUM
 assert UNCOMMITTED_BYTES_MAXIMUM >= 8 * COMMAND_BYTES_MAXIMUM
 assert -(-COMMAND_BYTES_MAXIMUM // ENTRY_DATA_BYTES_MAXIMUM) < COMMITTED_PER_STEP_MAXIMUM
 assert VOTERS_MAXIMUM <= MEMBERS_MAXIMUM
-assert SNAPSHOT_WINDOW_BYTES >= SNAPSHOT_PIECE_BYTES_MAXIMUM
 assert DATAGRAM_BYTES_LOOPBACK >= (
     SNAPSHOT_PIECE_BYTES_MAXIMUM + SNAPSHOT_PIECE_OVERHEAD_BYTES + ENVELOPE_BYTES_MAXIMUM
 )

@@ -55,8 +55,8 @@ class Flight:
 
         `keys` must not be an iterator over this flight.
         """
-        count = size_bytes = latest_serial = 0
-        latest, measures_base = None, False
+        count = size_bytes = latest_serial = latest_repeated = 0
+        timed, measures_base, first_repeated = None, False, NEVER
         for key in keys:
             found = self._datagrams.pop(key, None)
             if found is None:
@@ -64,21 +64,25 @@ class Flight:
             serial, is_repeated, sent = found
             count += 1
             size_bytes += sent[0]
-            if is_repeated:
-                # If it comes this early, the first copy has arrived. Taking it for the second one
-                # would make everything that was sent between them count as lost.
-                if 2 * (now_us - sent[1]) < self.path.rtt_us:
-                    continue
-            else:
+            if not is_repeated:
                 measures_base |= sent[4]
                 if serial > latest_serial:
-                    latest_serial, latest = serial, sent
-            self._arrived_serial = max(self._arrived_serial, serial)
-        if measures_base and latest is not None and not latest[4]:
-            latest = (*latest[:4], True)  # they arrived together, so it met no queue either
-        if count:
-            self._quiet_since_us = now_us
-            self.path.arrived(count, size_bytes, latest, now_us)
+                    latest_serial, timed = serial, sent
+            elif 2 * (now_us - sent[1]) >= self.path.rtt_us:  # otherwise it was the first copy
+                first_repeated = min(first_repeated, serial)
+                latest_repeated = max(latest_repeated, serial)
+        if not count:
+            return
+        if latest_repeated > latest_serial:
+            # Taking a first copy for the second one would make all that was sent between them count
+            # as lost. So only one repetition counts, and only if nothing else explains the answer.
+            # An older datagram is not timed, because its own acknowledgement may have been lost.
+            latest_serial, timed = latest_serial or first_repeated, None
+        elif measures_base and timed is not None and not timed[4]:
+            timed = (*timed[:4], True)  # they arrived together, so it met no queue either
+        self._arrived_serial = max(self._arrived_serial, latest_serial)
+        self._quiet_since_us = now_us
+        self.path.arrived(count, size_bytes, timed, now_us)
 
     def take_lost(self, now_us: int) -> list[int]:
         """Remove the datagrams that count as lost now, and return their keys. Call this after

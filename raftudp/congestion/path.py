@@ -39,6 +39,9 @@ OVERFLOW_LOSS: Final = 0.04
 """If a larger share is lost while the pipe does not grow, a queue probably overflows."""
 LOSS_DATAGRAMS: Final = 512
 """`Path.loss` is an average over about so many datagrams."""
+LOSSY_FROM: Final = 0.004
+LOSSY_DATAGRAMS_MINIMUM: Final = 64
+"""Fewer datagrams say too little about the loss."""
 FIRST_TIMEOUT_US: Final = 400_000
 """The timeout while no round trip was measured."""
 TIMEOUT_US_MINIMUM: Final = 10_000
@@ -69,7 +72,6 @@ class Path:
         "_is_draining",
         "_is_starting",
         "_lowest_rtt_us",
-        "_may_probe",
         "_measures_base",
         "_paced_us",
         "_pipe_bytes",
@@ -80,6 +82,7 @@ class Path:
         "delivered_bytes",
         "in_flight_bytes",
         "loss",
+        "may_probe",
         "rtt_us",
         "window_bytes",
     )
@@ -105,7 +108,8 @@ class Path:
         """When the datagrams so far would have left at an even pace."""
         self._timeouts = 0
         """Timeouts since a datagram last arrived."""
-        self._may_probe = False
+        self.may_probe = False
+        """After a timeout, one datagram may leave whatever the window says."""
         self.window_bytes = FIRST_WINDOW_DATAGRAMS * datagram_bytes
         """The bytes that may be in flight."""
         self._pipe_bytes = self.window_bytes // 2
@@ -128,13 +132,13 @@ class Path:
         """Whether the window and the pace allow one more datagram now."""
         return (
             self.in_flight_bytes < self.window_bytes and self._paced_us <= now_us + TIMER_US
-        ) or self._may_probe
+        ) or self.may_probe
 
     def next_send_us(self) -> int:
         """When a sender that has more to send should ask `may_send` again. NEVER if the window is
         full: then only an acknowledgement or a loss makes room.
         """
-        if self._may_probe:
+        if self.may_probe:
             return 0
         return int(self._paced_us) if self.in_flight_bytes < self.window_bytes else NEVER
 
@@ -148,6 +152,11 @@ class Path:
             margin_us = max(4 * self._variation_us, self.rtt_us // 4)
             timeout_us = max(self.rtt_us + margin_us, TIMEOUT_US_MINIMUM)
         return max(timeout_us, min(timeout_us << min(self._timeouts, 8), BACKOFF_US_MAXIMUM))
+
+    @property
+    def is_lossy(self) -> bool:
+        """Whether so much is lost that it pays to send an urgent datagram twice."""
+        return self.loss > LOSSY_FROM and self._counted >= LOSSY_DATAGRAMS_MINIMUM
 
     @property
     def bytes_per_second(self) -> int:
@@ -180,7 +189,7 @@ class Path:
         """Record a datagram. Later, pass the result to `arrived`, `lost` or `forget`."""
         # Such a datagram meets no queue of this sender.
         measures_base = not self.in_flight_bytes or self._measures_base
-        self._may_probe = self._measures_base = False
+        self.may_probe = self._measures_base = False
         in_flight_bytes = self.in_flight_bytes = self.in_flight_bytes + size_bytes
         if in_flight_bytes >= self.window_bytes:
             self._cycle.was_full = True
@@ -193,7 +202,7 @@ class Path:
     def arrived(self, count: int, size_bytes: int, timed: Sent | None, now_us: int) -> None:
         """Record an acknowledgement of `count` datagrams with `size_bytes` in all.
 
-        `timed` is the one of them that was sent last. None if all were sent more than once, because
+        `timed` is the one of them that was sent last. None if it was sent more than once, because
         then it is unknown which copy arrived.
         """
         self.in_flight_bytes -= size_bytes
@@ -233,7 +242,7 @@ class Path:
         window is full.
         """
         self._timeouts += 1
-        self._may_probe = True
+        self.may_probe = True
 
     # ---- the window
 

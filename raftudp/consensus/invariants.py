@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from raftudp.consensus.state import NEVER, State
 from raftudp.consensus.vocabulary import Cluster, Index, Role, ServerId, Term
-from raftudp.limits import IN_FLIGHT_BYTES_PER_FOLLOWER, LEARNERS_MAXIMUM
+from raftudp.limits import LEARNERS_MAXIMUM, REORDER_BYTES_MAXIMUM
 
 
 class BeforeStep(NamedTuple):
@@ -50,7 +50,7 @@ def check_state(state: State) -> None:
     )
     assert log.base.index <= state.delivered_index <= state.commit_index <= log.last_index
     assert log.last_term <= state.current_term, "an entry never comes from a later term"
-    assert 0 <= state.reorder_buffer.size_bytes <= IN_FLIGHT_BYTES_PER_FOLLOWER
+    assert 0 <= state.reorder_buffer.size_bytes <= REORDER_BYTES_MAXIMUM
     if role is Role.LEADER:
         _check_leader(state)
         return
@@ -91,7 +91,7 @@ def _check_leader(state: State) -> None:
     for progress in state.progress.values():
         assert 0 <= progress.match_index < progress.next_index <= last_index + 1
         assert progress.acknowledged_round <= latest_round
-        assert progress.in_flight_bytes >= 0
+        assert progress.path.in_flight_bytes >= 0
 
 
 def check_step(before: BeforeStep, state: State) -> None:

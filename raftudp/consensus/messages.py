@@ -7,6 +7,7 @@ alone, and may be lost, repeated, reordered or delayed for any time.
 
 from typing import NamedTuple, TypeAlias
 
+from raftudp.common.quick import new_tuple
 from raftudp.consensus.vocabulary import (
     NOTHING_SEEN,
     Cluster,
@@ -74,31 +75,67 @@ class AppendEntries(NamedTuple):
 
 
 class AppendEntriesResponse(NamedTuple):
-    """The answer to one AppendEntries."""
+    """The answer to one AppendEntries: an acceptance or a rejection.
+
+    Three fields mean one thing in an acceptance and another in a rejection, because new facts had
+    to fit into the fields that older versions know. Create it with `acceptance` or `rejection`, and
+    read it through the properties.
+    """
 
     term: Term
     round: int
     """0 if the answered message was of an earlier term."""
     success: bool
-    match_index: Index
-    """If successful: the last index that the message verified. The log may be longer.
-
-    If not successful: the highest feature level that the follower supports. Versions without
-    feature levels send 0 and ignore it.
-    """
-    previous_log_index: Index
-    """If not successful: the index at which the logs did not match. If successful: the number of
-    the state machine that the follower runs (`raftudp.machines.numbers`). Versions without state
-    machines send 0 and ignore it.
-    """
+    match_index_or_level: int
+    machine_or_rejected_index: int
     hint_index: Index
-    """If not successful: the highest index whose term is not above the requested one (optimisation
-    in section 5.3).
+    """In a rejection: the highest index whose term is not above the requested one (optimisation in
+    section 5.3).
     """
-    hint_term: Term
-    """If not successful: the term at `hint_index`. If successful: the highest feature level that
-    the follower supports, as in `match_index`.
-    """
+    level_or_hint_term: int
+
+    @property
+    def match_index(self) -> Index:
+        """In an acceptance: the last index that the message verified. The log may be longer."""
+        return self.match_index_or_level
+
+    @property
+    def machine(self) -> int:
+        """In an acceptance: the number of the state machine that the follower runs
+        (`raftudp.machines.numbers`). Versions without state machines send 0.
+        """
+        return self.machine_or_rejected_index
+
+    @property
+    def rejected_index(self) -> Index:
+        """In a rejection: the `previous_log_index` at which the logs did not match."""
+        return self.machine_or_rejected_index
+
+    @property
+    def hint_term(self) -> Term:
+        """In a rejection: the term at `hint_index`."""
+        return self.level_or_hint_term
+
+    @property
+    def level(self) -> int:
+        """The highest feature level that the follower supports. Versions without feature levels
+        send 0, and so does the rejection of an earlier term.
+        """
+        return self.level_or_hint_term if self.success else self.match_index_or_level
+
+
+def acceptance(
+    term: Term, round_: int, match_index: Index, machine: int, level: int
+) -> AppendEntriesResponse:
+    """The answer that the follower's log matches the leader's up to `match_index`."""
+    return new_tuple(AppendEntriesResponse, (term, round_, True, match_index, machine, 0, level))
+
+
+def rejection(
+    term: Term, round_: int, rejected_index: Index, hint: tuple[Index, Term], level: int
+) -> AppendEntriesResponse:
+    """The answer that the logs don't match at `rejected_index`, but may match at `hint`."""
+    return AppendEntriesResponse(term, round_, False, level, rejected_index, *hint)
 
 
 class TimeoutNow(NamedTuple):
@@ -224,8 +261,23 @@ class InstallSnapshot(NamedTuple):
     data: bytes
 
 
-class InstallSnapshotResponse(NamedTuple):
+class PiecesReceived(NamedTuple):
     """Tells which pieces have arrived. The last piece is answered by an AppendEntriesResponse."""
+
+    term: Term
+    round: int
+    """The latest round of the pieces that it answers."""
+    snapshot: int
+    received_below: int
+    """All pieces below this number have arrived."""
+    runs: tuple[int, ...]
+    """The latest pieces that arrived after a missing one, as pairs of a first number and an end:
+    (5, 9, 10, 11) means 5 to 8, and 10. Earlier ones were in earlier reports.
+    """
+
+
+class InstallSnapshotResponse(NamedTuple):
+    """Replaces PiecesReceived if the leader or the follower is older than version 0.5.0."""
 
     term: Term
     round: int
@@ -264,6 +316,7 @@ Message: TypeAlias = (
     | MembershipMessage
     | InstallSnapshot
     | InstallSnapshotResponse
+    | PiecesReceived
 )
 
 

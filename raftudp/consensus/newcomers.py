@@ -7,7 +7,7 @@ instance was running after the challenge was sent. A replayed discovery message 
 from __future__ import annotations
 
 from raftudp.consensus.messages import Challenge, ChallengeResponse, DiscoveryMessage
-from raftudp.consensus.progress import Mode, Progress
+from raftudp.consensus.progress import Mode
 from raftudp.consensus.state import NEVER, NONCE_BITS, Newcomer, State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import MembershipPosition, Role, ServerId
@@ -117,7 +117,7 @@ def _admit(state: State, newcomer: Newcomer, now_us: int) -> None:
         and newcomer.proved_us >= horizon_us
         and (member is None or member.instance_id is None)
     ):
-        state.progress[newcomer.identity] = Progress(state.log.last_index + 1, state.round + 1)
+        state.progress[newcomer.identity] = state.new_progress(state.log.last_index + 1)
         state.note(Action.NEWCOMER, newcomer.identity)
 
 

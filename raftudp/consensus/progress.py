@@ -2,25 +2,21 @@
 
 There are three modes:
 - *probe*: the leader doesn't know up to which index the logs agree. It sends one message at a time.
-- *replicate*: it sends messages without waiting, up to a window of bytes in flight.
+- *replicate*: it sends messages without waiting, as fast as the follower's `Path` allows.
 - *snapshot*: the log does not have the entries that the follower needs. `snapshotting` sends a
   snapshot.
-
-The window is halved when a message was lost, because the follower then rejects all later ones. It
-is doubled while no message is lost.
 """
 
 from __future__ import annotations
 
-from collections import deque
 from enum import IntEnum
 
+from raftudp.congestion.path import Path
+from raftudp.consensus.entry_transfer import EntryTransfer
 from raftudp.consensus.snapshot_transfer import SnapshotTransfer
 from raftudp.consensus.vocabulary import Index
-from raftudp.limits import DATAGRAM_BYTES_MINIMUM, IN_FLIGHT_BYTES_PER_FOLLOWER
-
-WINDOW_BYTES_MINIMUM = 8 * DATAGRAM_BYTES_MINIMUM
-WINDOW_BYTES_FIRST = 64 * DATAGRAM_BYTES_MINIMUM
+from raftudp.feature_level import LARGE_WINDOWS
+from raftudp.limits import DATAGRAM_BYTES_MAXIMUM, REORDER_BYTES_MAXIMUM, REORDER_BYTES_OLD
 
 
 class Mode(IntEnum):
@@ -37,9 +33,8 @@ class Progress:
     __slots__ = (
         "acknowledged_round",
         "caught_up_us",
+        "entries",
         "has_lost_data",
-        "in_flight",
-        "in_flight_bytes",
         "is_outdated",
         "last_heard_us",
         "level",
@@ -48,14 +43,15 @@ class Progress:
         "matched_round",
         "mode",
         "next_index",
+        "path",
         "probe_sent",
         "rewound_at_round",
         "rtt_us",
         "snapshot",
-        "window_bytes",
     )
 
-    def __init__(self, next_index: Index, next_round: int) -> None:
+    def __init__(self, next_index: Index, next_round: int, body_bytes: int) -> None:
+        """`body_bytes`: the size of the largest message in one datagram."""
         self.mode = Mode.PROBE
         self.match_index: Index = 0
         self.next_index = next_index
@@ -83,9 +79,9 @@ class Progress:
         """It lost entries that it had acknowledged. Its answers don't count any more."""
         self.snapshot: SnapshotTransfer | None = None
         """In snapshot mode: the snapshot that is being sent."""
-        self.in_flight: deque[tuple[Index, int]] = deque()
-        self.in_flight_bytes = 0
-        self.window_bytes = WINDOW_BYTES_FIRST
+        self.path = Path(body_bytes)
+        self.entries = EntryTransfer(self.path)
+        """In replicate mode: the messages that are not acknowledged yet."""
         self.rewound_at_round = next_round
         """Ignore rejections of earlier rounds.
 
@@ -98,38 +94,28 @@ class Progress:
         """
         return not level or (self.level is not None and self.level >= level)
 
-    def may_send(self) -> bool:
-        """Whether a message with entries can be sent now."""
-        if self.mode is Mode.PROBE:
-            return not self.probe_sent
-        if self.mode is Mode.SNAPSHOT:
-            return False
-        return self.in_flight_bytes < self.window_bytes
+    @property
+    def has_large_buffer(self) -> bool:
+        """Whether it is known to keep REORDER_BYTES_MAXIMUM after a lost datagram."""
+        return self.level is not None and self.level >= LARGE_WINDOWS
 
-    def sent(self, last_index: Index, size_bytes: int) -> None:
-        """Record that entries up to `last_index` were sent."""
-        if self.mode is Mode.PROBE:
-            self.probe_sent = True
-            return
-        self.next_index = last_index + 1
-        self.in_flight.append((last_index, size_bytes))
-        self.in_flight_bytes += size_bytes
+    def is_buffer_full(self) -> bool:
+        """Whether the follower would drop one more message if the oldest one were lost."""
+        room_bytes = self.entries.unacknowledged_bytes + DATAGRAM_BYTES_MAXIMUM
+        return room_bytes > REORDER_BYTES_OLD and (
+            room_bytes > REORDER_BYTES_MAXIMUM or not self.has_large_buffer
+        )
 
-    def matched(self, index: Index, round_: int) -> bool:
+    def matched(self, index: Index, round_: int, now_us: int) -> bool:
         """Record that the follower's log matches up to `index`. Returns whether that is new.
 
         `round_` is the latest round that was sent when the answer arrived.
         """
-        if self.mode is Mode.SNAPSHOT and self.next_index > index + 1:
-            return False
         if self.mode is not Mode.REPLICATE:
-            self.mode, self.probe_sent, self.snapshot = Mode.REPLICATE, False, None
-            self.next_index = max(self.match_index, index) + 1
-        acknowledged = 0
-        while self.in_flight and self.in_flight[0][0] <= index:
-            acknowledged += self.in_flight.popleft()[1]
-        self.in_flight_bytes -= acknowledged
-        self.window_bytes = min(IN_FLIGHT_BYTES_PER_FOLLOWER, self.window_bytes + acknowledged)
+            if self.mode is Mode.SNAPSHOT and self.next_index > index + 1:
+                return False  # a late answer, about entries that the log no longer continues
+            self._continue_at(Mode.REPLICATE, max(self.match_index, index) + 1)
+        self.entries.accepted(index, now_us)
         if index <= self.match_index:
             return False
         self.match_index = index
@@ -141,17 +127,13 @@ class Progress:
         """Switch to snapshot mode: the follower needs entries below `base_index`, which were
         compacted.
         """
-        self.mode = Mode.SNAPSHOT
-        self.next_index = base_index + 1
-        self.probe_sent = False
-        self.snapshot = None
-        self.in_flight.clear()
-        self.in_flight_bytes = 0
+        self._continue_at(Mode.SNAPSHOT, base_index + 1)
 
     def rejected(
-        self, previous_log_index: Index, resume_after: Index, agreed: bool, round_: int
+        self, rejected_index: Index, resume_after: Index, agreed: bool, round_: int, now_us: int
     ) -> bool:
-        """Record that the log did not match at `previous_log_index`. Returns whether that is new.
+        """Record that the log did not match at `rejected_index`. Returns whether `next_index` moved
+        back.
 
         The follower answered a message of `round_`. Sending continues after `resume_after`, at full
         speed if the logs are known to agree there. A late rejection never moves `next_index` back
@@ -160,16 +142,30 @@ class Progress:
         if (
             self.mode is Mode.SNAPSHOT
             or round_ < self.rewound_at_round
-            or not self.match_index < previous_log_index < self.next_index
+            or not self.match_index < rejected_index < self.next_index
         ):
             return False
-        self.mode = Mode.REPLICATE if agreed else Mode.PROBE
-        self.probe_sent = False
-        self.next_index = max(self.match_index, min(resume_after, previous_log_index - 1)) + 1
-        self.in_flight.clear()
-        self.in_flight_bytes = 0
-        self.window_bytes = max(WINDOW_BYTES_MINIMUM, self.window_bytes // 2)
+        # A hint below `match_index` is older than an acceptance, so it says nothing about the gap.
+        is_late = resume_after < self.match_index and self.mode is Mode.REPLICATE
+        if agreed and (is_late or self.entries.will_continue_after(resume_after)):
+            # An earlier message is lost or late. Only that one is sent again, once it is known.
+            self.entries.buffered(rejected_index, round_, now_us)
+            return False
+        next_index = max(self.match_index, min(resume_after, rejected_index - 1)) + 1
+        self._continue_at(Mode.REPLICATE if agreed else Mode.PROBE, next_index)
         return True
+
+    def _continue_at(self, mode: Mode, next_index: Index) -> None:
+        """Change the mode. What is in flight no longer matters."""
+        self.mode, self.next_index, self.probe_sent = mode, next_index, False
+        self.entries.clear()
+        self.end_snapshot()
+
+    def end_snapshot(self) -> None:
+        """Stop sending the snapshot, if there is one."""
+        if self.snapshot is not None:
+            self.snapshot.flight.clear()
+            self.snapshot = None
 
     def heard(self, round_: int, sent_us: int, now_us: int) -> None:
         """Record the answer to a message of `round_`, which was sent at `sent_us`."""

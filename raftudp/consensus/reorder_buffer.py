@@ -13,20 +13,20 @@ from dataclasses import dataclass, field
 from raftudp.consensus.log import entry_bytes
 from raftudp.consensus.messages import AppendEntries
 from raftudp.consensus.vocabulary import Index, Term
-from raftudp.limits import IN_FLIGHT_BYTES_PER_FOLLOWER
+from raftudp.limits import REORDER_BYTES_MAXIMUM
 
 
 @dataclass(slots=True)
 class ReorderBuffer:
     """Messages by the index of the entry before them. All are of one term.
 
-    The size is limited to what a leader has in flight.
+    A leader sends no more than fits (`Progress.is_buffer_full`).
     """
 
     _messages: dict[Index, tuple[AppendEntries, int]] = field(default_factory=dict)
     _term: Term = 0
     size_bytes: int = 0
-    """At most IN_FLIGHT_BYTES_PER_FOLLOWER."""
+    """At most REORDER_BYTES_MAXIMUM."""
 
     def __len__(self) -> int:
         return len(self._messages)
@@ -43,7 +43,7 @@ class ReorderBuffer:
         if (
             message.entries
             and place not in self._messages
-            and self.size_bytes + size_bytes <= IN_FLIGHT_BYTES_PER_FOLLOWER
+            and self.size_bytes + size_bytes <= REORDER_BYTES_MAXIMUM
         ):
             self._messages[place] = (message, size_bytes)
             self.size_bytes += size_bytes

@@ -2,16 +2,25 @@
 (paper, sections 5.3 and 5.4.2).
 
 Datagrams are not acknowledged separately. A lost AppendEntries is noticed as a mismatch at the next
-one, which may be a heartbeat. The follower's hint then tells where to continue.
+one, which may be a heartbeat. `entry_transfer` decides what is sent again, and the follower's
+`Path` when.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from typing import TypeAlias
 
 from raftudp.common.quick import new_tuple
-from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse, InstallSnapshot
-from raftudp.consensus.progress import Progress
+from raftudp.consensus.messages import (
+    AppendEntries,
+    AppendEntriesResponse,
+    InstallSnapshot,
+    Message,
+    acceptance,
+    rejection,
+)
+from raftudp.consensus.progress import Mode, Progress
 from raftudp.consensus.quorum import quorum_value
 from raftudp.consensus.state import NEVER, State
 from raftudp.consensus.trace import Action
@@ -21,6 +30,9 @@ from raftudp.limits import (
     ENTRIES_PER_MESSAGE_MAXIMUM,
     ENTRY_DATA_BYTES_MAXIMUM,
 )
+
+_Built: TypeAlias = dict[tuple[Index, Index], tuple[AppendEntries, int]]
+"""The messages of one step and the sizes of their entries, by the arguments of `_build`."""
 
 
 def entries_of(term: int, commands: Sequence[bytes]) -> list[Entry]:
@@ -59,11 +71,10 @@ def append_from_leader(state: State, message: AppendEntries) -> AppendEntriesRes
         hint = log.greatest_index_not_above(previous, message.previous_log_term)
         hint_term = log.term_at(hint) if log.holds(hint) else 0
         level = state.configuration.level
-        return AppendEntriesResponse(
-            state.current_term, message.round, False, level, previous, hint, hint_term
-        )
+        return rejection(state.current_term, message.round, previous, (hint, hint_term), level)
     entries = message.entries
     last = previous + len(entries)
+    # Entries that the log has are kept: a late message must not cut off what a later one brought.
     known = max(0, min(len(entries), log.base.index - previous))
     while known < len(entries) and log.matches(previous + known + 1, entries[known].term):
         known += 1
@@ -73,7 +84,7 @@ def append_from_leader(state: State, message: AppendEntries) -> AppendEntriesRes
         log.append(entries[known:])
     state.commit_index = max(state.commit_index, min(message.leader_commit, last))
     machine, level = state.configuration.machine, state.configuration.level
-    return AppendEntriesResponse(state.current_term, message.round, True, last, machine, 0, level)
+    return acceptance(state.current_term, message.round, last, machine, level)
 
 
 def handle_append_entries(state: State, message: AppendEntries) -> AppendEntriesResponse:
@@ -85,6 +96,7 @@ def handle_append_entries(state: State, message: AppendEntries) -> AppendEntries
     buffer, last_index = state.reorder_buffer, state.log.last_index
     answer = append_from_leader(state, message)
     if not answer.success:
+        # Otherwise the logs conflict there, and waiting would not help.
         if message.previous_log_index > last_index:
             buffer.keep(message)
         return answer
@@ -96,6 +108,18 @@ def handle_append_entries(state: State, message: AppendEntries) -> AppendEntries
     return answer
 
 
+def replaces(answer: AppendEntriesResponse, earlier: Message) -> bool:
+    """Whether `answer` says all that an earlier message of this step says. So a burst of messages
+    gets one answer. Each round still gets its own, from which the leader measures the loss.
+    """
+    return (
+        type(earlier) is AppendEntriesResponse
+        and earlier[:3] == answer[:3]
+        and answer.success
+        and earlier.match_index < answer.match_index
+    )
+
+
 def reject(state: State, message: AppendEntries) -> AppendEntriesResponse:
     """The response to a leader of an old term. It carries the current term, so that the leader
     steps down.
@@ -103,12 +127,12 @@ def reject(state: State, message: AppendEntries) -> AppendEntriesResponse:
     It names no round: the same server may lead the current term from a new process. That process
     counts its rounds from the start, and would take this for an answer to one of them.
     """
-    return AppendEntriesResponse(state.current_term, 0, False, 0, message.previous_log_index, 0, 0)
+    return rejection(state.current_term, 0, message.previous_log_index, (0, 0), 0)
 
 
 def reject_snapshot(state: State, message: InstallSnapshot) -> AppendEntriesResponse:
     """The same response to a piece of a snapshot."""
-    return AppendEntriesResponse(state.current_term, 0, False, 0, message.index, 0, 0)
+    return rejection(state.current_term, 0, message.index, (0, 0), 0)
 
 
 def _truncate_after(state: State, index: Index) -> None:
@@ -147,17 +171,18 @@ def handle_response(
     if progress.has_lost_data:
         return True
     log = state.log
+    progress.entries.answered(message.round, now_us)
     if message.success:
-        progress.level, progress.machine = message.hint_term, message.previous_log_index
-        if message.match_index <= log.last_index:
-            state.may_commit |= progress.matched(message.match_index, state.round)
+        progress.level, progress.machine = message.level, message.machine
+        if (index := message.match_index) <= log.last_index:
+            state.may_commit |= progress.matched(index, state.round, now_us)
     else:
         if message.round:  # otherwise it refuses an earlier term, and has no level
-            progress.level = message.match_index
+            progress.level = message.level
         hint = min(message.hint_index, log.last_index)
         resume_after = log.greatest_index_not_above(hint, message.hint_term)
         agreed = resume_after == message.hint_index and _agrees(state, hint, message.hint_term)
-        if progress.rejected(message.previous_log_index, resume_after, agreed, message.round):
+        if progress.rejected(message.rejected_index, resume_after, agreed, message.round, now_us):
             progress.rewound_at_round = state.round + 1
     note_heard(state, progress, message.round, now_us)
     return False
@@ -180,7 +205,7 @@ def _has_lost_data(progress: Progress, message: AppendEntriesResponse) -> bool:
     """
     return (
         message.round > progress.matched_round
-        and message.previous_log_index >= progress.match_index > message.hint_index
+        and message.rejected_index >= progress.match_index > message.hint_index
     )
 
 
@@ -198,8 +223,10 @@ def advance_commit_index(state: State) -> bool:
     match_indexes = {
         identity: p.match_index for identity, p in state.progress.items() if not p.has_lost_data
     }
+    # The leader sends entries while it writes them, so its own log may be ahead of its disk.
     match_indexes[state.identity] = state.persisted_index
     index = quorum_value(state.membership, match_indexes, absent=0)
+    # An entry of an earlier term can be overwritten although a quorum has it (figure 8).
     if index <= state.commit_index or index < state.first_index_of_term:
         return False
     assert state.log.term_at(index) == state.current_term
@@ -213,7 +240,7 @@ def advance_commit_index(state: State) -> bool:
 def flush(
     state: State, heartbeat: bool, asked: Collection[ServerId] | None, now_us: int
 ) -> list[tuple[ServerId, AppendEntries]]:
-    """Return the messages to send at the end of a step, within each follower's window.
+    """Return the messages to send at the end of a step, as far as each follower's path allows.
 
     With `heartbeat` every follower gets a message, and lost probes are repeated. With `asked` a
     round begins, and these followers get a message to confirm it. Followers at the same index get
@@ -224,21 +251,33 @@ def flush(
     """
     round_ = state.round + 1
     level = state.log.level
-    built: dict[tuple[Index, bool], tuple[AppendEntries, int]] = {}
+    built: _Built = {}
     sent: list[tuple[ServerId, AppendEntries]] = []
+    state.send_deadline_us = NEVER
     for follower, progress in state.progress.items():
-        before = len(sent)
+        transfer = progress.entries
         if heartbeat:
             progress.probe_sent = False
-        if progress.next_index <= state.log.base.index:
+        if transfer.flight:
+            transfer.find_losses(now_us)
+            due_us = transfer.flight.overtaken_deadline_us()
+            state.send_deadline_us = min(state.send_deadline_us, due_us)
+        needed_index = min(transfer.lost) + 1 if transfer.lost else progress.next_index
+        if needed_index <= state.log.base.index:
             progress.begin_snapshot(state.log.base.index)
-        can_read = not level or progress.can_read(level)
-        while can_read and progress.next_index <= state.log.last_index and progress.may_send():
-            message, size = _build(state, progress, round_, built)
-            progress.sent(progress.next_index + len(message.entries) - 1, size)
-            sent.append((follower, message))
-        if (heartbeat or (asked and follower in asked)) and len(sent) == before:
-            sent.append((follower, _build(state, progress, round_, built, empty=True)[0]))
+        messages: list[AppendEntries] = []
+        if not level or progress.can_read(level):
+            messages = _entries_for(state, progress, built, now_us)
+        if not messages and (heartbeat or (asked and follower in asked)):
+            previous = progress.next_index - 1
+            messages.append(_build(state, previous, previous, built)[0])
+            if heartbeat:
+                transfer.watch(round_, 1, now_us)
+        elif progress.path.loss and len(messages) == 1 and _wants_copy(state, progress):
+            messages *= 2
+            transfer.watch(round_, 2, now_us)
+        for message in messages:
+            sent.append((follower, message))  # noqa: PERF401  # faster for one message
     if sent or asked is not None:
         state.round = round_
         state.rounds_sent_us.append(now_us)
@@ -250,6 +289,47 @@ def flush(
     if heartbeat:
         state.heartbeat_deadline_us = now_us + state.configuration.heartbeat_us
     return sent
+
+
+def _wants_copy(state: State, progress: Progress) -> bool:
+    """Whether the only message of a round should be sent twice.
+
+    A lost message delays all later entries by a round trip. A copy prevents that, and costs little
+    while nothing else waits and the window is mostly unused.
+    """
+    path = progress.path
+    is_idle = progress.next_index > state.log.last_index and progress.mode is Mode.REPLICATE
+    return is_idle and path.is_lossy and 2 * path.in_flight_bytes < path.window_bytes
+
+
+def _entries_for(
+    state: State, progress: Progress, built: _Built, now_us: int
+) -> list[AppendEntries]:
+    """The messages with entries that may leave for a follower now: lost ones first."""
+    last_index, round_ = state.log.last_index, state.round + 1
+    if progress.mode is not Mode.REPLICATE:
+        is_waiting = progress.mode is Mode.SNAPSHOT or progress.probe_sent
+        if is_waiting or progress.next_index > last_index:
+            return []
+        progress.probe_sent = True
+        return [_build(state, progress.next_index - 1, last_index, built)[0]]
+    transfer, path = progress.entries, progress.path
+    lost = sorted(transfer.lost, reverse=True) if transfer.lost else None
+    messages = []
+    while lost or (progress.next_index <= last_index and not progress.is_buffer_full()):
+        if not path.may_send(now_us):
+            state.send_deadline_us = min(state.send_deadline_us, path.next_send_us())
+            break
+        previous = lost.pop() if lost else progress.next_index - 1
+        is_new = previous == progress.next_index - 1
+        last = last_index if is_new else transfer.last_index_of(previous)
+        message, size_bytes = _build(state, previous, last, built)
+        last = previous + len(message.entries)
+        transfer.sent(previous, last, size_bytes, round_, now_us)
+        if is_new:
+            progress.next_index = last + 1
+        messages.append(message)
+    return messages
 
 
 def heard_from_quorum_us(state: State, now_us: int) -> int:
@@ -269,27 +349,22 @@ def heard_from_quorum_us(state: State, now_us: int) -> int:
     return quorum_value(state.membership, heard, absent=-NEVER)
 
 
-def _build(
-    state: State,
-    progress: Progress,
-    round_: int,
-    built: dict[tuple[Index, bool], tuple[AppendEntries, int]],
-    empty: bool = False,
-) -> tuple[AppendEntries, int]:
-    previous = progress.next_index - 1
-    known = built.get((previous, empty))
+def _build(state: State, previous: Index, last: Index, built: _Built) -> tuple[AppendEntries, int]:
+    """A message of the next round, with the entries after `previous` up to `last` as far as they
+    fit into a datagram. Also returns their size.
+    """
+    known = built.get((previous, last))
     if known is not None:
         return known
     log = state.log
     entries: tuple[Entry, ...] = ()
     size = 0
-    if not empty:
+    if last > previous:
         budget = state.configuration.body_bytes - APPEND_ENTRIES_OVERHEAD_BYTES
-        entries, size = log.batch(progress.next_index, budget, ENTRIES_PER_MESSAGE_MAXIMUM)
+        count = min(last - previous, ENTRIES_PER_MESSAGE_MAXIMUM)
+        entries, size = log.batch(previous + 1, budget, count)
     # A command for a user's state machine may be skipped until the leader has applied it.
     commit_index = state.applied_index if state.configuration.machine else state.commit_index
-    message = AppendEntries(
-        state.current_term, round_, previous, log.term_at(previous), commit_index, entries
-    )
-    built[previous, empty] = (message, size)
-    return message, size
+    fields = state.current_term, state.round + 1, previous, log.term_at(previous), commit_index
+    known = built[previous, last] = (new_tuple(AppendEntries, (*fields, entries)), size)
+    return known

@@ -75,6 +75,7 @@ from raftudp.consensus.messages import (
     MayStop,
     MembershipMessage,
     Message,
+    PiecesReceived,
     Removed,
     RequestPreVote,
     RequestPreVoteResponse,
@@ -92,7 +93,6 @@ from raftudp.consensus.outputs import (
     Refusal,
     ServerStatus,
 )
-from raftudp.consensus.progress import Progress
 from raftudp.consensus.recovered import RecoveredState
 from raftudp.consensus.state import NEVER, ServerConfiguration, State
 from raftudp.consensus.trace import Action
@@ -213,6 +213,7 @@ class Server:
             state.election_deadline_us,
             state.resend_deadline_us,
             state.heartbeat_deadline_us,
+            state.send_deadline_us if state.progress else NEVER,
             state.read_deadline_us if state.waiting_reads else NEVER,
             state.discovery_deadline_us if is_discovering else NEVER,
             state.leave_deadline_us,
@@ -333,9 +334,9 @@ class Server:
                 self._send_timeout_now(only_to=sender)
         elif isinstance(message, InstallSnapshot):
             self._on_install_snapshot(addressed, message, now_us)
-        elif isinstance(message, InstallSnapshotResponse):
+        elif isinstance(message, PiecesReceived | InstallSnapshotResponse):
             if self._check_term(message.term, now_us) and state.role is Role.LEADER:
-                progress = snapshotting.handle_response(state, sender, message)
+                progress = snapshotting.handle_response(state, sender, message, now_us)
                 if progress is not None:
                     replication.note_heard(state, progress, message.round, now_us)
         else:
@@ -486,7 +487,11 @@ class Server:
         transitions.recognise_leader(state, leader, now_us)
         state.reported_commit_index = max(state.reported_commit_index, message.leader_commit)
         known = (state.log.membership_index, state.log.membership_term)
-        self._send(leader, replication.handle_append_entries(state, message))
+        answer = replication.handle_append_entries(state, message)
+        sent = self._outputs.messages
+        if sent and sent[-1].receiver == leader and replication.replaces(answer, sent[-1].message):
+            sent.pop()
+        self._send(leader, answer)
         if known != (state.log.membership_index, state.log.membership_term):
             transitions.refresh_role(state)
 
@@ -941,7 +946,7 @@ class Server:
         outputs = self._outputs
         outputs.serves_snapshot = snapshotting.is_served(state)
         if outputs.serves_snapshot:
-            outputs.pieces = snapshotting.flush(state, heartbeat)
+            outputs.pieces = snapshotting.flush(state, heartbeat, now_us)
             outputs.wants_snapshot = snapshotting.is_wanted(state)
         else:
             state.own_snapshot = None  # the runtime drops it too, because of `serves_snapshot`
@@ -1042,7 +1047,7 @@ class Server:
         wanted = [*state.others(), *(n.identity for n in state.newcomers.values())]
         for identity in dict.fromkeys(wanted):
             if identity in known or state.membership.is_filled_by(identity):
-                fresh = known.get(identity) or Progress(state.log.last_index, state.round + 1)
+                fresh = known.get(identity) or state.new_progress(state.log.last_index)
                 state.progress[identity] = fresh
         state.stopping = {i: at for i, at in state.stopping.items() if i in state.progress}
         state.released = {i: at for i, at in state.released.items() if i in state.progress}

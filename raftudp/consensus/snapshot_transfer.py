@@ -1,180 +1,173 @@
 """The transfer of a snapshot's pieces: what a leader has sent to a follower, and what a follower
 has received.
 
-The follower reports missing pieces, and the leader sends only these again. Like the window for
-entries, the window for pieces is halved after a loss and grows with the acknowledged pieces.
+The follower reports the pieces that have arrived, and the leader sends only the lost ones again.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator
 from heapq import heappop, heappush
 
-from raftudp.consensus.messages import InstallSnapshotResponse
+from raftudp.congestion.flight import Flight
+from raftudp.congestion.path import Path
+from raftudp.consensus.messages import InstallSnapshotResponse, PiecesReceived
 from raftudp.consensus.vocabulary import Index, ServerId
 from raftudp.limits import (
-    DATAGRAM_BYTES_MINIMUM,
+    REORDER_BYTES_MAXIMUM,
     SNAPSHOT_MISSING_MAXIMUM,
-    SNAPSHOT_PIECES_PER_WINDOW,
-    SNAPSHOT_WINDOW_BYTES,
+    SNAPSHOT_PIECES_AHEAD_MAXIMUM,
+    SNAPSHOT_PIECES_AHEAD_OLD,
+    SNAPSHOT_RUNS_MAXIMUM,
 )
 
-WINDOW_BYTES_MINIMUM = 8 * DATAGRAM_BYTES_MINIMUM
-WINDOW_BYTES_FIRST = 64 * DATAGRAM_BYTES_MINIMUM
-OVERTAKEN_BY = 3
-"""A piece counts as lost once this many later pieces have arrived (RFC 9002, section 6.1.1).
 
-This applies only to its first transmission.
-"""
+def pieces_ahead(piece_bytes: int) -> int:
+    """How many pieces of this size a follower accepts from its first missing piece on."""
+    count = min(REORDER_BYTES_MAXIMUM // max(1, piece_bytes), SNAPSHOT_PIECES_AHEAD_MAXIMUM)
+    return max(count, SNAPSHOT_PIECES_AHEAD_OLD)
+
+
+def as_runs(message: InstallSnapshotResponse) -> PiecesReceived:
+    """The report of a follower before version 0.5.0, in the present form."""
+    is_full = len(message.missing) == SNAPSHOT_MISSING_MAXIMUM
+    ends = message.missing[1:] if is_full else (*message.missing[1:], message.seen_below)
+    runs = [(gap + 1, end) for gap, end in zip(message.missing, ends, strict=False)]
+    bounds = tuple(bound for first, end in runs if first < end for bound in (first, end))
+    return PiecesReceived(
+        message.term, message.round, message.snapshot, message.received_below, bounds
+    )
 
 
 class SnapshotTransfer:
     """The transfer of one snapshot to one follower, as the leader knows it."""
 
     __slots__ = (
-        "_again",
         "_answered_round",
-        "_in_flight",
         "_is_moving",
         "_is_to_probe",
+        "_lost",
+        "_lost_in_order",
         "_next_number",
-        "_seen_below",
-        "_shrunk_at_round",
-        "_window_bytes",
+        "_reported",
+        "flight",
         "index",
         "received_below",
         "snapshot",
     )
 
-    def __init__(self, snapshot: int, index: Index) -> None:
+    def __init__(self, snapshot: int, index: Index, path: Path) -> None:
         self.snapshot = snapshot
         """The number of the snapshot in this process."""
         self.index = index
         """The last index that the snapshot includes."""
+        self.flight = Flight(path)
         self.received_below = 0
         """The follower has all pieces below this number."""
         self._next_number = 0
-        self._in_flight: dict[int, tuple[int, bool]] = {}
-        """Pieces in flight by number: the round of the latest transmission, and whether it was the
-        first.
-        """
-        self._again: list[int] = []
-        """Lost pieces, lowest number first. Some may have arrived since."""
-        self._window_bytes = WINDOW_BYTES_FIRST
-        self._shrunk_at_round = 0
+        self._lost: set[int] = set()
+        self._lost_in_order: list[int] = []
+        """The same as a heap. It may also have pieces that have arrived after all."""
+        self._reported: dict[int, int] = {}
+        """The runs of the latest report: for the first piece of each, where it ended."""
         self._answered_round = 0
         """The latest round in all answers."""
-        self._seen_below = 0
-        """The highest `seen_below` in all answers."""
         self._is_to_probe = False
         """Nothing is in flight and nothing was acknowledged: ask the follower what it has."""
         self._is_moving = True
         """Whether anything was acknowledged since the last heartbeat."""
 
-    def next_pieces(self, pieces: int, piece_bytes: int, round_: int) -> Iterator[int]:
-        """Return the numbers of the pieces to send now.
-
-        `pieces` is how many exist, and `piece_bytes` is their approximate size.
+    def has_more(self, pieces: int, ahead: int) -> bool:
+        """Whether a piece waits to be sent. `pieces` is how many exist, and `ahead` is how many the
+        follower accepts from its first missing piece on.
         """
-        room = max(1, self._window_bytes // max(1, piece_bytes))
-        while len(self._in_flight) < room:
-            number, is_first = self._next(pieces)
-            if number is None:
-                break
-            self._in_flight[number] = (round_, is_first)
-            yield number
-        if self._is_to_probe and not self._in_flight:
-            yield self.received_below - 1
-        self._is_to_probe = False
+        end = min(pieces, self.received_below + ahead)
+        return bool(self._lost) or self._next_number < end or self._is_to_probe
 
-    def _next(self, pieces: int) -> tuple[int | None, bool]:
-        while self._again:
-            number = heappop(self._again)
-            if number >= self.received_below and number not in self._in_flight:
-                return number, False
-        end = min(pieces, self.received_below + SNAPSHOT_PIECES_PER_WINDOW)
-        if self._next_number >= end:
-            return None, False
-        self._next_number += 1
-        return self._next_number - 1, True
+    def take_next(self, size_bytes: int, now_us: int) -> int:
+        """Return the number of the piece that is sent now. Only if `has_more`."""
+        if self._is_to_probe:
+            # The follower has this piece, so the answer never names it: it is not in the flight.
+            self._is_to_probe = False
+            return max(0, self.received_below - 1)
+        is_repeated = bool(self._lost)
+        if is_repeated:
+            while (number := heappop(self._lost_in_order)) not in self._lost:
+                pass
+            self._lost.remove(number)
+        else:
+            number = self._next_number
+            self._next_number += 1
+        self.flight.sent(number, size_bytes, now_us, is_repeated)
+        return number
 
-    def acknowledged(self, message: InstallSnapshotResponse, piece_bytes: int) -> None:
+    def find_losses(self, now_us: int) -> None:
+        """Find the pieces that count as lost now."""
+        for number in self.flight.take_lost(now_us):
+            self._lost.add(number)
+            heappush(self._lost_in_order, number)
+
+    def acknowledged(self, message: PiecesReceived, now_us: int) -> None:
         """Process a follower's report of its pieces."""
-        if message.round > self._answered_round and self._has_dropped_piece(message):
+        # Only the answer to a later round is known to be newer than all answers so far.
+        if message.round > self._answered_round and self._has_dropped(message.received_below):
             self._begin_again(message.round)
             return
         if message.received_below < self.received_below:
             return  # an old answer
         self._answered_round = max(self._answered_round, message.round)
-        self._seen_below = max(self._seen_below, message.seen_below)
+        arrived = list(self._news_of(message))
         self.received_below = message.received_below
         self._next_number = max(self._next_number, self.received_below)
-        is_full = len(message.missing) == SNAPSHOT_MISSING_MAXIMUM
-        known_below = message.missing[-1] + 1 if is_full else message.seen_below
-        gaps = frozenset(message.missing)
-        came = lost = 0
-        for number, (sent_round, is_first) in list(self._in_flight.items()):
-            if number >= known_below:
-                continue
-            if number in gaps:
-                overtaken = is_first and number + OVERTAKEN_BY < message.seen_below
-                if not overtaken and sent_round >= message.round:
-                    continue
-                heappush(self._again, number)
-                lost += 1
-            else:
-                came += 1
-            del self._in_flight[number]
-        self._is_moving = self._is_moving or came > 0
-        self._window_bytes = min(SNAPSHOT_WINDOW_BYTES, self._window_bytes + came * piece_bytes)
-        if lost:
-            self._shrink(message.round)
+        self._lost.difference_update(arrived)
+        self._is_moving = self._is_moving or bool(arrived)
+        self.flight.arrived(arrived, now_us)
 
-    def _has_dropped_piece(self, message: InstallSnapshotResponse) -> bool:
-        """Whether the follower dropped a piece that it had reported earlier.
+    def _news_of(self, message: PiecesReceived) -> Iterator[int]:
+        """The pieces that were sent, and that the previous report did not have."""
+        yield from range(self.received_below, min(message.received_below, self._next_number))
+        before, runs = self._reported, message.runs
+        self._reported = dict(sorted(zip(runs[::2], runs[1::2], strict=False)))
+        for first, end in self._reported.items():
+            known_below = max(before.get(first, first), message.received_below)
+            yield from range(known_below, min(end, self._next_number))
 
-        That is the case if an answer to a later round lists a piece as missing that was sent, but
-        is neither in flight nor lost.
+    def _has_dropped(self, missing: int) -> bool:
+        """Whether the follower had reported this piece, which it lacks now."""
+        return missing < self._next_number and not (missing in self.flight or missing in self._lost)
+
+    def heartbeat(self) -> None:
+        """Called at each heartbeat. A follower drops a damaged snapshot silently, so a leader that
+        has nothing left to send must ask.
         """
-        if message.received_below < self.received_below or message.seen_below < self._seen_below:
-            return True
-        return any(
-            self.received_below <= number < self._next_number
-            and number not in self._in_flight
-            and number not in self._again
-            for number in message.missing
-        )
-
-    def heartbeat(self, round_: int) -> None:
-        """Called at each heartbeat. If nothing was acknowledged since the last one, all pieces in
-        flight count as lost.
-        """
-        if not self._is_moving and self._in_flight:
-            for number in self._in_flight:
-                heappush(self._again, number)
-            self._in_flight.clear()
-            self._shrink(round_)
-        elif not self._is_moving and self.received_below:
-            self._is_to_probe = True
+        is_idle = not (self._is_moving or self.flight or self._lost)
+        self._is_to_probe = is_idle and self._next_number > 0
         self._is_moving = False
 
-    def _shrink(self, round_: int) -> None:
-        if round_ > self._shrunk_at_round:
-            self._shrunk_at_round = round_
-            self._window_bytes = max(WINDOW_BYTES_MINIMUM, self._window_bytes // 2)
-
     def _begin_again(self, round_: int) -> None:
-        """Start again, because the follower dropped its pieces."""
-        self.received_below = self._next_number = self._seen_below = 0
-        self._in_flight.clear()
-        self._again.clear()
-        self._shrunk_at_round = self._answered_round = round_
+        self.received_below = self._next_number = 0
+        self.flight.clear()
+        self._lost.clear()
+        self._lost_in_order.clear()
+        self._reported.clear()
+        self._is_to_probe = False
+        self._answered_round = round_
 
 
 class IncomingSnapshot:
     """The snapshot of a leader, as the receiving follower knows it."""
 
-    __slots__ = ("_beyond", "index", "leader", "received_below", "round", "seen_below", "snapshot")
+    __slots__ = (
+        "_beyond",
+        "_runs",
+        "index",
+        "leader",
+        "received_below",
+        "round",
+        "seen_below",
+        "snapshot",
+    )
 
     def __init__(self, leader: ServerId, snapshot: int, index: Index) -> None:
         self.leader = leader
@@ -186,14 +179,23 @@ class IncomingSnapshot:
         self.seen_below = 0
         """The highest number that arrived, plus 1."""
         self._beyond: set[int] = set()
+        self._runs: deque[list[int]] = deque(maxlen=SNAPSHOT_RUNS_MAXIMUM)
+        """The latest runs of pieces that arrived one after the other: the first one, and the end.
+        """
 
-    def receive(self, number: int, round_: int) -> bool:
-        """Record a piece. Returns whether it is new and within the window."""
+    def receive(self, number: int, round_: int, ahead: int) -> bool:
+        """Record a piece. Returns whether it is new, and among the `ahead` pieces from the first
+        missing one on.
+        """
         self.round = max(self.round, round_)
-        if (
-            not self.received_below <= number < self.received_below + SNAPSHOT_PIECES_PER_WINDOW
-            or number in self._beyond
-        ):
+        if not self.received_below <= number < self.received_below + ahead:
+            return False
+        # A duplicate is reported too: the leader has missed the first report.
+        if self._runs and self._runs[-1][1] == number:
+            self._runs[-1][1] += 1
+        else:
+            self._runs.append([number, number + 1])
+        if number in self._beyond:
             return False
         self._beyond.add(number)
         self.seen_below = max(self.seen_below, number + 1)
@@ -202,8 +204,12 @@ class IncomingSnapshot:
             self.received_below += 1
         return True
 
+    def runs(self) -> tuple[int, ...]:
+        """For `PiecesReceived.runs`."""
+        return tuple(bound for run in self._runs if run[1] > self.received_below for bound in run)
+
     def missing(self) -> tuple[int, ...]:
-        """The first missing pieces among those that have arrived, in order."""
+        """For `InstallSnapshotResponse.missing`."""
         gaps: list[int] = []
         expected = self.received_below
         for number in sorted(self._beyond):

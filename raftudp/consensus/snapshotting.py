@@ -12,13 +12,22 @@ from raftudp.consensus.messages import (
     AppendEntriesResponse,
     InstallSnapshot,
     InstallSnapshotResponse,
+    PiecesReceived,
+    acceptance,
 )
 from raftudp.consensus.outputs import PieceToSend
 from raftudp.consensus.progress import Mode, Progress
-from raftudp.consensus.snapshot_transfer import IncomingSnapshot, SnapshotTransfer
+from raftudp.consensus.snapshot_transfer import (
+    IncomingSnapshot,
+    SnapshotTransfer,
+    as_runs,
+    pieces_ahead,
+)
 from raftudp.consensus.state import OwnSnapshot, State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Index, Role, ServerId, SnapshotHead
+from raftudp.feature_level import LARGE_WINDOWS
+from raftudp.limits import ENVELOPE_BYTES_MAXIMUM, SNAPSHOT_PIECES_AHEAD_OLD, SNAPSHOT_WANTS_RUNS
 
 # ---- the leader
 
@@ -42,8 +51,8 @@ def is_wanted(state: State) -> bool:
     return not _is_useful(state)
 
 
-def flush(state: State, heartbeat: bool) -> list[PieceToSend]:
-    """Return the pieces to send now, within each follower's window.
+def flush(state: State, heartbeat: bool, now_us: int) -> list[PieceToSend]:
+    """Return the pieces to send now, as far as each follower's path allows.
 
     They name the latest round that was sent. So an answer shows that the follower was running after
     that round.
@@ -52,31 +61,57 @@ def flush(state: State, heartbeat: bool) -> list[PieceToSend]:
     if own is None or not _is_useful(state):
         return []
     pieces = []
+    count = own.pieces if own.is_complete else 0
+    fields = state.current_term, state.round, own.index, own.snapshot
     for follower, progress in state.progress.items():
-        if progress.mode is not Mode.SNAPSHOT or not progress.can_read(state.log.level):
-            continue
-        transfer = progress.snapshot
-        if transfer is None or transfer.snapshot != own.snapshot:
-            transfer = progress.snapshot = SnapshotTransfer(own.snapshot, own.index)
-        if heartbeat:
-            transfer.heartbeat(state.round)
-        count = own.pieces if own.is_complete else 0
-        for number in transfer.next_pieces(own.pieces, own.piece_bytes, state.round):
-            message = InstallSnapshot(
-                state.current_term,
-                state.round,
-                own.index,
-                own.snapshot,
-                number,
-                count,
-                b"",
-            )
-            pieces.append(PieceToSend(follower, message))
+        if progress.mode is Mode.SNAPSHOT and progress.can_read(state.log.level):
+            pieces += [
+                PieceToSend(follower, InstallSnapshot(*fields, number, count, b""))
+                for number in _numbers_for(state, progress, own, heartbeat, now_us)
+            ]
     return pieces
 
 
+def _numbers_for(
+    state: State, progress: Progress, own: OwnSnapshot, heartbeat: bool, now_us: int
+) -> list[int]:
+    """The numbers of the pieces that may leave for one follower now."""
+    transfer, path = progress.snapshot, progress.path
+    if transfer is None or transfer.snapshot != own.snapshot:
+        progress.end_snapshot()
+        transfer = progress.snapshot = SnapshotTransfer(own.snapshot, own.index, path)
+    transfer.find_losses(now_us)
+    if heartbeat:
+        transfer.heartbeat()
+    ahead = SNAPSHOT_PIECES_AHEAD_OLD
+    if progress.has_large_buffer:
+        ahead = pieces_ahead(own.piece_bytes)
+    must_yield = _is_quorum_waiting(state)
+    numbers = []
+    while transfer.has_more(own.pieces, ahead):
+        # With half of its window, the snapshot leaves no queue, so the other paths speed up. It
+        # still moves, because the cluster tolerates one failure less until it has arrived.
+        if must_yield and 2 * path.in_flight_bytes >= path.window_bytes and not path.may_probe:
+            break
+        if not path.may_send(now_us):
+            state.send_deadline_us = min(state.send_deadline_us, path.next_send_us())
+            break
+        numbers.append(transfer.take_next(own.piece_bytes + ENVELOPE_BYTES_MAXIMUM, now_us))
+    state.send_deadline_us = min(state.send_deadline_us, transfer.flight.deadline_us())
+    return numbers
+
+
+def _is_quorum_waiting(state: State) -> bool:
+    """Whether entries that are not committed yet wait for room on a path."""
+    return any(
+        progress.mode is Mode.REPLICATE
+        and state.commit_index < progress.next_index <= state.log.last_index
+        for progress in state.progress.values()
+    )
+
+
 def handle_response(
-    state: State, follower: ServerId, message: InstallSnapshotResponse
+    state: State, follower: ServerId, message: PiecesReceived | InstallSnapshotResponse, now_us: int
 ) -> Progress | None:
     """Process a follower's report of its pieces.
 
@@ -91,7 +126,8 @@ def handle_response(
         and own is not None
         and transfer.snapshot == message.snapshot == own.snapshot
     ):
-        transfer.acknowledged(message, own.piece_bytes)
+        report = message if isinstance(message, PiecesReceived) else as_runs(message)
+        transfer.acknowledged(report, now_us)
     return progress
 
 
@@ -136,25 +172,32 @@ def handle_piece(
     if incoming is None or (incoming.leader, incoming.snapshot) != (leader, message.snapshot):
         if incoming is not None and incoming.leader == leader:
             if message.snapshot < incoming.snapshot:
-                return None
+                return None  # a late piece must not end the transfer of a newer snapshot
         incoming = state.incoming = IncomingSnapshot(leader, message.snapshot, message.index)
     state.has_new_pieces = True
-    return message if incoming.receive(message.number, message.round) else None
+    ahead = SNAPSHOT_PIECES_AHEAD_OLD
+    if _reports_runs(state, incoming):
+        ahead = pieces_ahead(len(message.data))
+    return message if incoming.receive(message.number, message.round, ahead) else None
 
 
-def respond(state: State) -> tuple[ServerId, InstallSnapshotResponse] | None:
+def _reports_runs(state: State, incoming: IncomingSnapshot) -> bool:
+    """Whether the leader and this server both have version 0.5.0 or later."""
+    has_asked = bool(incoming.snapshot & SNAPSHOT_WANTS_RUNS)
+    return has_asked and state.configuration.level >= LARGE_WINDOWS
+
+
+def respond(state: State) -> tuple[ServerId, PiecesReceived | InstallSnapshotResponse] | None:
     """Return one answer to all pieces of this step."""
     incoming, is_news = state.incoming, state.has_new_pieces
     state.has_new_pieces = False
     if not is_news or incoming is None or incoming.leader != state.leader:
         return None
+    fields = state.current_term, incoming.round, incoming.snapshot, incoming.received_below
+    if _reports_runs(state, incoming):
+        return incoming.leader, PiecesReceived(*fields, incoming.runs())
     return incoming.leader, InstallSnapshotResponse(
-        state.current_term,
-        incoming.round,
-        incoming.snapshot,
-        incoming.received_below,
-        incoming.seen_below,
-        incoming.missing(),
+        *fields, incoming.seen_below, incoming.missing()
     )
 
 
@@ -186,7 +229,7 @@ def install(
 def _accepted(state: State, round_: int, index: Index) -> AppendEntriesResponse:
     """The answer that the log matches up to `index`, as to an AppendEntries."""
     machine, level = state.configuration.machine, state.configuration.level
-    return AppendEntriesResponse(state.current_term, round_, True, index, machine, 0, level)
+    return acceptance(state.current_term, round_, index, machine, level)
 
 
 def drop_damaged(state: State, damaged: SnapshotDamaged) -> None:

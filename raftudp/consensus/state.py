@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import NamedTuple
 
+from raftudp.congestion.path import NEVER as NEVER  # noqa: PLC0414  # exported
 from raftudp.consensus.log import Log
 from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.progress import Progress
@@ -31,8 +32,6 @@ from raftudp.consensus.vocabulary import (
 )
 from raftudp.feature_level import LEVEL_SUPPORTED
 
-NEVER = 2**62
-"""A deadline that is never reached."""
 DISCOVERY_INTERVAL_HEARTBEATS = 5
 NONCE_BITS = 62
 """The size of the random numbers that identify a question."""
@@ -241,6 +240,8 @@ class State:
     rounds_committed: deque[Index] = field(default_factory=deque)
     """The commit index when each of these rounds was sent."""
     heartbeat_deadline_us: int = NEVER
+    send_deadline_us: int = NEVER
+    """When the pace of a path allows more, or a datagram counts as lost."""
     leading_since_us: int = 0
     first_index_of_term: Index = 0
     """The index of this leader's NOOP. Earlier entries are committed only together with it."""
@@ -404,6 +405,10 @@ class State:
     def others(self) -> tuple[ServerId, ...]:
         """The instances that are the other members of the latest membership, in order."""
         return self.log.membership.others(self.identity)
+
+    def new_progress(self, next_index: Index) -> Progress:
+        """The progress of a follower that this leader knows nothing about yet."""
+        return Progress(next_index, self.round + 1, self.configuration.body_bytes)
 
     def draw_election_timeout(self) -> None:
         """Choose a new random election timeout (section 5.2)."""

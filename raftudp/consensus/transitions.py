@@ -20,7 +20,6 @@ from __future__ import annotations
 
 from raftudp.consensus import rollback_detection
 from raftudp.consensus.membership import allowed
-from raftudp.consensus.progress import Progress
 from raftudp.consensus.recovered import RecoveredState
 from raftudp.consensus.state import NEVER, NONCE_BITS, RollbackCheck, State
 from raftudp.consensus.trace import Action
@@ -238,8 +237,8 @@ def become_leader(state: State, now_us: int) -> None:
     state.leading_since_us = now_us
     state.incoming = None
     _clear_lost_members(state)
-    next_index, next_round = state.log.last_index + 1, state.round + 1
-    state.progress = {other: Progress(next_index, next_round) for other in state.others()}
+    next_index = state.log.last_index + 1
+    state.progress = {other: state.new_progress(next_index) for other in state.others()}
     # The leader counts itself towards a quorum only when its storage reports the entries as
     # durable. A report from an earlier term may be about entries that were replaced since.
     state.persisted_index = 0

@@ -17,10 +17,11 @@ from raftudp.consensus.vocabulary import Index, ServerId, SnapshotHead
 from raftudp.encoding.snapshots import SnapshotDecoder, SnapshotEncoder
 from raftudp.errors import DecodeError
 from raftudp.limits import (
+    NAME_BYTES_MAXIMUM,
     SNAPSHOT_BACKLOG_BYTES,
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
     SNAPSHOT_PIECE_OVERHEAD_BYTES,
-    SNAPSHOT_PIECES_PER_WINDOW,
+    SNAPSHOT_PIECES_AHEAD_MAXIMUM,
     SNAPSHOT_TURN_BYTES,
 )
 from raftudp.replica.snapshot_saving import SnapshotFiles, SnapshotStream
@@ -68,10 +69,8 @@ class OutgoingSnapshots:
         processes of this instance used.
         """
         self._state_machine = state_machine
-        self._piece_bytes = min(
-            SNAPSHOT_PIECE_BYTES_MAXIMUM, body_bytes - SNAPSHOT_PIECE_OVERHEAD_BYTES
-        )
-        self._pieces_per_block = SNAPSHOT_TURN_BYTES // self._piece_bytes
+        self._body_bytes = body_bytes
+        self._piece_bytes = self._pieces_per_block = 1
         self._snapshot = number
         """The number of the latest snapshot."""
         self._head: SnapshotHead | None = None
@@ -104,6 +103,13 @@ class OutgoingSnapshots:
         self.release()
         self._snapshot += 1
         self._head = head
+        # `body_bytes` leaves room for two names of the greatest length. Using it saves 3% of the
+        # bytes. For a new server with a much longer name, IP may have to split the datagrams.
+        longest = max((len(m.name.encode()) for m in head.membership.members), default=0)
+        spare_bytes = 2 * (NAME_BYTES_MAXIMUM - longest) if longest else 0
+        room_bytes = self._body_bytes + spare_bytes - SNAPSHOT_PIECE_OVERHEAD_BYTES
+        self._piece_bytes = min(SNAPSHOT_PIECE_BYTES_MAXIMUM, room_bytes)
+        self._pieces_per_block = SNAPSHOT_TURN_BYTES // self._piece_bytes
         self._source = SnapshotSource(self._state_machine, head)
 
     def produce(self) -> SnapshotProduced | None:
@@ -208,7 +214,7 @@ class _Transfer:
         self.count = message.count or self.count
         # The sender stays within one window. But its pieces may have to wait here until another
         # window is loaded, so twice as many are allowed.
-        if message.number >= self._next + 2 * SNAPSHOT_PIECES_PER_WINDOW:
+        if message.number >= self._next + 2 * SNAPSHOT_PIECES_AHEAD_MAXIMUM:
             raise DecodeError("a piece too far ahead of the others")
         if message.number >= self._next and not self._decoder.is_complete:
             self._waiting[message.number] = message.data
@@ -284,7 +290,8 @@ class IncomingSnapshots:
             transfer.keep(piece.message)
         except DecodeError:
             return self._reject(transfer)
-        return self._load(transfer, SNAPSHOT_PIECE_BYTES_MAXIMUM)
+        # After a gap is closed, megabytes may wait. `work` loads them a little at a time.
+        return self._load(transfer, len(piece.message.data) or 1)
 
     def work(self) -> SnapshotArrived | SnapshotDamaged | None:
         """Do one iteration's share of loading and freeing."""

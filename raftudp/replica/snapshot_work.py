@@ -14,7 +14,12 @@ from raftudp.consensus.messages import AddressedMessage, InstallSnapshot
 from raftudp.consensus.outputs import Outputs, PieceToSend
 from raftudp.consensus.server import Server
 from raftudp.consensus.vocabulary import Cluster, ServerId, SnapshotHead
-from raftudp.limits import SNAPSHOT_BACKLOG_BYTES, SNAPSHOT_PAUSE_US, SNAPSHOTS_PER_PROCESS_BITS
+from raftudp.limits import (
+    SNAPSHOT_BACKLOG_BYTES,
+    SNAPSHOT_PAUSE_US,
+    SNAPSHOT_WANTS_RUNS,
+    SNAPSHOTS_PER_PROCESS_BITS,
+)
 from raftudp.replica.backup_requests import Backups
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.digest_requests import Digests
@@ -43,7 +48,7 @@ class SnapshotWork:
         self._state_machine = state_machine
         # The term is in the high bits. A server that restarts and leads again has a higher term, so
         # the numbers of snapshots never repeat.
-        number = server.status(0).term << SNAPSHOTS_PER_PROCESS_BITS
+        number = server.status(0).term << SNAPSHOTS_PER_PROCESS_BITS | SNAPSHOT_WANTS_RUNS
         self._outgoing = OutgoingSnapshots(state_machine, body_bytes, number)
         self._incoming = IncomingSnapshots(make_state_machine, files)
         self.backups = Backups(state_machine)

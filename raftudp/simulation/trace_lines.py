@@ -71,7 +71,7 @@ def _tell_message(addressed: AddressedMessage) -> str:
         verdict = (
             f"match {message.match_index}"
             if message.success
-            else (f"no, at {message.previous_log_index} try {message.hint_index}")
+            else (f"no, at {message.rejected_index} try {message.hint_index}")
         )
         return f"AppendEntriesResponse term {message.term} {verdict} round {message.round}"
     fields = " ".join(

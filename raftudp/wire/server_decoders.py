@@ -18,6 +18,7 @@ from raftudp.limits import (
     SNAPSHOT_MISSING_MAXIMUM,
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
     SNAPSHOT_PIECES_MAXIMUM,
+    SNAPSHOT_RUNS_MAXIMUM,
 )
 from raftudp.wire.field_checks import (
     Row,
@@ -62,25 +63,25 @@ def _append_entries(fields: tuple[object, ...]) -> AppendEntries:
 def _append_entries_response(fields: tuple[object, ...]) -> AppendEntriesResponse:
     if len(fields) != 7:
         raise DecodeError("not an AppendEntriesResponse")
-    term, round_, success, match_index, previous_log_index, hint_index, hint_term = fields
+    term, round_, success, match_or_level, machine_or_index, hint_index, level_or_term = fields
     if not (
         type(term) is int
         and type(round_) is int
         and type(success) is bool
-        and type(match_index) is int
-        and type(previous_log_index) is int
+        and type(match_or_level) is int
+        and type(machine_or_index) is int
         and type(hint_index) is int
-        and type(hint_term) is int
+        and type(level_or_term) is int
         and 0 <= term <= INTEGER_MAXIMUM
         and 0 <= round_ <= INTEGER_MAXIMUM
-        and 0 <= match_index <= INTEGER_MAXIMUM
-        and 0 <= previous_log_index <= INTEGER_MAXIMUM
+        and 0 <= match_or_level <= INTEGER_MAXIMUM
+        and 0 <= machine_or_index <= INTEGER_MAXIMUM
         and 0 <= hint_index <= INTEGER_MAXIMUM
-        and 0 <= hint_term <= INTEGER_MAXIMUM
+        and 0 <= level_or_term <= INTEGER_MAXIMUM
     ):
         raise DecodeError("not an AppendEntriesResponse")
     return AppendEntriesResponse(
-        term, round_, success, match_index, previous_log_index, hint_index, hint_term
+        term, round_, success, match_or_level, machine_or_index, hint_index, level_or_term
     )
 
 
@@ -145,5 +146,10 @@ MESSAGES: dict[int, Row[Message]] = {
     ),
     19: row(messages.Stopping),
     27: row(messages.MayStop),
+    90: row(
+        messages.PiecesReceived,
+        received_below=_piece_count,
+        runs=array_of(_piece_count, 2 * SNAPSHOT_RUNS_MAXIMUM),
+    ),
 }
 """By type code. Fields that a row does not name are integers."""

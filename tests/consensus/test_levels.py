@@ -250,7 +250,7 @@ def test_answers_to_a_snapshot_name_the_state_machine() -> None:
     one.receive("b", AppendEntries(2, 2, 2, 2, 2, ()))
     one.receive("b", InstallSnapshot(2, 3, 1, 1, 0, 1, b"piece"))
     (answered,) = one.sent(AppendEntriesResponse, to="b")
-    assert (answered.success, answered.previous_log_index) == (True, machine)
+    assert (answered.success, answered.machine) == (True, machine)
 
 
 def new_cluster(*heard: str, level: int = LEVEL_OF_NEW_CLUSTERS) -> OneServer:

@@ -7,7 +7,6 @@ import pytest
 from raftudp.consensus.log import entry_bytes
 from raftudp.consensus.messages import AppendEntries
 from raftudp.consensus.outputs import Refusal
-from raftudp.consensus.progress import WINDOW_BYTES_FIRST
 from raftudp.consensus.replication import entries_of
 from raftudp.consensus.vocabulary import EntryKind
 from raftudp.limits import (
@@ -17,13 +16,11 @@ from raftudp.limits import (
     DATAGRAM_BYTES_LOOPBACK,
     ENTRY_DATA_BYTES_MAXIMUM,
     ENTRY_OVERHEAD_BYTES,
-    IN_FLIGHT_BYTES_PER_FOLLOWER,
     UNCOMMITTED_BYTES_MAXIMUM,
 )
 from raftudp.simulation.schedules.scripted_cluster import opened
 from raftudp.wire.codec import encode_message
 from tests.consensus.leading import Leading
-from tests.consensus.one_server import identity
 
 
 @pytest.mark.parametrize(
@@ -79,37 +76,6 @@ def test_a_single_entry_of_exactly_the_budget_fits() -> None:
         one = Leading(body_bytes=APPEND_ENTRIES_OVERHEAD_BYTES + 2 * entry_size + spare)
         one.propose(bytes(100), bytes(100))
         assert [len(message.entries) for message in one.sent(AppendEntries, "b")] == expected
-
-
-def test_the_bytes_in_flight_to_a_follower_stay_within_its_window() -> None:
-    """The window may be exceeded by less than one message, and goes on with the answers."""
-    one = Leading()
-    one.propose(bytes(WINDOW_BYTES_FIRST * 3))
-    sent = one.sent(AppendEntries, "b")
-    size = sum(entry_bytes(entry) for message in sent for entry in message.entries)
-    assert WINDOW_BYTES_FIRST * 2 > size >= WINDOW_BYTES_FIRST
-    assert size < one.state.progress[identity("b")].window_bytes + BODY_BYTES_MINIMUM
-    one.propose(b"more")
-    assert one.sent(AppendEntries, "b") == []
-    one.acknowledge("b", match_index=sent[0].previous_log_index + len(sent[0].entries))
-    assert one.sent(AppendEntries, "b")
-    assert one.sent(AppendEntries, "c") == []
-
-
-def test_the_window_grows_with_answers_up_to_its_bound_and_halves_with_losses() -> None:
-    """A lost message makes the follower refuse all after it."""
-    one = Leading()
-    progress = one.state.progress[identity("b")]
-    for _ in range(40):
-        one.propose(bytes(100_000))
-        while progress.match_index < one.state.log.last_index:
-            one.acknowledge("b", match_index=progress.next_index - 1)
-        assert progress.in_flight_bytes == 0
-    assert progress.window_bytes == IN_FLIGHT_BYTES_PER_FOLLOWER
-    one.propose(b"lost", b"too")
-    refusal = one.rejection(one.state.log.last_index - 1, progress.match_index)
-    one.receive("b", refusal, refusal)
-    assert progress.window_bytes == IN_FLIGHT_BYTES_PER_FOLLOWER // 2
 
 
 def test_a_command_of_the_greatest_size_is_taken_and_one_byte_more_is_refused() -> None:

@@ -6,9 +6,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
-from raftudp.consensus.progress import WINDOW_BYTES_MINIMUM, Mode, Progress
+from raftudp.consensus.progress import Mode, Progress
 from raftudp.consensus.vocabulary import Role
-from raftudp.limits import IN_FLIGHT_BYTES_PER_FOLLOWER
+from raftudp.limits import IN_FLIGHT_BYTES_MAXIMUM
 from tests.consensus.one_server import OneServer, identity
 
 ANSWERS = st.builds(
@@ -16,10 +16,10 @@ ANSWERS = st.builds(
     term=st.sampled_from([1, 2, 3, 3, 3, 3]),
     round=st.integers(0, 40),
     success=st.booleans(),
-    match_index=st.integers(0, 30),
-    previous_log_index=st.integers(0, 30),
+    match_index_or_level=st.integers(0, 30),
+    machine_or_rejected_index=st.integers(0, 30),
     hint_index=st.integers(0, 30),
-    hint_term=st.integers(0, 4),
+    level_or_hint_term=st.integers(0, 4),
 )
 HAPPENINGS = st.lists(
     st.one_of(
@@ -31,7 +31,7 @@ HAPPENINGS = st.lists(
 
 def in_flight(progress: Progress) -> int:
     """The sum that `in_flight_bytes` keeps."""
-    return sum(size for _, size in progress.in_flight)
+    return sum(sent[0] for _, _, sent in progress.entries.flight._datagrams.values())
 
 
 @settings(max_examples=60, deadline=None)
@@ -63,13 +63,14 @@ def test_progress_keeps_its_invariants_under_any_answers(
         assert match_before <= progress.match_index < progress.next_index
         assert progress.next_index <= state.log.last_index + 1
         assert round_before <= progress.acknowledged_round <= state.round
-        assert progress.in_flight_bytes == in_flight(progress)
-        assert WINDOW_BYTES_MINIMUM <= progress.window_bytes <= IN_FLIGHT_BYTES_PER_FOLLOWER
-        assert progress.mode is Mode.REPLICATE or not progress.in_flight
+        assert progress.path.in_flight_bytes == in_flight(progress)
+        assert 0 < progress.path.window_bytes <= IN_FLIGHT_BYTES_MAXIMUM
+        assert progress.mode is Mode.REPLICATE or not progress.entries.unacknowledged_bytes
         assert state.log.between(1, state.log.last_index) == log
         assert state.commit_index == commit_before, "the leader has not written: two are needed"
         for message in one.sent(AppendEntries, "b"):
-            assert message.previous_log_index >= progress.match_index or not message.entries
+            last = message.previous_log_index + len(message.entries)
+            assert last > progress.match_index or not message.entries
 
 
 @settings(max_examples=60, deadline=None)
@@ -80,10 +81,11 @@ def test_a_rejection_never_moves_next_index_to_or_below_match_index(
     rejections: list[tuple[int, int, int, bool]],
 ) -> None:
     """Whether late, doubled, or of a round before the last rewind."""
-    progress = Progress(next_index=31, next_round=1)
-    progress.matched(10, 1)
-    progress.sent(30, 1_000)
+    progress = Progress(next_index=31, next_round=1, body_bytes=1_000)
+    progress.matched(10, 1, 0)
+    progress.entries.sent(10, 30, 1_000, 1, 0)
+    progress.next_index = 31
     for round_, previous, resume_after, agreed in rejections:
         next_before = progress.next_index
-        progress.rejected(previous, resume_after, agreed, round_)
+        progress.rejected(previous, resume_after, agreed, round_, 0)
         assert progress.match_index == 10 < progress.next_index <= next_before

@@ -12,7 +12,8 @@ ROOT = Path(__file__).resolve().parent.parent.parent
 CORE = sorted((ROOT / "raftudp" / "consensus").glob("*.py"))
 STORE = sorted((ROOT / "raftudp" / "store").glob("*.py"))
 MACHINES = [ROOT / "raftudp" / "machines" / name for name in ("numbers.py", "protocol.py")]
-PURE = [*CORE, *STORE, *MACHINES]
+CONGESTION = sorted((ROOT / "raftudp" / "congestion").glob("*.py"))
+PURE = [*CORE, *CONGESTION, *STORE, *MACHINES]
 
 ALLOWED_MODULES = {
     "__future__",
@@ -36,6 +37,8 @@ ALLOWED_MODULES = {
 failed command has allocated.
 """
 SHARED = {
+    "raftudp.congestion.flight",
+    "raftudp.congestion.path",
     "raftudp.errors",
     "raftudp.feature_level",
     "raftudp.limits",

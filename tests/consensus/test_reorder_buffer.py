@@ -8,7 +8,7 @@ import pytest
 
 from raftudp.consensus.messages import AppendEntries
 from raftudp.consensus.reorder_buffer import ReorderBuffer
-from raftudp.limits import ENTRY_OVERHEAD_BYTES, IN_FLIGHT_BYTES_PER_FOLLOWER
+from raftudp.limits import ENTRY_OVERHEAD_BYTES, REORDER_BYTES_MAXIMUM
 from tests.consensus.one_server import OneServer, command
 
 
@@ -40,10 +40,10 @@ def test_buffered_entries_of_a_deposed_leader_are_never_appended() -> None:
 def test_the_buffer_holds_at_most_a_leaders_window() -> None:
     """At the bound a message is kept, past it none."""
     early = ReorderBuffer()
-    room = IN_FLIGHT_BYTES_PER_FOLLOWER - ENTRY_OVERHEAD_BYTES
+    room = REORDER_BYTES_MAXIMUM - ENTRY_OVERHEAD_BYTES
     early.keep(message(2, 5, room))
     early.keep(message(2, 9, 1))
-    assert early.size_bytes == IN_FLIGHT_BYTES_PER_FOLLOWER
+    assert early.size_bytes == REORDER_BYTES_MAXIMUM
     assert early.pop(2, 9) is None
     assert early.pop(2, 5) == message(2, 5, room)
     early.keep(message(2, 5, room + 1))

@@ -9,31 +9,40 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftudp.consensus.messages import InstallSnapshotResponse
+from raftudp.congestion.flight import OVERTAKEN_BY
+from raftudp.congestion.path import FIRST_WINDOW_DATAGRAMS, Path
+from raftudp.consensus.messages import InstallSnapshotResponse, PiecesReceived
 from raftudp.consensus.snapshot_transfer import (
-    OVERTAKEN_BY,
-    WINDOW_BYTES_FIRST,
-    WINDOW_BYTES_MINIMUM,
     IncomingSnapshot,
     SnapshotTransfer,
+    as_runs,
+    pieces_ahead,
 )
 from raftudp.limits import (
+    REORDER_BYTES_MAXIMUM,
     SNAPSHOT_MISSING_MAXIMUM,
-    SNAPSHOT_PIECES_PER_WINDOW,
-    SNAPSHOT_WINDOW_BYTES,
+    SNAPSHOT_PIECES_AHEAD_MAXIMUM,
+    SNAPSHOT_PIECES_AHEAD_OLD,
+    SNAPSHOT_RUNS_MAXIMUM,
 )
 from tests.consensus.one_server import identity
 
 SNAPSHOT, INDEX = 3, 70
 PIECE_BYTES = 1_000
+ROUND_US = 50_000
+"""A round's number is also its time, in these units."""
 
 
 class Ends:
     """The leader's and the follower's end of a transfer."""
 
-    def __init__(self, piece_bytes: int = PIECE_BYTES) -> None:
-        self.piece_bytes = piece_bytes
-        self.transfer = SnapshotTransfer(SNAPSHOT, INDEX)
+    def __init__(self, *, is_old: bool = False) -> None:
+        """`is_old`: whether the follower reports as before version 0.5.0."""
+        self.is_old = is_old
+        self.ahead = SNAPSHOT_PIECES_AHEAD_OLD if is_old else pieces_ahead(PIECE_BYTES)
+        self.path = Path(PIECE_BYTES)
+        self.transfer = SnapshotTransfer(SNAPSHOT, INDEX, self.path)
+        self.now_us = 0
         self.drop()
 
     def drop(self) -> None:
@@ -41,22 +50,34 @@ class Ends:
         self.incoming = IncomingSnapshot(identity("a"), SNAPSHOT, INDEX)
 
     def send(self, pieces: int, round_: int) -> list[int]:
-        """The numbers that the leader sends now, if this many pieces are made."""
-        return list(self.transfer.next_pieces(pieces, self.piece_bytes, round_))
+        """The numbers that the leader sends in this round, if this many pieces are made."""
+        transfer, numbers = self.transfer, []
+        self.now_us = max(self.now_us, round_ * ROUND_US)
+        transfer.find_losses(self.now_us)
+        while transfer.has_more(pieces, self.ahead) and self.path.may_send(self.now_us):
+            numbers.append(transfer.take_next(PIECE_BYTES, self.now_us))
+        return numbers
 
-    def response(self) -> InstallSnapshotResponse:
+    def response(self) -> PiecesReceived:
         """What the follower answers now."""
         incoming = self.incoming
-        progress = incoming.received_below, incoming.seen_below, incoming.missing()
-        return InstallSnapshotResponse(2, incoming.round, incoming.snapshot, *progress)
+        fields = 2, incoming.round, incoming.snapshot, incoming.received_below
+        if self.is_old:
+            gaps = incoming.missing()
+            return as_runs(InstallSnapshotResponse(*fields, incoming.seen_below, gaps))
+        return PiecesReceived(*fields, incoming.runs())
 
-    def answer(self, **changes: int) -> None:
-        """The leader gets that answer."""
-        self.transfer.acknowledged(self.response()._replace(**changes), self.piece_bytes)
+    def answer(self, round_: int | None = None) -> None:
+        """The leader gets that answer a millisecond later."""
+        self.now_us += 1_000
+        response = self.response()
+        if round_ is not None:
+            response = response._replace(round=round_)
+        self.transfer.acknowledged(response, self.now_us)
 
     def deliver(self, numbers: Iterable[int], round_: int) -> set[int]:
         """These pieces arrive, and are answered. Returns the new ones."""
-        taken = {number for number in numbers if self.incoming.receive(number, round_)}
+        taken = {number for number in numbers if self.incoming.receive(number, round_, self.ahead)}
         self.answer()
         return taken
 
@@ -64,24 +85,25 @@ class Ends:
         """Nothing is lost in these rounds. Returns the new pieces that arrived."""
         taken: set[int] = set()
         for round_ in rounds:
-            self.transfer.heartbeat(round_)
+            self.transfer.heartbeat()
             if numbers := self.send(pieces, round_):
                 taken |= self.deliver(numbers, round_)
         return taken
 
 
 class Channel(Ends):
-    """Leader and follower; each turn is a few mails that arrive, now and then a heartbeat."""
+    """In each turn some messages arrive. Every fifth one has a heartbeat."""
 
-    def __init__(self, seed: int, pieces: int, piece_bytes: int, loss: float) -> None:
-        super().__init__(piece_bytes)
+    def __init__(self, seed: int, pieces: int, loss: float, is_old: bool) -> None:
+        super().__init__(is_old=is_old)
         self.random = Random(seed)
         self.pieces, self.loss = pieces, loss
-        self.round = 1
-        self.under_way: list[tuple[int, int] | InstallSnapshotResponse] = []
+        self.under_way: list[list[int] | PiecesReceived] = []
         self.arrived: list[int] = []
-        """Pieces that the follower was glad of, in order of arrival."""
+        """The new pieces, in order of arrival."""
         self.sent = self.turns = 0
+        self.drops = 0
+        """How often the follower drops all that it has: at any moment, and when it has all."""
 
     def run(self, turns_maximum: int) -> None:
         """Until the follower has everything and the leader knows."""
@@ -89,87 +111,52 @@ class Channel(Ends):
             self.turns += 1
             assert self.turns <= turns_maximum, "it never ends"
             self.turn()
+            is_whole = self.incoming.received_below == self.pieces
+            if self.drops and (is_whole or self.random.random() < 0.03):
+                self.drops -= 1
+                self.drop()
 
     def turn(self) -> None:
         if self.turns % 5 == 0:
-            self.transfer.heartbeat(self.round)
-        numbers = self.send(self.pieces, self.round)
-        assert len(set(numbers)) == len(numbers)
+            self.transfer.heartbeat()
+        numbers = self.send(self.pieces, self.turns)
         self.sent += len(numbers)
-        self.round += 1
-        self.post([(number, self.round - 1) for number in numbers])
-        self.check_window()
-        arriving, self.under_way = self.under_way, []
+        for number in numbers:
+            self.post([number, self.turns])
+        assert self.path.in_flight_bytes == len(self.transfer.flight) * PIECE_BYTES
+        arriving = self.under_way
         self.random.shuffle(arriving)
         late = len(arriving) // 4
         self.under_way, arriving = arriving[:late], arriving[late:]
-        news = False
-        for addressed in arriving:
-            if isinstance(addressed, InstallSnapshotResponse):
-                self.transfer.acknowledged(addressed, self.piece_bytes)
-            else:
-                news = True
-                if self.incoming.receive(*addressed):
-                    self.arrived.append(addressed[0])
-        if news:
-            self.post([self.response()])
+        for one in arriving:
+            if isinstance(one, PiecesReceived):
+                self.transfer.acknowledged(one, self.now_us)
+            elif self.incoming.receive(one[0], one[1], self.ahead):
+                self.arrived.append(one[0])
+        if any(isinstance(one, list) for one in arriving):
+            self.post(self.response())
 
-    def post(
-        self, addressed_messages: list[tuple[int, int]] | list[InstallSnapshotResponse]
-    ) -> None:
-        for addressed in addressed_messages:
-            copies = 0 if self.random.random() < self.loss else 1 + (self.random.random() < 0.1)
-            self.under_way += [addressed] * copies
-
-    def check_window(self) -> None:
-        """What is under way, and what a follower may have to keep out of order, is bounded."""
-        transfer, incoming = self.transfer, self.incoming
-        in_flight = len(transfer._in_flight)
-        assert in_flight <= SNAPSHOT_PIECES_PER_WINDOW
-        assert in_flight == 1 or in_flight * self.piece_bytes <= SNAPSHOT_WINDOW_BYTES
-        assert all(
-            n < transfer.received_below + SNAPSHOT_PIECES_PER_WINDOW for n in transfer._in_flight
-        )
-        assert len(incoming._beyond) <= SNAPSHOT_PIECES_PER_WINDOW
-        assert len(incoming.missing()) <= SNAPSHOT_MISSING_MAXIMUM
-        assert transfer.received_below <= incoming.received_below <= incoming.seen_below or (
-            incoming.seen_below == incoming.received_below == 0
-        )
+    def post(self, one: list[int] | PiecesReceived) -> None:
+        copies = 0 if self.random.random() < self.loss else 1 + (self.random.random() < 0.1)
+        self.under_way += [one] * copies
 
 
 @settings(max_examples=60, deadline=None)
 @given(
     seed=st.integers(0, 2**32),
     pieces=st.integers(1, 400),
-    piece_bytes=st.sampled_from([800, PIECE_BYTES, 32_768]),
     loss=st.sampled_from([0.0, 0.05, 0.3, 0.6]),
+    is_old=st.booleans(),
 )
 def test_each_piece_arrives_once_within_bounded_work(
-    seed: int, pieces: int, piece_bytes: int, loss: float
+    seed: int, pieces: int, loss: float, is_old: bool
 ) -> None:
     """Whatever is lost, doubled or reordered; and no more is sent than the losses ask for."""
-    channel = Channel(seed, pieces, piece_bytes, loss)
-    channel.run(turns_maximum=4_000 + 100 * pieces)
+    channel = Channel(seed, pieces, loss, is_old)
+    channel.run(turns_maximum=8_000 + 200 * pieces)
     assert sorted(channel.arrived) == list(range(pieces))
-    assert channel.incoming.received_below == pieces
     if not loss:
         assert channel.sent <= 3 * pieces + 8
-
-
-class Dropping(Channel):
-    """A follower that drops all that it has, so many times: at any moment, and when it has all."""
-
-    drops = 0
-
-    def turn(self) -> None:
-        super().turn()
-        is_whole = self.incoming.received_below == self.pieces
-        if self.drops and (is_whole or self.random.random() < 0.03):
-            self.drops -= 1
-            self.drop()
-
-    def check_window(self) -> None:
-        """The leader may believe that the follower has what it has dropped."""
 
 
 @settings(max_examples=100, deadline=None)
@@ -178,129 +165,87 @@ class Dropping(Channel):
     pieces=st.integers(1, 60),
     loss=st.sampled_from([0.0, 0.05, 0.3]),
     drops=st.integers(1, 3),
+    is_old=st.booleans(),
 )
-def test_all_pieces_arrive_despite_any_losses(
-    seed: int, pieces: int, loss: float, drops: int
+def test_all_pieces_arrive_although_the_follower_drops_them(
+    seed: int, pieces: int, loss: float, drops: int, is_old: bool
 ) -> None:
-    """Spoilt pieces are dropped without a word, and the answers around that may be lost."""
-    channel = Dropping(seed, pieces, PIECE_BYTES, loss)
+    """Damaged pieces are dropped silently, and the answers around that may be lost."""
+    channel = Channel(seed, pieces, loss, is_old)
     channel.drops = drops
     channel.run(turns_maximum=20_000)
 
 
-@pytest.mark.parametrize("pieces", [1, 3, SNAPSHOT_PIECES_PER_WINDOW, 5_000])
+@pytest.mark.parametrize("pieces", [1, 3, 5_000])
 def test_in_order_and_without_loss_each_piece_is_sent_once(pieces: int) -> None:
     """The work grows with the pieces and with nothing else."""
     ends = Ends()
     sent: list[int] = []
-    for round_ in range(1, pieces + 2):
+    for round_ in range(1, pieces + 1):
         numbers = ends.send(pieces, round_)
         sent += numbers
         assert ends.deliver(numbers, round_) == set(numbers)
-        if len(sent) == pieces:
-            break
     assert sent == list(range(pieces))
     assert ends.transfer.received_below == pieces
 
 
-def test_pieces_that_are_not_yet_made_are_not_sent() -> None:
+def test_only_pieces_that_exist_and_fit_the_window_are_sent() -> None:
     """A snapshot is sent while it is being made."""
     ends = Ends()
     assert ends.send(2, 1) == [0, 1]
     assert ends.send(2, 1) == []
-    assert ends.send(5, 2) == [2, 3, 4]
+    assert ends.send(1_000, 2) == list(range(2, FIRST_WINDOW_DATAGRAMS))
 
 
-def test_the_window_is_kept_and_grows_with_what_is_acknowledged() -> None:
-    """At the bound, not one piece more."""
-    ends = Ends()
-    first = ends.send(10_000, 1)
-    assert len(first) == WINDOW_BYTES_FIRST // PIECE_BYTES
-    ends.deliver(first[:10], 1)
-    more = ends.send(10_000, 2)
-    assert len(more) == (WINDOW_BYTES_FIRST + 10 * PIECE_BYTES) // PIECE_BYTES - len(first) + 10
-    round_ = 2
-    while ends.incoming.received_below < 9_000:
-        ends.deliver(list(ends.transfer._in_flight), round_)
-        round_ += 1
-        ends.send(10_000, round_)
-        assert len(ends.transfer._in_flight) * PIECE_BYTES <= SNAPSHOT_WINDOW_BYTES
-    assert ends.transfer._window_bytes == SNAPSHOT_WINDOW_BYTES
-
-
-def test_a_piece_larger_than_the_window_is_sent_alone() -> None:
-    """Else nothing would ever move."""
-    ends = Ends(piece_bytes=2 * SNAPSHOT_WINDOW_BYTES)
-    assert ends.send(9, 1) == [0]
-    assert ends.send(9, 1) == []
-
-
-def test_a_piece_counts_as_lost_once_enough_later_pieces_have_arrived() -> None:
-    """Not one earlier: datagrams overtake one another."""
-    for later, lost in ((OVERTAKEN_BY, []), (OVERTAKEN_BY + 1, [0])):
-        ends = Ends()
-        ends.send(20, 1)
-        ends.deliver(range(1, later), 1)
-        resent = [n for n in ends.send(20, 2) if n == 0]
-        assert resent == lost
-
-
-def test_a_piece_is_not_sent_a_third_time_before_a_later_round_is_answered() -> None:
-    """Each response that still lists it says nothing about the second sending."""
-    ends = Ends()
+@pytest.mark.parametrize("is_old", [False, True])
+def test_only_the_lost_piece_is_sent_again_and_only_once(is_old: bool) -> None:
+    """Later reports that still lack it say nothing about its repetition."""
+    ends = Ends(is_old=is_old)
     ends.send(20, 1)
-    ends.deliver(range(1, 9), 1)
-    assert ends.send(20, 5) == [0]
-    for number in range(9, 20):
-        ends.deliver([number], 1)
-        assert ends.send(20, 6) == []
-    ends.answer(round=6)
-    assert ends.send(20, 7) == [0]
+    ends.deliver(range(1, OVERTAKEN_BY + 1), 1)
+    assert ends.send(20, 1) == [0]
+    for number in range(OVERTAKEN_BY + 1, 20):
+        ends.incoming.receive(number, 1, ends.ahead)
+        ends.transfer.acknowledged(ends.response(), ends.now_us)
+        assert ends.send(20, 1) == []
 
 
-def test_the_window_halves_once_for_what_was_lost_in_one_flight() -> None:
-    """And no further than its least."""
-    ends = Ends()
-    sent = ends.send(1_000, 4)
-    ends.deliver([sent[10]], 4)
-    halved = (WINDOW_BYTES_FIRST + PIECE_BYTES) // 2
-    assert ends.transfer._window_bytes == halved
-    ends.deliver([sent[20]], 4)
-    assert ends.transfer._window_bytes == halved + PIECE_BYTES
-    for round_ in range(5, 40):
-        ends.transfer.heartbeat(round_)
-        ends.send(1_000, round_)
-    assert ends.transfer._window_bytes == WINDOW_BYTES_MINIMUM
+def test_no_piece_is_sent_that_the_follower_would_not_keep() -> None:
+    """The first piece is lost again and again."""
+    ends, highest = Ends(is_old=True), 0
+    for round_ in range(1, 200):
+        numbers = ends.send(5_000, round_)
+        highest = max([highest, *numbers])
+        ends.deliver([number for number in numbers if number], round_)
+    assert highest == SNAPSHOT_PIECES_AHEAD_OLD - 1
 
 
-def test_pieces_are_sent_again_after_a_heartbeat_without_progress() -> None:
-    """The tail of a flight, or the responses, were lost."""
+def test_the_last_pieces_are_sent_again_after_a_timeout() -> None:
+    """First one as a probe. Its answer shows that the others were lost."""
     ends = Ends()
     assert ends.send(3, 1) == [0, 1, 2]
-    ends.transfer.heartbeat(1)
     assert ends.send(3, 2) == []
-    ends.transfer.heartbeat(2)
-    assert ends.send(3, 3) == [0, 1, 2]
+    assert ends.send(3, 10) == [2]
+    ends.deliver([2], 10)
+    assert ends.send(3, 10) == [0, 1]
 
 
 def test_a_follower_that_dropped_its_pieces_gets_all_from_the_first() -> None:
-    """They were spoilt. An older answer of the same kind says nothing."""
+    """They were damaged. An older answer of the same kind says nothing."""
     ends = Ends()
     ends.deliver(ends.send(5, 1), 1)
     ends.drop()
-    ends.answer(round=0)
+    ends.answer(0)
     assert ends.transfer.received_below == 5
-    ends.answer(round=3)
+    ends.answer(3)
     assert ends.transfer.received_below == 0
     assert ends.send(5, 4) == [0, 1, 2, 3, 4]
-    ends.answer(round=3)
-    assert ends.send(5, 5) == [], "it began again once"
+    ends.answer(3)
+    assert ends.send(5, 4) == [], "it began again once"
 
 
 @pytest.mark.parametrize("pieces", [1, 5])
-def test_a_transfer_restarts_if_the_follower_dropped_a_complete_snapshot(
-    pieces: int,
-) -> None:
+def test_a_transfer_restarts_if_the_follower_dropped_a_complete_snapshot(pieces: int) -> None:
     """Its last answer said that everything had come: nothing else is under way to be answered."""
     ends = Ends()
     ends.deliver(ends.send(pieces, 1), 1)
@@ -311,9 +256,7 @@ def test_a_transfer_restarts_if_the_follower_dropped_a_complete_snapshot(
 
 
 def test_a_transfer_restarts_after_dropped_pieces_while_others_are_lost() -> None:
-    """Each heartbeat sends again what was lost, and halves the window; the answer to that counts
-    all the same.
-    """
+    """The answer to a probe shows it."""
     ends = Ends()
     ends.deliver(ends.send(1_000, 1), 1)
     ends.send(1_000, 2)
@@ -324,9 +267,8 @@ def test_a_transfer_restarts_after_dropped_pieces_while_others_are_lost() -> Non
 
 @pytest.mark.parametrize("ahead", [0, 1])
 def test_dropped_pieces_are_noticed_even_if_the_first_ones_arrived_again(ahead: int) -> None:
-    """Of six pieces the leader knows that all but the first have come. The first one makes the
-    snapshot whole; it is spoilt, and no answer says that. The leader sends the first one again, and
-    it counts for as much as before: only what has come beyond it, or is missing there, is less.
+    """The leader knows that all of six pieces but the first have come. The follower drops them, and
+    then gets the first one again, so its first missing piece is higher than before.
     """
     pieces = 6
     ends = Ends()
@@ -342,9 +284,9 @@ def test_a_transfer_begun_anew_sends_only_what_the_follower_lacks() -> None:
     """The leader's log was compacted meanwhile: the follower has kept its pieces."""
     ends = Ends()
     for number in range(1_000):
-        ends.incoming.receive(number, 1)
+        ends.incoming.receive(number, 1, ends.ahead)
     first = ends.send(1_200, 2)
-    ends.answer(round=2)
+    ends.answer(2)
     sent = [*first]
     for round_ in range(3, 30):
         numbers = ends.send(1_200, round_)
@@ -357,23 +299,43 @@ def test_a_transfer_begun_anew_sends_only_what_the_follower_lacks() -> None:
 def test_a_follower_takes_each_piece_once_and_none_beyond_its_window() -> None:
     """At the bound, and one past it."""
     incoming = IncomingSnapshot(identity("a"), SNAPSHOT, INDEX)
-    assert incoming.receive(SNAPSHOT_PIECES_PER_WINDOW - 1, 1)
-    assert not incoming.receive(SNAPSHOT_PIECES_PER_WINDOW, 1)
-    assert not incoming.receive(SNAPSHOT_PIECES_PER_WINDOW - 1, 2)
-    assert incoming.receive(0, 2)
-    assert not incoming.receive(0, 3)
-    assert incoming.receive(SNAPSHOT_PIECES_PER_WINDOW, 3)
+    assert incoming.receive(99, 1, 100)
+    assert not incoming.receive(100, 1, 100)
+    assert not incoming.receive(99, 2, 100)
+    assert incoming.receive(0, 2, 100)
+    assert not incoming.receive(0, 3, 100)
+    assert incoming.receive(100, 3, 100)
     assert (incoming.received_below, incoming.round) == (1, 3)
 
 
-def test_the_gaps_are_told_in_order_up_to_the_bound() -> None:
-    """Beyond a full list nothing is said."""
+def test_the_pieces_that_a_follower_keeps_are_limited_in_number_and_size() -> None:
+    """It keeps no fewer than older versions."""
+    assert pieces_ahead(0) == pieces_ahead(1) == SNAPSHOT_PIECES_AHEAD_MAXIMUM
+    assert pieces_ahead(8_192) * 8_192 == REORDER_BYTES_MAXIMUM
+    assert pieces_ahead(32_768) == SNAPSHOT_PIECES_AHEAD_OLD
+
+
+def test_the_latest_runs_are_reported() -> None:
+    """So any number of gaps is reported in the end."""
     incoming = IncomingSnapshot(identity("a"), SNAPSHOT, INDEX)
-    incoming.receive(0, 1)
-    assert incoming.missing() == ()
-    incoming.receive(3, 1)
-    incoming.receive(5, 1)
-    assert incoming.missing() == (1, 2, 4)
-    incoming.receive(200, 1)
+    for number in (0, 5, 6, 7, 8, 10):
+        incoming.receive(number, 1, 1_000)
+    assert incoming.runs() == (5, 9, 10, 11)
+    for number in range(20, 500, 2):
+        incoming.receive(number, 1, 1_000)
+    assert len(incoming.runs()) == 2 * SNAPSHOT_RUNS_MAXIMUM
+    assert incoming.runs()[-2:] == (498, 499)
+
+
+def test_older_leaders_are_told_the_gaps_in_order_up_to_the_bound() -> None:
+    """Beyond a full list nothing is said."""
+    ends = Ends(is_old=True)
+    ends.deliver([0], 1)
+    assert ends.incoming.missing() == ()
+    ends.deliver([3, 5], 1)
+    assert ends.incoming.missing() == (1, 2, 4)
+    assert ends.response().runs == (3, 4, 5, 6)
+    ends.deliver([200], 1)
     expected = [n for n in range(1, 200) if n not in (3, 5)][:SNAPSHOT_MISSING_MAXIMUM]
-    assert list(incoming.missing()) == expected
+    assert list(ends.incoming.missing()) == expected
+    assert ends.response().runs == (3, 4, 5, 6)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import pickle
 from collections.abc import Callable
 
 import pytest
@@ -105,10 +106,7 @@ def everything(state: State) -> dict[str, object]:
     picture["log"] = [*state.log.between(1, state.log.last_index)]
     picture["memberships"] = [*state.log._memberships]
     picture["random"] = state.random.getstate()
-    picture["progress"] = {
-        follower: [copy.copy(getattr(progress, name)) for name in progress.__slots__]
-        for follower, progress in state.progress.items()
-    }
+    picture["progress"] = pickle.dumps(state.progress)
     return picture
 
 

@@ -122,6 +122,8 @@ class FalseMessages:
         missing = tuple(sorted(random.randint(0, 9) for _ in range(random.randint(0, 3))))
         term, round_ = near(state.current_term), near(state.round)
         if yes:
+            if random.random() < 0.5:
+                return m.PiecesReceived(term, round_, near(1), near(1), missing)
             return m.InstallSnapshotResponse(term, round_, near(1), near(1), near(4), missing)
         return m.InstallSnapshot(
             term, round_, near(state.commit_index), near(1), random.randint(0, 9), 0, b"x"

@@ -18,9 +18,10 @@ from raftudp.consensus.outputs import PieceReceived, PieceToSend
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, ServerId, SnapshotHead
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
+    NAME_BYTES_MAXIMUM,
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
     SNAPSHOT_PIECE_OVERHEAD_BYTES,
-    SNAPSHOT_PIECES_PER_WINDOW,
+    SNAPSHOT_PIECES_AHEAD_MAXIMUM,
     SNAPSHOT_TURN_BYTES,
     VALUE_BYTES_MAXIMUM,
 )
@@ -187,9 +188,11 @@ def test_pieces_fit_into_datagrams(body_bytes: int):
         source = Source(body_bytes)
         execute(source.machine, Put(b"k", bytes(VALUE_BYTES_MAXIMUM)))
         source.begin()
+        assert source.outgoing._head is not None
         pieces = source.pieces()
         sizes = [len(encode_message(piece)) for piece in pieces]
-        assert max(sizes) <= body_bytes
+        longest = max(len(member.name) for member in source.outgoing._head.membership.members)
+        assert max(sizes) <= body_bytes + 2 * (NAME_BYTES_MAXIMUM - longest)
         assert len(pieces) > 30
         incoming = IncomingSnapshots(empty_machine)
         (arrived,) = receive(incoming, pieces)
@@ -338,7 +341,7 @@ def test_loading_takes_several_iterations():
 @pytest.mark.parametrize("beyond", [0, 1])
 def test_pieces_too_far_ahead_are_refused(beyond: int):
     """At most two windows are kept. The result reports the others."""
-    piece = InstallSnapshot(1, 1, 5, 1, 2 * SNAPSHOT_PIECES_PER_WINDOW - 1 + beyond, 0, b"x")
+    piece = InstallSnapshot(1, 1, 5, 1, 2 * SNAPSHOT_PIECES_AHEAD_MAXIMUM - 1 + beyond, 0, b"x")
     answer = IncomingSnapshots(empty_machine).receive(PieceReceived(LEADER, piece))
     assert answer == ([None, SnapshotDamaged(LEADER, 1)][beyond])
 

@@ -93,6 +93,31 @@ class LinkedCluster(World):
         self.wait_until(lambda: caller.is_idle)
         return caller.took_us[-1] / 1e6
 
+    def fill(self, megabytes: float) -> None:
+        """Put so much data into the store. Call this before `use`."""
+        self.set_links(Link(0, 100_000 * MBIT))
+        self.network._batch_interval_us = 1_000  # fewer steps, so that the test is faster
+        caller = self.caller()
+        for number in range(round(megabytes * 10)):
+            self.call(caller, Put(b"data/%d" % number, bytes(100_000)))
+        self.network._batch_interval_us = 1
+
+    def wipe_follower(self) -> str:
+        """A follower restarts empty. Returns its name when the leader begins to send it data."""
+        follower = next(one for one in self.pods.running() if one is not self.leader)
+        follower.wipe()
+        self.wait_until(
+            lambda: any(
+                one.name == follower.name and one != follower.identity
+                for one in self.leader.state.progress
+            )
+        )
+        return follower.name
+
+    def has_applied(self, name: str, index: int) -> bool:
+        """Whether the store of this replica has the log up to `index`."""
+        return self.pods.latest[name].replica.last_applied >= index
+
     def wait(self, seconds: float) -> None:
         """Let this time pass."""
         self.schedule.run_until(self.schedule.now_us + int(seconds * 1e6))

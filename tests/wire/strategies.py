@@ -33,6 +33,7 @@ from raftudp.limits import (
     PARTS_MISSING_MAXIMUM,
     SNAPSHOT_MISSING_MAXIMUM,
     SNAPSHOT_PIECES_MAXIMUM,
+    SNAPSHOT_RUNS_MAXIMUM,
     TOKEN_MINIMUM_MAXIMUM,
     WATCH_WAIT_MS_MAXIMUM,
 )
@@ -162,6 +163,14 @@ messages = st.one_of(
         st.integers(0, SNAPSHOT_PIECES_MAXIMUM),
         st.integers(0, SNAPSHOT_PIECES_MAXIMUM),
         tuples_of(piece_numbers, SNAPSHOT_MISSING_MAXIMUM),
+    ),
+    st.builds(
+        m.PiecesReceived,
+        integers,
+        integers,
+        integers,
+        st.integers(0, SNAPSHOT_PIECES_MAXIMUM),
+        tuples_of(piece_numbers, 2 * SNAPSHOT_RUNS_MAXIMUM),
     ),
 )
 

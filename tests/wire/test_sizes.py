@@ -17,6 +17,7 @@ from raftudp.consensus.messages import (
     InstallSnapshot,
     InstallSnapshotResponse,
     Message,
+    PiecesReceived,
 )
 from raftudp.consensus.vocabulary import (
     Cluster,
@@ -56,6 +57,7 @@ from raftudp.limits import (
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
     SNAPSHOT_PIECE_OVERHEAD_BYTES,
     SNAPSHOT_PIECES_MAXIMUM,
+    SNAPSHOT_RUNS_MAXIMUM,
     STATUS_TEXT_BYTES_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
@@ -114,6 +116,13 @@ def test_the_overhead_of_append_entries(count: int):
             SNAPSHOT_PIECES_MAXIMUM,
             SNAPSHOT_PIECES_MAXIMUM,
             (SNAPSHOT_PIECES_MAXIMUM - 1,) * SNAPSHOT_MISSING_MAXIMUM,
+        ),
+        PiecesReceived(
+            GREATEST,
+            GREATEST,
+            GREATEST,
+            SNAPSHOT_PIECES_MAXIMUM,
+            (SNAPSHOT_PIECES_MAXIMUM - 1,) * 2 * SNAPSHOT_RUNS_MAXIMUM,
         ),
     ],
     ids=lambda message: type(message).__name__,

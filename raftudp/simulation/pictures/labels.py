@@ -27,6 +27,7 @@ _WORDS: Final[dict[type, str]] = {
     messages.Challenge: "are you running?",
     messages.ChallengeResponse: "I am",
     messages.InstallSnapshotResponse: "got it",
+    messages.PiecesReceived: "got it",
 }
 
 
@@ -89,9 +90,9 @@ def _replication_label(
         return "entries", f"ok up to {message.match_index}"
     if not message.round:
         return "entries", f"no, term {message.term} now"
-    if message.hint_index == message.previous_log_index:
-        return "entries", f"no, my {message.previous_log_index} differs"
-    return "entries", f"no, I lack {message.previous_log_index}"
+    if message.hint_index == message.rejected_index:
+        return "entries", f"no, my {message.rejected_index} differs"
+    return "entries", f"no, I lack {message.rejected_index}"
 
 
 def message_text(message: Message) -> str:

@@ -48,29 +48,24 @@ def _advance_by_count(state: State) -> bool:
 def _follow_with_whole_log(state: State, message: AppendEntries) -> AppendEntriesResponse:
     """A follower acknowledges its whole log, not only what the message verified."""
     answer = _follow(state, message)
-    return answer._replace(match_index=state.log.last_index) if answer.success else answer
+    return answer._replace(match_index_or_level=state.log.last_index) if answer.success else answer
 
 
 @bug("match-index-moves-back", ["monotonic"])
 @also(*UNGUARDED)
 @replaces(Progress, "matched")
-def _matched_anything(progress: Progress, index: Index, round_: int) -> bool:
+def _matched_anything(progress: Progress, index: Index, round_: int, now_us: int) -> bool:
     """A delayed acknowledgement lowers the match index."""
-    is_news = _matched(progress, index, round_)
+    is_news = _matched(progress, index, round_, now_us)
     progress.match_index = index
     return is_news
 
 
 @bug("late-rejection-rewinds", [ASSERTION], script="repeated_rejection")
 @replaces(Progress, "rejected")
-def _rewound(
-    progress: Progress, previous_log_index: Index, resume_after: Index, agreed: bool, round_: int
-) -> bool:
+def _rewound(progress: Progress, rejected_index: Index, resume_after: Index, *_: object) -> bool:
     """A delayed rejection moves the next index back."""
-    progress.mode, progress.probe_sent = Mode.PROBE, False
-    progress.next_index = min(resume_after, previous_log_index - 1) + 1
-    progress.in_flight.clear()
-    progress.in_flight_bytes = 0
+    progress._continue_at(Mode.PROBE, min(resume_after, rejected_index - 1) + 1)
     return True
 
 

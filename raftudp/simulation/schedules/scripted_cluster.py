@@ -62,7 +62,8 @@ from raftudp.store.state_machine import ReplicatedState
 
 CLUSTER = Cluster(b"the-one-cluster!", 1, b"the-first-epoch!")
 BODY_BYTES = 944
-SNAPSHOT_BODY_BYTES = 128
+SNAPSHOT_BODY_BYTES = 4
+"""With the room that short names leave, a piece has 64 bytes."""
 """So small that even the snapshot of an empty store has several pieces."""
 HEARTBEAT_US = 50_000
 PreVotes = RequestPreVote | RequestPreVoteResponse
@@ -139,6 +140,8 @@ class Machine:
             assert key not in self._pieces, "each piece is handed over once"
             self._pieces = [*(other for other in self._pieces if other[:2] == key[:2]), key]
             yield self._incoming.receive(piece)
+            while self._incoming.has_work:
+                yield self._incoming.work()
         if outputs.wants_snapshot:
             self.server.checks.compare_digest(self.identity, self.store)
             self._outgoing.begin(self.server.snapshot_head(self.store.last_applied))

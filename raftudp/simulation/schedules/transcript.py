@@ -67,7 +67,7 @@ def render_message(message: Message) -> str:
             return f"holds all up to {message.match_index} (term {message.term})"
         case messages.AppendEntriesResponse():
             return (
-                f"does not match at {message.previous_log_index}, "
+                f"does not match at {message.rejected_index}, "
                 f"try {message.hint_index}/{message.hint_term} (term {message.term})"
             )
         case _:
@@ -91,7 +91,7 @@ def render_other(message: Message) -> str:
         case messages.InstallSnapshot():
             piece = f"piece {message.number} of {message.count or '?'}"
             return f"InstallSnapshot term {message.term} up to {message.index}, {piece}"
-        case messages.InstallSnapshotResponse():
+        case messages.PiecesReceived() | messages.InstallSnapshotResponse():
             return f"has all pieces below {message.received_below} (term {message.term})"
         case _:
             return type(message).__name__

@@ -1,0 +1,111 @@
+"""What a leader sends to a follower with gaps: only the lost messages, within the path's limits."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
+from raftudp.feature_level import LARGE_WINDOWS
+from raftudp.limits import BODY_BYTES_MINIMUM, REORDER_BYTES_OLD
+from tests.consensus.leading import Leading
+from tests.consensus.one_server import OneServer, command, identity
+
+
+def leader_with_messages(count: int) -> tuple[Leading, list[AppendEntries]]:
+    """A leader that has sent so many messages to b, each with one entry."""
+    one = Leading()
+    one.propose(*[bytes(700)] * count)
+    return one, one.sent(AppendEntries, "b")
+
+
+def buffers(one: Leading, message: AppendEntries) -> list[AppendEntries]:
+    """b answers that this message came after a gap. Returns what the leader sends to it then."""
+    match_index = one.state.progress[identity("b")].match_index
+    one.receive("b", one.rejection(message.previous_log_index, match_index))
+    return one.sent(AppendEntries, "b")
+
+
+def places(messages: list[AppendEntries]) -> list[int]:
+    return [message.previous_log_index for message in messages]
+
+
+def test_only_the_lost_messages_are_sent_again() -> None:
+    """Each once, although all later messages are rejected."""
+    one, sent = leader_with_messages(12)
+    again = [m for number in (1, 2, 3, 4, 6, 7, 8, 9, 10, 11) for m in buffers(one, sent[number])]
+    assert places(again) == places([sent[0], sent[5]])
+    assert again[0].entries == sent[0].entries
+
+
+def test_a_rejected_heartbeat_is_not_taken_for_the_next_message() -> None:
+    """Both have the same `previous_log_index`."""
+    one, (first,) = leader_with_messages(1)
+    one.time_out()
+    rejection = one.rejection(first.previous_log_index + 1, first.previous_log_index)
+    one.propose(b"next")
+    one.receive("b", rejection)
+    assert first.previous_log_index + 1 in one.state.progress[identity("b")].entries.flight
+
+
+def test_all_is_sent_again_to_a_follower_that_dropped_its_buffer() -> None:
+    """It restarted. One message for each round trip would take too long."""
+    one, sent = leader_with_messages(9)
+    for message in sent[1:]:
+        buffers(one, message)
+    one.acknowledge("b", match_index=sent[1].previous_log_index)
+    assert one.sent(AppendEntries, "b") == []
+    one.time_out()
+    (heartbeat,) = one.sent(AppendEntries, "b")
+    assert places(buffers(one, heartbeat)) == places(sent[1:])
+
+
+def test_the_bytes_in_flight_to_a_follower_stay_within_its_window() -> None:
+    """The window may be exceeded by less than one message, and moves with the answers."""
+    one, sent = leader_with_messages(1_100)
+    path = one.state.progress[identity("b")].path
+    assert path.window_bytes <= path.in_flight_bytes < path.window_bytes + 2 * BODY_BYTES_MINIMUM
+    one.propose(b"more")
+    assert one.sent(AppendEntries, "b") == []
+    one.acknowledge("b", match_index=sent[2].previous_log_index)
+    assert one.sent(AppendEntries, "b")
+    assert one.sent(AppendEntries, "c") == []
+
+
+@pytest.mark.parametrize("level", [LARGE_WINDOWS - 1, LARGE_WINDOWS])
+def test_an_older_follower_is_sent_no_more_than_it_can_buffer(level: int) -> None:
+    """However large the window is."""
+    one = Leading()
+    progress = one.state.progress[identity("b")]
+    progress.level, progress.path.window_bytes = level, 2 * REORDER_BYTES_OLD
+    one.propose(bytes(REORDER_BYTES_OLD), bytes(100_000))
+    is_within = progress.entries.unacknowledged_bytes <= REORDER_BYTES_OLD
+    assert is_within == (level < LARGE_WINDOWS)
+
+
+def test_a_single_message_is_sent_twice_on_a_lossy_path() -> None:
+    """Only there."""
+    one = Leading()
+    one.state.progress[identity("b")].path.note_outcome(99, 1)
+    one.propose(b"x")
+    assert (len(one.sent(AppendEntries, "b")), len(one.sent(AppendEntries, "c"))) == (2, 1)
+
+
+def test_unanswered_heartbeats_count_as_lost() -> None:
+    """So the loss is known while nothing is written."""
+    one = Leading()
+    for number in range(200):
+        one.answering = {identity("c")} | ({identity("b")} if number % 10 else set())
+        one.beat()
+    losses = [progress.path.loss for progress in one.state.progress.values()]
+    assert losses == [pytest.approx(0.1, abs=0.01), 0]
+
+
+def test_a_burst_gets_one_answer_for_each_round() -> None:
+    """The last acceptance says all that the earlier ones say."""
+    one = OneServer()
+    burst = [
+        AppendEntries(2, 1 + i // 5, i, 2 if i > 1 else 1, 1, (command(2),)) for i in range(1, 8)
+    ]
+    one.receive("b", *burst)
+    answers = one.sent(AppendEntriesResponse)
+    assert [(answer.round, answer.match_index) for answer in answers] == [(1, 5), (2, 8)]
