@@ -339,6 +339,13 @@ WATCH_ANSWER_BYTES = 128 * KIB
 more.
 """
 
+# The server for etcd's API. It also has the limits of the gateway.
+ETCD_MESSAGE_BYTES_MAXIMUM = 2 * MIB
+ETCD_OPERATIONS_MAXIMUM = 128
+"""In one list of a transaction, as in etcd."""
+ETCD_CALLS_MAXIMUM = 1_024
+"""Calls that run at the same time on one connection. Clients wait with further ones."""
+
 # The HTTP gateway.
 HTTP_HEAD_BYTES_MAXIMUM = 16 * KIB
 """The URL and the headers of a request."""

@@ -21,6 +21,7 @@ COMMANDS: Final = {
     "benchmark": "raftudp.cli.benchmark:benchmark",
     "completion": "raftudp.cli.completion:completion",
     "disruption-budget": "raftudp.cli.disruption_budget:disruption_budget",
+    "etcd": "raftudp.cli.etcd:etcd",
     "http": "raftudp.cli.http:http",
     "init": "raftudp.cli.init:init",
     "inspect": "raftudp.cli.inspect:inspect_command",

@@ -20,6 +20,10 @@ from raftudp.diagnosis.advice import SET_ASIDE
 from raftudp.diagnosis.commands import Places, Prompt, shell_command
 from raftudp.diagnosis.environment import programs_directory
 from raftudp.errors import ConfigurationError, FoundingError, RaftudpError
+from raftudp.etcd.etcd_settings import PORT as ETCD_PORT
+from raftudp.etcd.etcd_settings import EtcdSettings
+from raftudp.etcd.loading import etcd_api
+from raftudp.gateway.access.tokens import ADMINISTRATOR
 from raftudp.gateway.dashboard.live_page import live_page
 from raftudp.gateway.gateway_settings import PORT as GATEWAY_PORT
 from raftudp.gateway.local_gateway import TOKEN_FILE, LocalGateway
@@ -65,6 +69,13 @@ WATCH_INTERVAL_S = 0.2
     default=GATEWAY_PORT,
     help="TCP port of the HTTP gateway. If it is 0 or in use, a free port is used.",
 )
+@option("--etcd", is_flag=True, help="Also serve etcd's v3 API, to all users of this machine.")
+@option(
+    "--etcd-port",
+    type=click.IntRange(0, 65_535),
+    help="TCP port of etcd's API; it implies --etcd. If it is 0, a free port is used."
+    f"  [default: {ETCD_PORT}]",
+)
 @option(
     "--data-directory",
     metavar="DIR",
@@ -88,6 +99,8 @@ def up(
     replicas: int | None,
     base_port: int | None,
     gateway_port: int,
+    etcd: bool,
+    etcd_port: int | None,
     data_directory: str | None,
     machine: str | None,
     no_shell: bool,
@@ -119,6 +132,7 @@ def up(
                     no_shell,
                     commands,
                     gateway_port=gateway_port,
+                    etcd_port=ETCD_PORT if etcd and etcd_port is None else etcd_port,
                     as_json=as_json,
                     encoding=encoding,
                 )
@@ -212,6 +226,7 @@ def _up(
     commands: tuple[str, ...],
     *,
     gateway_port: int,
+    etcd_port: int | None,
     as_json: bool,
     encoding: str | None,
 ) -> ExitStatus:
@@ -239,6 +254,8 @@ def _up(
             is_recorded = _record(cluster, until_end, output)
             _start_gateway(cluster, gateway_port, until_end, output)
             output.note(_second_terminal(cluster, is_recorded=is_recorded))
+        if etcd_port is not None:
+            _start_etcd(cluster, etcd_port, until_end, output)
         if no_shell:
             _watch(cluster, output)
             return ExitStatus.DONE
@@ -352,6 +369,22 @@ def _start_gateway(cluster: LocalCluster, port: int, until_end: ExitStack, outpu
     output.note(
         f"HTTP gateway and live page{taken}, token in {gateway.token_file}:\n"
         f"{gateway.sign_in_url()}"
+    )
+
+
+def _start_etcd(cluster: LocalCluster, port: int, until_end: ExitStack, output: Output) -> None:
+    """Serve etcd's API in the background. Raises ConfigurationError."""
+    api = etcd_api(EtcdSettings(ADMINISTRATOR))
+    server = until_end.enter_context(LocalGateway(cluster, port=port, other_api=api, name="etcd"))
+    if port not in (0, server.port):  # clients would use the other program without noticing it
+        raise ConfigurationError(
+            f"etcd's API can't be served: port {port} is not free. Stop the program that uses it,"
+            " or give another port with --etcd-port"
+        )
+    endpoints = "" if server.port == ETCD_PORT else f" --endpoints {server.url}"
+    output.note(
+        f"etcd's API: {server.url}, without a token. All users of this machine can read and change"
+        f" the keys:\netcdctl{endpoints} put a 1"
     )
 
 

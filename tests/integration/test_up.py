@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.integration.gateway.callers import Http
 from tests.integration.up_process import (
     DEADLINE_S,
     command,
@@ -41,6 +42,20 @@ def run_one_command(process: subprocess.Popen[str]) -> None:
     process.stdin.write("submit read a\n")
     process.stdin.flush()
     assert process.stdout.readline() == "a is absent\n"
+
+
+def test_etcd_s_api_is_open_and_has_the_same_keys(tmp_path: Path) -> None:
+    """`up` says so. A second one does not start on the same port."""
+    with started_up(tmp_path, "--etcd-port", "0") as process:
+        assert process.stderr is not None
+        line = next(line for line in process.stderr if line.startswith("etcd's API"))
+        assert "All users of this machine" in line
+        port = int(line.split(":")[3].partition(",")[0])
+        assert Http(port)("POST /v3/kv/put", {"key": "YQ==", "value": "MQ=="}).status == 200
+        second = run_up(tmp_path, "--etcd-port", str(port))
+        assert second.returncode == 2 and f"port {port} is not free" in second.stderr
+        out, _ = process.communicate("get a --raw\n", timeout=DEADLINE_S)
+    assert (out.strip(), process.returncode) == ("1", 0)
 
 
 def test_a_pipeline(tmp_path: Path) -> None:

@@ -1,0 +1,71 @@
+"""`raftudp etcd`: run a server for etcd's v3 API."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import click
+
+from raftudp.cli.gateway_command import FILE, gateway_options, gateway_settings, run_gateway
+from raftudp.common.program import examples, option
+from raftudp.common.start import loading
+from raftudp.errors import ConfigurationError
+from raftudp.etcd.etcd_settings import PORT, parse_etcd_settings
+from raftudp.etcd.loading import etcd_api
+from raftudp_shell.entry import WrongSettings
+
+
+@click.command(
+    short_help="Serve etcd's v3 API, for programs that were written for etcd.",
+    epilog=examples("raftudp etcd --servers 10.0.0.1:6000 --key-file key --token-file token"),
+)
+@gateway_options(PORT)
+@option(
+    "--anonymous-token",
+    metavar="NAME",
+    help="Callers without credentials get the rights of the token with this name."
+    "  [default: they are refused]",
+)
+@option(
+    "--tls-client-ca-file",
+    type=FILE,
+    help="Accept client certificates of these authorities (PEM). The common name of such a"
+    " certificate is the name of a token.",
+)
+@option(
+    "--advertise-urls",
+    default="",
+    show_default=False,
+    metavar="URL,...",
+    help="The addresses of all these servers, for clients that ask for the members."
+    "  [default: the address that the client has used]",
+)
+def etcd(
+    *,
+    anonymous_token: str | None,
+    tls_client_ca_file: Path | None,
+    advertise_urls: str,
+    **options: Any,
+) -> None:
+    """Serve etcd's v3 API as gRPC and JSON, until SIGTERM or Ctrl-C stops it.
+
+    The server keeps no data, and any number of them can run. The name of a token and the token are
+    etcd's user and password: `administrator` with the token in --token-file, or one from `raftudp
+    access add`. After SIGHUP, the server reads its certificates again.
+
+    The server raises the feature level of the cluster. After that, replicas can't go back to
+    version 0.4.
+    """
+    if tls_client_ca_file is not None and options["tls_certificate_file"] is None:
+        raise WrongSettings("--tls-client-ca-file needs --tls-certificate-file and --tls-key-file")
+    try:
+        own = parse_etcd_settings(anonymous_token, advertise_urls)
+        settings = gateway_settings(options)
+        with loading():
+            api = etcd_api(own)
+        settings = replace(settings, tls_client_ca_file=tls_client_ca_file, has_http2=True)
+        run_gateway(settings, options, other_api=api)
+    except ConfigurationError as error:
+        raise WrongSettings(str(error)) from error

@@ -1,0 +1,171 @@
+"""What happens around every call: its token, its errors, metrics and log lines. And the paths of
+etcd's JSON gateway.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import MutableMapping
+from typing import Any, Final
+
+from starlette.exceptions import HTTPException
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response
+from starlette.routing import Route
+from starlette.types import Receive, Scope, Send
+
+from raftudp.client.keyspace import Keyspace
+from raftudp.errors import ClientError
+from raftudp.etcd import failures
+from raftudp.etcd.change_feed import ChangeFeed
+from raftudp.etcd.cluster_service import CLUSTER_VERSION, VERSION
+from raftudp.etcd.etcd_caller import EtcdCaller, Origin
+from raftudp.etcd.etcd_settings import EtcdSettings
+from raftudp.etcd.failures import Code, EtcdError, etcd_error
+from raftudp.etcd.grpc_connection import GrpcCall
+from raftudp.etcd.json_call import JsonCall, error_response
+from raftudp.etcd.methods import BY_JSON_PATH, Method, grpc_method, unimplemented
+from raftudp.etcd.streams import MessageStream
+from raftudp.gateway.app import Application
+from raftudp.gateway.connections import CONNECTION
+from raftudp.gateway.proxies import public_url
+from raftudp.gateway.request_input import header
+from raftudp.gateway.responses import HttpError, json_response
+from raftudp.gateway.routing import WithoutToken, address_of, route
+from raftudp.gateway.shared_state import Gateway
+
+HEALTH_TIMEOUT_S: Final = 2.0
+ENABLE_INTERVAL_S: Final = 1.0
+
+
+class EtcdApi(Application):
+    """etcd's API on a gateway. It has the gateway's probes, and none of its other routes."""
+
+    own_routes = ()
+
+    def __init__(self, gateway: Gateway, settings: EtcdSettings) -> None:
+        self.gateway = gateway
+        self._settings = settings
+        self._space = Keyspace(gateway.client)
+        self._feed = ChangeFeed(self._space)
+        routes = [Route(path, _JsonEndpoint(self), methods=["POST"]) for path in BY_JSON_PATH]
+        routes.append(route("/version", GET=WithoutToken(self._version)))
+        routes.append(route("/health", GET=WithoutToken(self._health_of_cluster)))
+        super().__init__(gateway, routes)
+
+    async def answer_grpc(self, call: GrpcCall, origin: Origin) -> EtcdError | None:
+        """Answer a call. Returns the error with which it ends, if any."""
+        path, began_s, failure = call.headers.get(b":path", b""), time.monotonic(), None
+        state: dict[str, Any] = {"route": "other", "token_name": None}
+        try:
+            method = grpc_method(path)
+            call.request_class = method.request
+            await self._answer(method, call, origin, state)
+        except ClientDisconnect:
+            return EtcdError(*failures.TIMED_OUT)
+        except Exception as error:
+            failure = self._failure(error, state, origin.address)
+        self.count(state, "POST", failure.http_status if failure else 200, began_s)
+        return failure
+
+    async def answer_json(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Answer a request to one of the paths below `/v3/`."""
+        request, method = Request(scope, receive), BY_JSON_PATH[scope["path"].rstrip("\n")]
+        origin = Origin(
+            address_of(request),
+            public_url(request),
+            header(request, b"authorization") or header(request, b"grpc-metadata-token"),
+            scope[CONNECTION].certificate_name,
+            header(request, b"grpc-metadata-hasleader") == "true",
+            scope[CONNECTION],
+            is_grpc=False,
+        )
+        call = JsonCall(request, send, method.request, is_stream=method.stream is not None)
+        try:
+            await call.run(self._answer(method, call, origin, scope["state"]))
+        except (EtcdError, ClientError, HttpError) as error:
+            if not call.has_sent:
+                raise
+            await call.finish(self._failure(error, scope["state"], origin.address))
+        else:
+            await call.finish(None)
+
+    async def _answer(
+        self, method: Method, call: MessageStream, origin: Origin, state: MutableMapping[str, Any]
+    ) -> None:
+        state["route"] = method.path
+        caller = EtcdCaller(self.gateway, self._settings, self._space, self._feed, origin)
+        if method.needs_token:
+            await caller.identify()
+            state["token_name"] = call.token_name = caller.token.name
+        if method.stream is not None:
+            await method.stream(caller, call)
+            return
+        assert method.answer is not None, "a method has one of the two"
+        requests = await call.receive()
+        if len(requests) != 1:
+            raise EtcdError(Code.INVALID_ARGUMENT, "raftudp: this call takes one request")
+        if method.needs_token:
+            await caller.confirm()  # the request may have arrived long after the token
+        await call.send(await method.answer(caller, requests[0]))
+
+    def _failure(
+        self, error: Exception, state: MutableMapping[str, Any], address: str
+    ) -> EtcdError:
+        """Translate an error. The log has raftudp's own words, which say more than etcd's."""
+        if isinstance(error, ClientError | HttpError):
+            failure = etcd_error(error)
+        elif isinstance(error, EtcdError):
+            failure = error
+        else:
+            message = "A request failed because of a bug."
+            self.gateway.log.error("http_failed", message=message, exc_info=error)
+            return EtcdError(Code.INTERNAL, "raftudp: a bug. Report it with the server's log")
+        if failure.is_worth_logging:
+            reason = str(error.__cause__ or error)
+            self.log_refusal(state, address, HttpError(failure.http_status, reason))
+        return failure
+
+    def response_to(self, request: Request, error: Exception) -> Response:
+        """An error in the form of etcd's JSON gateway."""
+        if isinstance(error, HTTPException) and error.status_code == 405:
+            return super().response_to(request, error)
+        if isinstance(error, HTTPException):
+            error = unimplemented(request.scope["path"])
+        return error_response(self._failure(error, request.scope["state"], address_of(request)))
+
+    async def _version(self, _request: Request) -> Response:
+        return json_response({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION})
+
+    async def _health_of_cluster(self, _request: Request) -> Response:
+        try:
+            await self._space.revision(timeout=HEALTH_TIMEOUT_S)
+        except ClientError:
+            return json_response({"health": "false", "reason": "RAFT NO LEADER"}, 503)
+        return json_response({"health": "true", "reason": ""})
+
+    async def enable(self) -> None:
+        """Raise the feature level now. It needs all members, and one may be missing later."""
+        told = ""
+        while True:
+            try:
+                await self._space.enable()
+            except ClientError as error:
+                if str(error) != told:
+                    message = "The cluster does not serve etcd's API yet."
+                    self.gateway.log.warning("etcd_waiting", message=message, error=str(error))
+                told = str(error)
+                await asyncio.sleep(ENABLE_INTERVAL_S)
+            else:
+                return
+
+
+class _JsonEndpoint:
+    """starlette takes only an object as an ASGI application, not a method."""
+
+    def __init__(self, api: EtcdApi) -> None:
+        self._api = api
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await self._api.answer_json(scope, receive, send)

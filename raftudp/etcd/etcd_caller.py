@@ -1,0 +1,145 @@
+"""Who makes a call, and what its token allows."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from raftudp.client.keyspace import Keyspace, LeaseNotFound
+from raftudp.etcd import failures
+from raftudp.etcd.change_feed import ChangeFeed
+from raftudp.etcd.etcd_settings import EtcdSettings
+from raftudp.etcd.failures import EtcdError
+from raftudp.etcd.key_ranges import covers
+from raftudp.etcd.messages import Proto, pb
+from raftudp.gateway.access.rights import KeySet
+from raftudp.gateway.authentication import ValidToken
+from raftudp.gateway.caller import Caller
+from raftudp.gateway.connections import Connection
+from raftudp.gateway.responses import HttpError
+from raftudp.gateway.shared_state import Gateway
+
+MEMBER_ID: Final = 1
+"""Callers see the cluster as one member, which is always the leader."""
+
+
+class Origin(NamedTuple):
+    """What the connection and the headers of a call say."""
+
+    address: str
+    url: str
+    """Where the caller has reached this server."""
+    token: str | None
+    certificate_name: str | None
+    """The common name of a verified client certificate."""
+    requires_leader: bool
+    """Whether a watch must end if the cluster has no leader."""
+    connection: Connection
+    is_grpc: bool
+
+
+@dataclass(slots=True)
+class EtcdCaller:
+    """The cluster as one call sees it. Methods raise EtcdError, HttpError or ClientError."""
+
+    gateway: Gateway
+    settings: EtcdSettings
+    space: Keyspace
+    feed: ChangeFeed
+    origin: Origin
+    identity: ValidToken | None = None
+
+    @property
+    def token(self) -> ValidToken:
+        """The token that `identify` has found."""
+        assert self.identity is not None, "only calls that need a token ask for it"
+        return self.identity
+
+    async def identify(self) -> None:
+        """Find the token: the one that was sent, the certificate's, or the one for all others."""
+        authenticator = self.gateway.authenticator
+        if self.origin.token:
+            self.identity = await authenticator.identify(self.origin.token)
+        elif name := self.origin.certificate_name or self.settings.anonymous_token:
+            self.identity = await authenticator.find(name, lambda _: True)
+        else:
+            raise EtcdError(*failures.NO_USER)
+
+    async def confirm(self) -> None:
+        """Refuse the call if its token has ended since it began."""
+        await self.gateway.authenticator.confirm(self.token)
+
+    async def wait_for_end(self) -> None:
+        """Raise an error when a stream must end: its token has, or the server stops."""
+        try:
+            await self.as_http.wait_for_end()
+        except HttpError:
+            if self.gateway.stopping.is_set():
+                raise EtcdError(*failures.STOPPED) from None
+            raise
+
+    @property
+    def as_http(self) -> Caller:
+        """The same caller as the gateway knows it, for the audit log and for waiting."""
+        caller = Caller(self.gateway, self.token, self.origin.address, self.origin.connection)
+        caller.finishes_changes = self.origin.is_grpc  # such a connection cancels its calls itself
+        return caller
+
+    def audited(
+        self, operation: str, *keys: bytes, size_bytes: int = 0
+    ) -> AbstractContextManager[None]:
+        """Make a change in this block. It gets a line in the audit log."""
+        return self.as_http.audited(operation, *keys, size_bytes=size_bytes)
+
+    def may_read(self, key: bytes, end: bytes) -> None:
+        """Refuse the call unless the token may read the whole range."""
+        _require(self.token.rights.read, key, end)
+
+    def may_write(self, key: bytes, end: bytes) -> None:
+        """Refuse the call unless the token may write the whole range."""
+        _require(self.token.rights.write, key, end)
+
+    async def may_use_leases(self, leases: Iterable[int]) -> None:
+        """Refuse the call unless the token may write all keys of these leases."""
+        prefixes = self.token.rights.write.prefixes
+        if not prefixes:
+            raise EtcdError(*failures.DENIED)
+        for lease in () if b"" in prefixes else leases:
+            try:
+                found = await self.space.time_to_live(lease, with_keys=True)
+            except LeaseNotFound:
+                continue  # the request itself reports this, if it comes to use the lease
+            if not all(key.startswith(prefixes) for key in found.keys):
+                raise EtcdError(*failures.DENIED)
+
+    def response(self, kind: Proto, revision: int) -> Proto:
+        """A new message of this class, with its header."""
+        response = kind()
+        header = response.header
+        header.cluster_id = int.from_bytes((self.gateway.client.cluster_id or b"")[:8])
+        header.member_id = MEMBER_ID
+        header.revision = revision
+        header.raft_term = 1  # Patroni leaves a server whose term is lower than one it has seen
+        return response
+
+
+async def authenticate(caller: EtcdCaller, request: Proto) -> Proto:
+    """The password is a token. It is also the answer, so every server accepts it without state."""
+    try:
+        caller.identity = await caller.gateway.authenticator.identify(request.password)
+    except HttpError as error:
+        if error.status != 401:
+            raise
+    if caller.identity is None or caller.identity.name != request.name:
+        raise EtcdError(*failures.WRONG_PASSWORD)
+    caller.as_http.audit("sign-in")
+    response = caller.response(pb.AuthenticateResponse, 0)
+    response.token = request.password
+    return response
+
+
+def _require(keys: KeySet, start: bytes, end: bytes) -> None:
+    if not covers(keys, start, end):
+        raise EtcdError(*failures.DENIED)

@@ -1,0 +1,130 @@
+"""etcd's errors. Clients compare their codes and texts, so both are exactly etcd's."""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import Final
+
+from raftudp.client.keyspace import (
+    Compacted,
+    FutureRevision,
+    KeyNotFound,
+    LeaseExists,
+    LeaseNotFound,
+    ReservedKey,
+)
+from raftudp.errors import (
+    ClientError,
+    InvalidRequest,
+    NoAnswer,
+    NotDone,
+    RaftudpError,
+    StoreFull,
+)
+from raftudp.gateway.responses import HttpError
+
+
+class Code(IntEnum):
+    """The status codes of gRPC that are used here."""
+
+    INVALID_ARGUMENT = 3
+    DEADLINE_EXCEEDED = 4
+    NOT_FOUND = 5
+    PERMISSION_DENIED = 7
+    RESOURCE_EXHAUSTED = 8
+    FAILED_PRECONDITION = 9
+    OUT_OF_RANGE = 11
+    UNIMPLEMENTED = 12
+    INTERNAL = 13
+    UNAVAILABLE = 14
+    UNAUTHENTICATED = 16
+
+
+_IN_HTTP: Final = {
+    Code.INVALID_ARGUMENT: ("InvalidArgument", 400),
+    Code.DEADLINE_EXCEEDED: ("DeadlineExceeded", 504),
+    Code.NOT_FOUND: ("NotFound", 404),
+    Code.PERMISSION_DENIED: ("PermissionDenied", 403),
+    Code.RESOURCE_EXHAUSTED: ("ResourceExhausted", 429),
+    Code.FAILED_PRECONDITION: ("FailedPrecondition", 400),
+    Code.OUT_OF_RANGE: ("OutOfRange", 400),
+    Code.UNIMPLEMENTED: ("Unimplemented", 501),
+    Code.INTERNAL: ("Internal", 500),
+    Code.UNAVAILABLE: ("Unavailable", 503),
+    Code.UNAUTHENTICATED: ("Unauthenticated", 401),
+}
+
+
+class EtcdError(RaftudpError):
+    """Ends a call with this code and text."""
+
+    def __init__(self, code: Code, text: str) -> None:
+        super().__init__(text)
+        self.code = code
+
+    @property
+    def http_status(self) -> int:
+        """The status of the answer in JSON."""
+        return _IN_HTTP[self.code][1]
+
+    @property
+    def is_worth_logging(self) -> bool:
+        """Whether it is about a token, a limit or the cluster, and not only about its request."""
+        is_about_token = (self.code, str(self)) in (NO_USER, WRONG_PASSWORD)
+        return is_about_token or self.http_status in (401, 403, 429) or self.http_status >= 500
+
+    @property
+    def cancel_reason(self) -> str:
+        """The text for a watch that is refused."""
+        return f"rpc error: code = {_IN_HTTP[self.code][0]} desc = {self}"
+
+
+EMPTY_KEY: Final = Code.INVALID_ARGUMENT, "etcdserver: key is not provided"
+KEY_NOT_FOUND: Final = Code.INVALID_ARGUMENT, "etcdserver: key not found"
+VALUE_PROVIDED: Final = Code.INVALID_ARGUMENT, "etcdserver: value is provided"
+LEASE_PROVIDED: Final = Code.INVALID_ARGUMENT, "etcdserver: lease is provided"
+TOO_MANY_OPERATIONS: Final = Code.INVALID_ARGUMENT, "etcdserver: too many operations in txn request"
+DUPLICATE_KEY: Final = Code.INVALID_ARGUMENT, "etcdserver: duplicate key given in txn request"
+INVALID_SORT: Final = Code.INVALID_ARGUMENT, "etcdserver: invalid sort option"
+TOO_LARGE: Final = Code.INVALID_ARGUMENT, "etcdserver: request is too large"
+COMPACTED: Final = Code.OUT_OF_RANGE, "etcdserver: mvcc: required revision has been compacted"
+FUTURE: Final = Code.OUT_OF_RANGE, "etcdserver: mvcc: required revision is a future revision"
+NO_SPACE: Final = Code.RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded"
+TOO_MANY_REQUESTS: Final = Code.RESOURCE_EXHAUSTED, "etcdserver: too many requests"
+LEASE_NOT_FOUND: Final = Code.NOT_FOUND, "etcdserver: requested lease not found"
+LEASE_EXISTS: Final = Code.FAILED_PRECONDITION, "etcdserver: lease already exists"
+LEASE_TOO_LONG: Final = Code.OUT_OF_RANGE, "etcdserver: too large lease TTL"
+NO_USER: Final = Code.INVALID_ARGUMENT, "etcdserver: user name is empty"
+WRONG_PASSWORD: Final = (
+    Code.INVALID_ARGUMENT,
+    "etcdserver: authentication failed, invalid user ID or password",
+)
+INVALID_TOKEN: Final = Code.UNAUTHENTICATED, "etcdserver: invalid auth token"
+DENIED: Final = Code.PERMISSION_DENIED, "etcdserver: permission denied"
+NO_LEADER: Final = Code.UNAVAILABLE, "etcdserver: no leader"
+STOPPED: Final = Code.UNAVAILABLE, "etcdserver: server stopped"
+TIMED_OUT: Final = Code.UNAVAILABLE, "etcdserver: request timed out"
+"""In etcd too, a write may have been executed after this error."""
+
+_REFUSALS: Final = (
+    (Compacted, COMPACTED),
+    (FutureRevision, FUTURE),
+    (KeyNotFound, KEY_NOT_FOUND),
+    (LeaseExists, LEASE_EXISTS),
+    (LeaseNotFound, LEASE_NOT_FOUND),
+    (ReservedKey, DENIED),
+    (StoreFull, NO_SPACE),
+    (InvalidRequest, TOO_LARGE),
+    (NotDone, NO_LEADER),
+)
+
+
+def etcd_error(error: ClientError | HttpError) -> EtcdError:
+    """What etcd says in the same situation. All that is not a certain refusal is a timeout."""
+    if isinstance(error, HttpError):
+        by_status = {401: INVALID_TOKEN, 413: TOO_LARGE, 429: TOO_MANY_REQUESTS, 503: NO_LEADER}
+        other = Code.PERMISSION_DENIED if error.status == 403 else Code.INVALID_ARGUMENT
+        return EtcdError(*by_status.get(error.status, (other, f"raftudp: {error}")))
+    if isinstance(error, NoAnswer) and error.reason != "slow":
+        return EtcdError(*NO_LEADER)
+    return EtcdError(*next((one for kind, one in _REFUSALS if isinstance(error, kind)), TIMED_OUT))

@@ -1,0 +1,117 @@
+"""The calls of the API: their paths in gRPC and JSON, and the functions that answer them."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Final, NamedTuple
+
+from raftudp.etcd import cluster_service, kv_service, lease_service, watch_service
+from raftudp.etcd.etcd_caller import EtcdCaller, authenticate
+from raftudp.etcd.failures import Code, EtcdError
+from raftudp.etcd.messages import Proto, pb
+from raftudp.etcd.streams import MessageStream
+
+
+class Method(NamedTuple):
+    """One call. It has either `answer` or `stream`."""
+
+    name: str
+    """`SERVICE/METHOD`, as at the end of the path in gRPC."""
+    json_paths: str
+    """The paths after `/v3/`, with spaces between them."""
+    request: Proto
+    """The class of its requests."""
+    answer: Callable[[EtcdCaller, Proto], Awaitable[Proto]] | None = None
+    stream: Callable[[EtcdCaller, MessageStream], Awaitable[None]] | None = None
+    needs_token: bool = True
+
+    @property
+    def path(self) -> str:
+        """The path in gRPC. It also names the call in metrics and log lines."""
+        return f"/etcdserverpb.{self.name}"
+
+
+METHODS: Final = (
+    Method("KV/Range", "kv/range", pb.RangeRequest, kv_service.read_range),
+    Method("KV/Put", "kv/put", pb.PutRequest, kv_service.put),
+    Method("KV/DeleteRange", "kv/deleterange", pb.DeleteRangeRequest, kv_service.delete_range),
+    Method("KV/Txn", "kv/txn", pb.TxnRequest, kv_service.transact),
+    Method("KV/Compact", "kv/compaction", pb.CompactionRequest, kv_service.compact),
+    Method("Watch/Watch", "watch", pb.WatchRequest, stream=watch_service.watch),
+    Method("Lease/LeaseGrant", "lease/grant", pb.LeaseGrantRequest, lease_service.grant),
+    Method(
+        "Lease/LeaseRevoke",
+        "lease/revoke kv/lease/revoke",
+        pb.LeaseRevokeRequest,
+        lease_service.revoke,
+    ),
+    Method(
+        "Lease/LeaseKeepAlive",
+        "lease/keepalive",
+        pb.LeaseKeepAliveRequest,
+        stream=lease_service.keep_alive,
+    ),
+    Method(
+        "Lease/LeaseTimeToLive",
+        "lease/timetolive kv/lease/timetolive",
+        pb.LeaseTimeToLiveRequest,
+        lease_service.time_to_live,
+    ),
+    Method(
+        "Lease/LeaseLeases",
+        "lease/leases kv/lease/leases",
+        pb.LeaseLeasesRequest,
+        lease_service.list_leases,
+    ),
+    Method(
+        "Cluster/MemberList",
+        "cluster/member/list",
+        pb.MemberListRequest,
+        cluster_service.list_members,
+        needs_token=False,
+    ),
+    Method("Maintenance/Status", "maintenance/status", pb.StatusRequest, cluster_service.status),
+    Method("Maintenance/Alarm", "maintenance/alarm", pb.AlarmRequest, cluster_service.alarm),
+    Method(
+        "Auth/Authenticate",
+        "auth/authenticate",
+        pb.AuthenticateRequest,
+        authenticate,
+        needs_token=False,
+    ),
+)
+_BY_GRPC_PATH: Final = {one.path.encode(): one for one in METHODS}
+BY_JSON_PATH: Final = {
+    f"/{version}/{path}": one
+    for one in METHODS
+    for path in one.json_paths.split()
+    for version in ("v3", "v3beta", "v3alpha")
+}
+
+_ADVICE: Final = (
+    ("auth", "tokens replace users and roles. Use `raftudp access`"),
+    ("member", "use `raftudp member add` and `raftudp member remove`"),
+    ("snapshot", "use `raftudp backup`"),
+    ("defragment", "the store needs no defragmentation"),
+    ("hash", "use `raftudp compare`"),
+    ("leader", "use `raftudp leader transfer`"),
+    ("downgrade", "see the page on upgrades in raftudp's manual"),
+    ("lock", "use the locks of your etcd client, or `raftudp lock`"),
+    ("election", "use the elections of your etcd client, or `raftudp lock`"),
+    ("/v2", "only etcd's v3 API is served. Set the client to version 3"),
+)
+"""By a word in the path, which is the same in gRPC and JSON."""
+
+
+def grpc_method(path: bytes) -> Method:
+    """The call with this path. Raises EtcdError."""
+    if (method := _BY_GRPC_PATH.get(path)) is None:
+        raise unimplemented(path.decode("latin-1"))
+    return method
+
+
+def unimplemented(path: str) -> EtcdError:
+    """The error for a path that is not served. It says what to use instead."""
+    found = (advice for word, advice in _ADVICE if word in path.lower())
+    advice = next(found, "the page on etcd in raftudp's manual lists all calls")
+    return EtcdError(Code.UNIMPLEMENTED, f"raftudp does not have this call of etcd: {advice}")

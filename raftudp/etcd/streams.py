@@ -1,0 +1,34 @@
+"""A call as the services see it, whether it came by gRPC or as JSON."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine
+from typing import Any, Protocol
+
+from raftudp.etcd.messages import Proto
+
+
+class MessageStream(Protocol):
+    """The messages of one call, in both directions."""
+
+    token_name: str
+    """Large messages count for this token. It is empty if the call needs none."""
+
+    async def receive(self) -> list[Proto]:
+        """Wait for requests. The list is empty when the caller has sent its last one."""
+
+    async def send(self, response: Proto) -> None:
+        """Send a response. This waits while the caller does not read. Only one task may send."""
+
+
+async def until_first_ends(*works: Coroutine[Any, Any, None]) -> None:
+    """Run all until one returns or raises an error. Then cancel the others."""
+    tasks = [*map(asyncio.create_task, works)]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+    next(task for task in tasks if task in done).result()

@@ -1,0 +1,29 @@
+"""One cluster and one open server for the tests of a module."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from raftudp import LocalCluster
+from tests.integration.etcd.clients import Grpc
+from tests.integration.etcd.servers import OPEN, server
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with LocalCluster(3) as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def port(cluster: LocalCluster) -> Iterator[int]:
+    with server(cluster, *OPEN) as port:
+        yield port
+
+
+@pytest.fixture
+def client(port: int) -> Iterator[Grpc]:
+    with Grpc(port) as client:
+        yield client

@@ -1,0 +1,228 @@
+"""Who gets in, and what a token allows."""
+
+from __future__ import annotations
+
+import base64
+import datetime
+import ipaddress
+import json
+import ssl
+import urllib.request
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import grpc
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from raftudp import LocalCluster
+from raftudp.gateway.access.management import add_token, remove_token, rights_from
+from tests.integration.etcd.clients import BY_NAME, Grpc, Json
+from tests.integration.etcd.servers import administrator_token, etcdctl, log_of, server
+
+DENIED = "etcdserver: permission denied"
+NO_USER = "etcdserver: user name is empty"
+EVERYTHING = {"key": b"\0", "range_end": b"\0"}
+
+
+@pytest.fixture(scope="module")
+def port(cluster: LocalCluster) -> Iterator[int]:
+    with server(cluster) as port:
+        yield port
+
+
+@pytest.fixture(scope="module")
+def token(cluster: LocalCluster) -> str:
+    rights = rights_from(["own/", "shown/"], ["own/", "blind/"], [])
+    return add_token(cluster.client(timeout=60), "app", rights)
+
+
+@pytest.fixture
+def app(port: int, token: str) -> Iterator[Grpc]:
+    with Grpc(port, token) as client:
+        yield client
+
+
+@pytest.fixture
+def administrator(cluster: LocalCluster, port: int) -> Iterator[Grpc]:
+    with Grpc(port, administrator_token(cluster)) as client:
+        yield client
+
+
+@pytest.mark.parametrize("name", sorted(BY_NAME.keys() - {"Authenticate", "MemberList"}))
+def test_each_call_needs_a_valid_token(port: int, name: str) -> None:
+    """In gRPC and in JSON."""
+    for token, text in ((None, NO_USER), ("wrong", "etcdserver: invalid auth token")):
+        with Grpc(port, token) as client:
+            assert client.error(name) == Json(port, token).fields(name)["error"] == text
+
+
+def test_name_and_token_are_user_and_password(cluster: LocalCluster, port: int, token: str) -> None:
+    """The log has the change with the token's name, and neither the token nor the value."""
+    etcdctl(port, f"--user=app:{token}", "put", "own/audited", "secret-value")
+    for user in (f"other:{token}", "app:wrong"):
+        refused = etcdctl(port, f"--user={user}", "get", "own/a", check=False)
+        assert "authentication failed, invalid user ID or password" in refused.stderr
+    log = log_of(cluster, port)
+    (line,) = [line for line in log if line.get("keys") == ["own/audited"]]
+    assert (line["token_name"], line["operation"], line["outcome"]) == ("app", "put", "done")
+    assert token not in str(log) and "secret-value" not in str(log)
+
+
+@pytest.mark.parametrize(
+    ("name", "fields", "is_allowed"),
+    [
+        ("Range", {"key": b"shown/", "range_end": b"shown0"}, True),
+        ("Range", {"key": b"shown/", "range_end": b"shown0\0"}, False),
+        ("Range", {"key": b"shown/", "range_end": b"\0", "count_only": True}, False),
+        ("Range", {"key": b"own/", "range_end": b"shown0"}, False),
+        ("Range", {"key": b"blind/a"}, False),
+        ("Put", {"key": b"blind/a"}, True),
+        ("Put", {"key": b"blind/a", "prev_kv": True}, False),
+        ("Put", {"key": b"shown/a"}, False),
+        ("DeleteRange", {"key": b"blind/", "range_end": b"blind0"}, True),
+        ("DeleteRange", {"key": b"blind/a", "prev_kv": True}, False),
+        ("DeleteRange", {"key": b"own/", "range_end": b"p"}, False),
+    ],
+)
+def test_prefixes_hold_also_in_transactions(
+    app: Grpc, name: str, fields: dict[str, Any], is_allowed: bool
+) -> None:
+    """Also in a nested branch that would not run."""
+    operation = {"request_" + name.lower().replace("deleter", "delete_r"): fields}
+    nested = [{"request_txn": {"success": [operation]}}]
+    expected = None if is_allowed else DENIED
+    assert app.error(name, **fields) == app.error("Txn", failure=nested) == expected
+    if name == "Range":
+        keys = {part: fields[part] for part in fields.keys() & EVERYTHING}
+        assert app.error("Txn", compare=[keys]) == expected
+        with app.stream("Watch") as stream:
+            assert (DENIED in stream.ask(create_request=keys).cancel_reason) is not is_allowed
+
+
+def test_a_lease_with_foreign_keys_is_protected(app: Grpc, administrator: Grpc) -> None:
+    """A token can't end it, extend it, add keys to it, or learn its keys. It can't compact."""
+    lease = app("LeaseGrant", TTL=600).ID
+    app("Put", key=b"own/leased", lease=lease)
+    assert app("LeaseTimeToLive", ID=lease, keys=True).keys == [b"own/leased"]
+    administrator("Put", key=b"foreign", lease=lease)
+    assert app.error("LeaseRevoke", ID=lease) == DENIED
+    assert app.error("LeaseTimeToLive", ID=lease, keys=True) == DENIED
+    assert app.error("Put", key=b"own/more", lease=lease) == DENIED
+    assert app.error("Compact", revision=1) == DENIED
+    with app.stream("LeaseKeepAlive") as stream, pytest.raises(grpc.RpcError, match=DENIED):
+        stream.ask(ID=lease)
+    assert administrator("Range", key=b"foreign").count == 1
+
+
+@pytest.mark.usefixtures("token")
+def test_the_keys_of_raftudp_are_hidden(cluster: LocalCluster, administrator: Grpc) -> None:
+    """Also from the administrator, and from a watch of all keys."""
+    client = cluster.client(timeout=60)
+    with administrator.stream("Watch") as stream:
+        stream.ask(create_request={"key": b"r", "range_end": b"\0"})
+        with client.lock("hidden"):
+            before = client.list("raftudp/")
+            assert administrator("Range", key=b"r", range_end=b"s").count == 0
+            assert administrator("Range", key=before[0].key).count == 0
+            assert administrator.error("Put", key=before[0].key) == DENIED
+            assert administrator("DeleteRange", key=b"r", range_end=b"s").deleted == 0
+            assert client.list("raftudp/") == before
+        administrator("Put", key=b"seen")
+        assert stream.events(1)[0].kv.key == b"seen"
+
+
+def test_a_watch_ends_with_its_token(cluster: LocalCluster, port: int) -> None:
+    """In JSON, its last object has the error."""
+    client = cluster.client(timeout=60)
+    token = add_token(client, "brief", rights_from([""], [], []))
+    request = json.dumps({"create_request": {"key": base64.b64encode(b"a").decode()}})
+    with (
+        Grpc(port, token) as reader,
+        reader.stream("Watch") as stream,
+        Json(port, token).open("/v3/watch", request) as response,
+    ):
+        assert reader.error("LeaseGrant", TTL=5) == DENIED
+        assert stream.ask(create_request={"key": b"a"}).created
+        assert json.loads(response.readline())["result"]["created"]
+        remove_token(client, "brief")
+        with pytest.raises(grpc.RpcError, match="invalid auth token"):
+            stream.receive()
+        assert json.loads(response.read())["error"]["grpc_code"] == 16
+
+
+@pytest.mark.usefixtures("token")
+def test_callers_without_a_token_get_the_rights_of_the_named_one(cluster: LocalCluster) -> None:
+    """Pages of other sites don't."""
+    with server(cluster, "--anonymous-token", "app") as port, Grpc(port) as client:
+        assert client.error("Put", key=b"own/a") is None
+        assert client.error("Put", key=b"other") == DENIED
+        body = '{"key": "b3duL2E="}'
+        assert Json(port).answer("/v3/kv/put", body)[0] == 200
+        assert Json(port).answer("/v3/kv/put", body, Origin="http://other.test")[0] == 403
+        assert Json(port).answer("/v3/kv/put", body, Host="other.test")[0] == 403
+
+
+class Authority:
+    """Writes certificates into NAME.crt and their keys into NAME.key."""
+
+    def __init__(self, directory: Path, name: str) -> None:
+        self._directory, self._name = directory, name
+        self._key = ec.generate_private_key(ec.SECP256R1())
+        self.file, _ = self.issue(name)
+
+    def issue(self, name: str) -> tuple[Path, Path]:
+        is_authority = name == self._name
+        key = self._key if is_authority else ec.generate_private_key(ec.SECP256R1())
+        issuer, subject = (x509.Name.from_rfc4514_string(f"CN={one}") for one in (self._name, name))
+        now, day = datetime.datetime.now(datetime.UTC), datetime.timedelta(1)
+        loopback = x509.IPAddress(ipaddress.ip_address("127.0.0.1"))
+        certificate = (
+            x509.CertificateBuilder(
+                issuer, subject, key.public_key(), x509.random_serial_number(), now - day, now + day
+            )
+            .add_extension(x509.BasicConstraints(is_authority, None), critical=True)
+            .add_extension(x509.SubjectAlternativeName([loopback]), critical=False)
+            .sign(self._key, hashes.SHA256())
+        )
+        pem, form = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
+        files = self._directory / f"{name}.crt", self._directory / f"{name}.key"
+        files[0].write_bytes(certificate.public_bytes(pem))
+        files[1].write_bytes(key.private_bytes(pem, form, serialization.NoEncryption()))
+        return files
+
+
+def test_a_client_certificate_names_the_token(
+    cluster: LocalCluster, token: str, tmp_path: Path
+) -> None:
+    """Only one of the given authority does. gRPC and JSON share the port with TLS too."""
+    authority = Authority(tmp_path, "authority")
+    own, app = authority.issue("server"), authority.issue("app")
+    foreign = Authority(tmp_path, "foreign").issue("administrator")
+    options = ("--tls-certificate-file", own[0], "--tls-key-file", own[1])
+    with server(cluster, *options, "--tls-client-ca-file", authority.file) as port:
+
+        def error_of_put(key: bytes, files: tuple[Path, ...], token: str | None = None) -> Any:
+            pems = (path.read_bytes() for path in (authority.file, *reversed(files)))
+            with Grpc(port, token, grpc.ssl_channel_credentials(*pems)) as client:
+                return client.error("Put", key=key)
+
+        assert error_of_put(b"own/a", app) is None
+        assert error_of_put(b"other", app) == DENIED
+        assert error_of_put(b"own/a", ()) == NO_USER
+        assert error_of_put(b"own/a", (), token) is None
+        assert error_of_put(b"own/a", own) == "etcdserver: invalid auth token"
+        assert error_of_put(b"own/a", foreign) is not None
+        etcdctl(port, "--cacert", authority.file, "--cert", app[0], "--key", app[1], "get", "own/a")
+
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_verify_locations(authority.file)
+        context.load_cert_chain(*app)
+        context.set_alpn_protocols(["h2", "http/1.1"])
+        https = urllib.request.HTTPSHandler(context=context)
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), https)
+        with opener.open(f"https://127.0.0.1:{port}/v3/kv/range", b'{"key": "b3duL2E="}') as answer:
+            assert json.load(answer)["count"] == "1"
