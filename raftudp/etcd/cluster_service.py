@@ -23,7 +23,7 @@ async def list_members(caller: EtcdCaller, _request: Proto) -> Proto:
     """
     response = caller.response(pb.MemberListResponse, 0)
     urls = caller.settings.advertise_urls or [caller.origin.url]
-    response.members.add(ID=MEMBER_ID, name="raftudp", clientURLs=urls)
+    response.members.add(ID=MEMBER_ID, name="raftudp", peerURLs=urls, clientURLs=urls)
     return response
 
 
