@@ -26,6 +26,7 @@ from raftudp.etcd.failures import Code, EtcdError, etcd_error
 from raftudp.etcd.grpc_connection import GrpcCall
 from raftudp.etcd.json_call import JsonCall, error_response
 from raftudp.etcd.methods import BY_JSON_PATH, Method, grpc_method, unimplemented
+from raftudp.etcd.shared_reads import SharedReads
 from raftudp.etcd.streams import MessageStream
 from raftudp.gateway.app import Application
 from raftudp.gateway.connections import CONNECTION
@@ -49,6 +50,7 @@ class EtcdApi(Application):
         self._settings = settings
         self._space = Keyspace(gateway.client)
         self._feed = ChangeFeed(self._space)
+        self._reads = SharedReads(self._space)
         routes = [Route(path, _JsonEndpoint(self), methods=["POST"]) for path in BY_JSON_PATH]
         routes.append(route("/version", GET=WithoutToken(self._version)))
         routes.append(route("/health", GET=WithoutToken(self._health_of_cluster)))
@@ -95,7 +97,9 @@ class EtcdApi(Application):
         self, method: Method, call: MessageStream, origin: Origin, state: MutableMapping[str, Any]
     ) -> None:
         state["route"] = method.path
-        caller = EtcdCaller(self.gateway, self._settings, self._space, self._feed, origin)
+        caller = EtcdCaller(
+            self.gateway, self._settings, self._space, self._feed, self._reads, origin
+        )
         if method.needs_token:
             await caller.identify()
             state["token_name"] = call.token_name = caller.token.name

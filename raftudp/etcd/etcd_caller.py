@@ -14,6 +14,7 @@ from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.failures import EtcdError
 from raftudp.etcd.key_ranges import covers
 from raftudp.etcd.messages import Proto, pb
+from raftudp.etcd.shared_reads import SharedReads
 from raftudp.gateway.access.rights import KeySet
 from raftudp.gateway.authentication import ValidToken
 from raftudp.gateway.caller import Caller
@@ -48,6 +49,7 @@ class EtcdCaller:
     settings: EtcdSettings
     space: Keyspace
     feed: ChangeFeed
+    reads: SharedReads
     origin: Origin
     identity: ValidToken | None = None
 

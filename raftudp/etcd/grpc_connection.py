@@ -30,6 +30,10 @@ from raftudp.limits import (
 
 WINDOW_BYTES: Final = 4 * MIB
 """What a connection may send before its calls have read it. One call may send 64 KiB of it."""
+ACKNOWLEDGE_S: Final = 0.02
+"""Go's client sends a ping after each answer. Its acknowledgement waits for so long to share a
+system call with the next answer.
+"""
 _PREFIX: Final = struct.Struct(">BI")
 """Before each message: whether it is compressed, and its length."""
 _HEADERS: Final = [(b":status", b"200"), (b"content-type", b"application/grpc")]
@@ -194,6 +198,7 @@ class GrpcConnection:
         self._calls: dict[int, tuple[GrpcCall, asyncio.Task[None]]] = {}
         self._room = asyncio.Event()
         self._will_flush = False
+        self._timer: asyncio.TimerHandle | None = None
         self._is_stopping = False
         self.http2: Any = _Http2(_CONFIGURATION)
         limits = {
@@ -203,6 +208,7 @@ class GrpcConnection:
         self.http2.local_settings = Settings(client=False, initial_values=limits)
         self.http2.initiate_connection()
         self.http2.increment_flow_control_window(WINDOW_BYTES)
+        self.flush_soon()
 
     @property
     def is_idle(self) -> bool:
@@ -215,8 +221,12 @@ class GrpcConnection:
             self._handle(self.http2.receive_data(data))
         except H2Error:
             self._close()  # the library has put the reason into its last frame
-        else:
-            self.flush()
+        if self._timer is None:
+            self._timer = self._loop.call_later(ACKNOWLEDGE_S, self._acknowledge)
+
+    def _acknowledge(self) -> None:
+        self._timer = None
+        self.flush()
 
     def _handle(self, happened: Sequence[Any]) -> None:
         for event in happened:

@@ -42,7 +42,7 @@ async def read_range(caller: EtcdCaller, request: Proto) -> Proto:
     """KV.Range."""
     part = _range(request)
     caller.may_read(part.key, part.end)
-    result = await caller.space.range(part, stale=request.serializable)
+    result = await caller.reads.range(part, stale=request.serializable)
     return _fill(caller.response(pb.RangeResponse, result.revision), result)
 
 

@@ -3,6 +3,7 @@
     python -m tests.benchmarks.etcd_api
 
 `etcd`, `etcdctl` and `etcd-benchmark` must be on the PATH. Both have three replicas with disks.
+All reads are of one key, so those that arrive together at `raftudp etcd` share one request.
 """
 
 from __future__ import annotations

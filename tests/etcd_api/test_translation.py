@@ -1,0 +1,85 @@
+"""The parts of the server for etcd's API that need no cluster."""
+
+from __future__ import annotations
+
+import asyncio
+from itertools import product
+from typing import Any
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from raftudp.client.keyspace import Range
+from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, SessionExpired
+from raftudp.etcd.failures import etcd_error
+from raftudp.etcd.key_ranges import covers, in_range
+from raftudp.etcd.messages import pb
+from raftudp.etcd.shared_reads import SharedReads
+from raftudp.gateway.access.rights import KeySet
+
+BOUNDS = st.lists(st.sampled_from(b"\x00\x01\xfe\xff"), max_size=2).map(bytes)
+KEYS = [bytes(key) for size in range(4) for key in product(b"\x00\x01\x02\xfe\xff", repeat=size)]
+
+
+@given(st.lists(BOUNDS, max_size=4), BOUNDS, BOUNDS)
+def test_a_range_is_covered_if_each_of_its_keys_is(
+    prefixes: list[bytes], start: bytes, end: bytes
+) -> None:
+    """Only then. For an empty range, its start decides."""
+    keys = [start, *(key for key in KEYS if in_range(key, start, end))]
+    is_covered = all(key.startswith(tuple(prefixes)) for key in keys)
+    assert covers(KeySet(tuple(prefixes)), start, end) is is_covered
+
+
+@pytest.mark.parametrize(
+    ("error", "text"),
+    [
+        (OutcomeUnknown("", ""), "request timed out"),
+        (SessionExpired("", ""), "request timed out"),
+        (ClientError(""), "request timed out"),
+        (NoAnswer("", "slow"), "request timed out"),
+        (NoAnswer("", "no-leader"), "no leader"),
+        (NotDone(""), "no leader"),
+    ],
+)
+def test_an_unknown_outcome_is_no_refusal(error: ClientError, text: str) -> None:
+    """Clients may repeat a write after a refusal."""
+    assert str(etcd_error(error)) == f"etcdserver: {text}"
+
+
+def test_messages_have_the_numbers_of_etcd() -> None:
+    """A comparison keeps an operand of 0, and its end has the number 64."""
+    compare = pb.Compare(key=b"a", range_end=b"b", target="MOD", mod_revision=0)
+    assert compare.SerializeToString() == b"\x10\x02\x1a\x01a\x30\x00\x82\x04\x01b"
+
+
+def test_a_read_never_joins_a_request_that_was_sent_before_it_arrived() -> None:
+    """Equal reads that arrive together share one, also if one of their callers goes away."""
+    sent: list[Range] = []
+
+    class Space:
+        answers = asyncio.Event()
+
+        async def range(self, wanted: Range, *, stale: bool) -> int:
+            sent.append(wanted)
+            number = len(sent)
+            await self.answers.wait()
+            return number
+
+    async def read_all() -> list[Any]:
+        reads = SharedReads(Space())
+
+        def start(key: bytes) -> asyncio.Task[Any]:
+            return asyncio.create_task(reads.range(Range(key), stale=False))
+
+        gone, *tasks = map(start, (b"a", b"a", b"a", b"b"))
+        while not sent:
+            await asyncio.sleep(0)
+        gone.cancel()
+        tasks.append(start(b"a"))
+        await asyncio.sleep(0)
+        Space.answers.set()
+        return await asyncio.gather(*tasks)
+
+    assert asyncio.run(read_all()) == [1, 1, 2, 3]
