@@ -12,18 +12,33 @@ import json
 import zlib
 from collections.abc import Container, Iterator
 from datetime import UTC, datetime
+from itertools import starmap
 from typing import BinaryIO, Final, NamedTuple
 
 from raftudp.administration.backup_places import BackupSource, Destination
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.snapshots import SnapshotDecoder
 from raftudp.errors import BackupError, DecodeError
-from raftudp.limits import KIB, REVISION_BYTES
+from raftudp.feature_level import KEYSPACE
+from raftudp.limits import KIB
 from raftudp.store.commands import Item
-from raftudp.store.slices import LeasesSlice, MachineSlice, RecordsSlice, Slice
+from raftudp.store.key_records import KeyValue, head_bytes, index_of, key_value_of
+from raftudp.store.leases import lease_from
+from raftudp.store.shared_leases import lease_id
+from raftudp.store.slices import (
+    LeasesSlice,
+    MachineSlice,
+    RecordsSlice,
+    RevisionsSlice,
+    SharedLeasesSlice,
+    Slice,
+)
 from raftudp.version import __version__
 
-FORMAT: Final = 1
+FORMAT: Final = 2
+"""The highest one that this version reads. It writes it only from the feature level `KEYSPACE` on,
+so that older versions can restore all other backups, and say clearly why they can't restore these.
+"""
 _NAME: Final = "raftudp_backup"
 FIRST_BYTES: Final = f'{{"{_NAME}":'.encode()
 """Every backup begins with these."""
@@ -52,6 +67,10 @@ class BackupFacts(NamedTuple):
     """The keys with a time to live. They are not restored."""
     latest_token: int = 0
     """The latest fencing token; 0 if there is none."""
+    revision: int = 0
+    """The revision that etcd's clients saw; 0 below the feature level `KEYSPACE`."""
+    shared_leases: tuple[tuple[int, int], ...] = ()
+    """The ID of each, and its time to live in milliseconds."""
 
     @property
     def size_text(self) -> str:
@@ -65,24 +84,39 @@ class BackupWriter:
     def __init__(self, destination: Destination) -> None:
         self._destination = destination
         self._made_at = datetime.now(UTC).isoformat(timespec="seconds")
-        self._write_line()
+        self._begin()
 
     def restart(self) -> None:
         """Discard what was written, because the next blocks are from another moment."""
         self._destination.restart()
-        self._write_line()
+        self._begin()
 
-    def _write_line(self) -> None:
+    def _begin(self) -> None:
         self._contents = _Contents()
         self._size_bytes = 0
-        facts = {_NAME: FORMAT, "made_at": self._made_at, "made_by": __version__}
+        self._first_bytes = b""
+        """The beginning of the stream, until it tells the format."""
+
+    def _write_line(self, level: int) -> None:
+        facts: dict[str, object] = {
+            _NAME: FORMAT if level >= KEYSPACE else 1,
+            "made_at": self._made_at,
+            "made_by": __version__,
+        }
         self._write((json.dumps({**facts, "check": _check(facts)}) + "\n").encode())
 
     def write(self, data: bytes) -> None:
         """Add bytes of the stream; raises DecodeError if they are not valid."""
         for taken in self._contents.decoder.feed(data):
             self._contents.add(taken)
-        self._write(data)
+        head = self._contents.decoder.head
+        if self._size_bytes:
+            self._write(data)
+        elif head is None:
+            self._first_bytes += data
+        else:
+            self._write_line(head.level)
+            self._write(self._first_bytes + data)
 
     def _write(self, data: bytes) -> None:
         self._size_bytes += len(data)
@@ -110,6 +144,8 @@ class _Contents:
         self._keys = self._latest_token = 0
         self._machine = ""
         self._leased: list[bytes] = []
+        self._revision = 0
+        self._shared_leases: list[tuple[int, int]] = []
 
     def add(self, taken: Slice) -> None:
         """Add the next slice."""
@@ -118,6 +154,11 @@ class _Contents:
         elif isinstance(taken, LeasesSlice):
             self._leased += taken.keys
             self._latest_token = taken.latest_token
+        elif isinstance(taken, SharedLeasesSlice):
+            for name, record in zip(*taken, strict=True):
+                self._shared_leases.append((lease_id(name), lease_from(record).ttl_ms))
+        elif isinstance(taken, RevisionsSlice):
+            self._revision = taken.changed_at + taken.revisions.offset
         elif isinstance(taken, MachineSlice):
             self._machine = taken.name
 
@@ -141,6 +182,8 @@ class _Contents:
             self._machine,
             frozenset(self._leased),
             self._latest_token,
+            self._revision,
+            tuple(self._shared_leases),
         )
 
 
@@ -163,12 +206,21 @@ def items(path: BackupSource, leased: Container[bytes] = ()) -> Iterator[Item]:
     """The keys of a verified backup, in order, without those in `leased`. Raises BackupError if it
     has changed since.
     """
+    for key, record in _records(path, leased):
+        yield Item(key, record[head_bytes(record) :], index_of(record))
+
+
+def restored_keys(path: BackupSource, facts: BackupFacts) -> Iterator[Item | KeyValue]:
+    """The keys that a restore writes. With their numbers, if the backup has any."""
+    if facts.revision:
+        return starmap(key_value_of, _records(path, facts.leased))
+    return items(path, facts.leased)
+
+
+def _records(path: BackupSource, leased: Container[bytes]) -> Iterator[tuple[bytes, bytes]]:
     for taken in _read_again(path):
         if isinstance(taken, RecordsSlice):
-            for key, record in zip(taken.keys, taken.records, strict=True):
-                revision = int.from_bytes(record[:REVISION_BYTES])
-                if key not in leased:
-                    yield Item(key, record[REVISION_BYTES:], revision)
+            yield from (pair for pair in zip(*taken, strict=True) if pair[0] not in leased)
 
 
 def machine(path: BackupSource) -> MachineSlice | None:

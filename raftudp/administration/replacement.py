@@ -13,7 +13,7 @@ another name: the first saved state stays.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from hashlib import sha256
 from pathlib import Path
@@ -29,6 +29,8 @@ from raftudp.client.results import Found
 from raftudp.diagnosis.advice import SAVED_OTHER_CLUSTER
 from raftudp.errors import BackupError, ClientError, NotDone
 from raftudp.store.commands import Item
+from raftudp.store.key_records import KeyValue
+from raftudp.store.revisions import STEP
 from raftudp.store.slices import MachineSlice
 
 TELL_CHANGES: Final = 20_000
@@ -45,6 +47,12 @@ class ReplacementTarget(BlockSource, Protocol):
         self, changes: Iterable[ConditionalChange], *, timeout: float
     ) -> Iterator[tuple[ConditionalChange, Found | None]]:
         """Make changes; returns each with None, or with what another client wrote."""
+
+    def advance_revision(self, minimum: int, *, timeout: float) -> None:
+        """Show etcd's clients only revisions above this one from now on."""
+
+    def grant_leases(self, ttls_ms: Mapping[int, int], *, timeout: float) -> None:
+        """Create shared leases with these IDs, unless they exist."""
 
     def restore_machine(self, saved: MachineSlice, expected: bytes, *, timeout: float) -> bool:
         """Replace the state of the user's own state machine if the present one has this SHA-256 (or
@@ -115,13 +123,14 @@ def replace(
         if (theirs := saved_facts.cluster.cluster_id) != cluster_id:
             found = SAVED_OTHER_CLUSTER.found(cluster_id=theirs, ours=cluster_id.hex())
             raise BackupError(str(found))
-        present = backup_file.items(saved, saved_facts.leased)
-        kinds = count_changes(changes(present, backup_file.items(backup, facts.leased)))
+        present = backup_file.restored_keys(saved, saved_facts)
+        kinds = count_changes(changes(present, backup_file.restored_keys(backup, facts)))
         count = sum(kind.keys for kind in kinds)
         machine_now = None if machine is None else backup_file.machine(saved)
         replaces_machine = machine is not None and machine_now != machine
         if not count and not replaces_machine:
             progress(f"the cluster already has exactly the data of {backup}")
+            list(restore_keys((), facts, cluster_id, target, timeout))
             return
         replacement.confirm(
             cluster_id,
@@ -140,9 +149,9 @@ def replace(
         _copy(saved, replacement.save_to)
     if machine is not None and replaces_machine:
         _replace_machine(machine, machine_now, target, timeout)
-    present = backup_file.items(saved, saved_facts.leased)
-    all_changes = changes(present, backup_file.items(backup, facts.leased))
-    made = target.change_all(all_changes, timeout=timeout)
+    present = backup_file.restored_keys(saved, saved_facts)
+    all_changes = changes(present, backup_file.restored_keys(backup, facts))
+    made = restore_keys(all_changes, facts, cluster_id, target, timeout)
     saved_text = f"The earlier data is saved in {replacement.save_to}."
     try:
         others = _follow(made, count, progress)
@@ -159,6 +168,34 @@ def replace(
             f" at the same time: {others.examples}. {saved_text} Stop these clients, and run the"
             " same command again. It shows what still differs."
         )
+
+
+def restore_keys(
+    all_changes: Iterable[ConditionalChange],
+    facts: BackupFacts,
+    cluster_id: bytes,
+    target: ReplacementTarget,
+    timeout_s: float,
+) -> Iterator[tuple[ConditionalChange, Found | None]]:
+    """As `change_all`. It also restores the shared leases, and lets the revisions of another
+    cluster continue above those of the backup.
+    """
+    if facts.revision and facts.cluster.cluster_id != cluster_id:
+        target.advance_revision(facts.revision + STEP, timeout=timeout_s)
+
+    def with_leases_last() -> Iterator[ConditionalChange]:
+        """A short lease would expire while the other keys are written."""
+        leased = []
+        for change in all_changes:
+            if change.restored is not None and change.restored.lease:
+                leased.append(change)
+            else:
+                yield change
+        if facts.shared_leases:
+            target.grant_leases(dict(facts.shared_leases), timeout=timeout_s)
+        yield from leased
+
+    yield from target.change_all(with_leases_last(), timeout=timeout_s)
 
 
 def _replace_machine(
@@ -178,7 +215,9 @@ def _replace_machine(
     )
 
 
-def changes(present: Iterator[Item], wanted: Iterator[Item]) -> Iterator[ConditionalChange]:
+def changes(
+    present: Iterator[Item | KeyValue], wanted: Iterator[Item | KeyValue]
+) -> Iterator[ConditionalChange]:
     """The changes from the present to the wanted keys and values; both are sorted by key."""
     old, new = next(present, None), next(wanted, None)
     while old is not None or new is not None:
@@ -187,12 +226,20 @@ def changes(present: Iterator[Item], wanted: Iterator[Item]) -> Iterator[Conditi
             yield ConditionalChange(old.key, old.value, None)
             old = next(present, None)
         elif old is None or new.key < old.key:
-            yield ConditionalChange(new.key, None, new.value)
+            yield _change_to(new, None)
             new = next(wanted, None)
         else:
-            if old.value != new.value:
-                yield ConditionalChange(new.key, old.value, new.value)
+            if old.value != new.value or _lease_of(old) != _lease_of(new):
+                yield _change_to(new, old.value)
             old, new = next(present, None), next(wanted, None)
+
+
+def _change_to(new: Item | KeyValue, before: bytes | None) -> ConditionalChange:
+    return ConditionalChange(new.key, before, new.value, new if isinstance(new, KeyValue) else None)
+
+
+def _lease_of(item: Item | KeyValue) -> int:
+    return item.lease if isinstance(item, KeyValue) else 0
 
 
 def _save(

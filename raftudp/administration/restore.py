@@ -10,6 +10,9 @@ Revisions are new, because they are indexes of the new cluster's log. Sessions a
 because no client of the old cluster continues in another one. Nor are keys with a time to live,
 such as locks: they were about processes that ran when the backup was made. But fencing tokens
 continue above those of the backup.
+
+What etcd's clients see is restored: shared leases with their whole time to live, create revisions
+and versions. Their revisions continue above those of the backup.
 """
 
 from __future__ import annotations
@@ -27,7 +30,13 @@ from raftudp.administration.administrative_command import (
 from raftudp.administration.backup_file import BackupFacts
 from raftudp.administration.backup_places import BackupSource
 from raftudp.administration.cluster_creation import CreatedCluster, create_cluster
-from raftudp.administration.replacement import Replacement, ReplacementTarget, replace
+from raftudp.administration.replacement import (
+    Replacement,
+    ReplacementTarget,
+    changes,
+    replace,
+    restore_keys,
+)
 from raftudp.client.calls import LOCK_TTL_S
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp.consensus.vocabulary import Cluster
@@ -108,7 +117,7 @@ def restore(
             if held is not None:
                 if held:
                     progress(f"{held} keys are already restored; continuing")
-                _load(path, facts, target, settings)
+                _load(path, facts, created.cluster.cluster_id, target, settings)
             else:
                 replace(
                     path,
@@ -233,7 +242,11 @@ def _restore_machine(machine: MachineSlice, target: RestoreTarget, timeout_s: fl
 
 
 def _load(
-    path: BackupSource, facts: BackupFacts, target: RestoreTarget, settings: CommandSettings
+    path: BackupSource,
+    facts: BackupFacts,
+    cluster_id: bytes,
+    target: RestoreTarget,
+    settings: CommandSettings,
 ) -> None:
     """Write every key; raises BackupError if other clients wrote some of them.
 
@@ -241,10 +254,16 @@ def _load(
     """
     _raise_token(facts, target, settings.timeout_s)
     others = 0
-    created = target.create_all(backup_file.items(path, facts.leased), timeout=settings.timeout_s)
-    for count, (item, instead) in enumerate(created, 1):
-        if instead is not None and instead.value != item.value:
-            others += 1
+    timeout_s = settings.timeout_s
+    if facts.revision:
+        wanted = changes(iter(()), backup_file.restored_keys(path, facts))
+        made = restore_keys(wanted, facts, cluster_id, target, timeout_s)
+        are_others = (instead is not None for _, instead in made)
+    else:
+        created = target.create_all(backup_file.items(path, facts.leased), timeout=timeout_s)
+        are_others = (bool(instead and instead.value != item.value) for item, instead in created)
+    for count, is_other in enumerate(are_others, 1):
+        others += is_other
         if count % TELL_KEYS == 0:
             settings.progress(f"{count} of {facts.keys} keys")
     if others:

@@ -37,6 +37,7 @@ from raftudp.client.results import (
     Dump,
     Found,
     Listing,
+    PrefixDeleted,
     Renewed,
     Replied,
     Reported,
@@ -208,6 +209,12 @@ class AsyncClient(ClientBase):
             return await self._call(calls.delete(key), Deleted, timeout)
         operation = calls.transact({key: expected}, delete=[key])
         return calls.delete_result(expected, await self._call(operation, Transacted, timeout))
+
+    async def delete_prefix(
+        self, prefix: str | bytes, *, timeout: float | None = None
+    ) -> PrefixDeleted:
+        """Delete all keys that begin with `prefix`, at once. See `Client.delete_prefix`."""
+        return calls.prefix_result(await self._call(calls.delete_prefix(prefix), Replied, timeout))
 
     async def compare_and_set(
         self,

@@ -15,8 +15,9 @@ from raftudp.client.requests import (
     Question,
     TimedQuestions,
 )
-from raftudp.client.results import Deleted, Replied, Reported, Transacted, Value
+from raftudp.client.results import Deleted, PrefixDeleted, Replied, Reported, Transacted, Value
 from raftudp.common.clock import monotonic_us
+from raftudp.encoding.keyspace import decode_result
 from raftudp.errors import CallRejected, ClientError, ConfigurationError, InvalidRequest, NotDone
 from raftudp.store.commands import (
     Call,
@@ -29,6 +30,7 @@ from raftudp.store.commands import (
     RenewLease,
     Transaction,
 )
+from raftudp.store.keyspace_commands import DeletePrefix
 from raftudp.wire.client_messages import (
     AddMember,
     LifetimeRequest,
@@ -150,6 +152,17 @@ def get(key: str | bytes, *, stale: bool) -> Get:
 def delete(key: str | bytes) -> Delete:
     """Build the request to delete a key."""
     return Delete(in_bytes(key))
+
+
+def delete_prefix(prefix: str | bytes) -> DeletePrefix:
+    """Build the request to delete the keys that begin with a prefix."""
+    return DeletePrefix(in_bytes(prefix))
+
+
+def prefix_result(replied: Replied) -> PrefixDeleted:
+    """The result of that request."""
+    receipt, _ = decode_result(replied.data)
+    return PrefixDeleted(None if receipt.failure else receipt.numbers[0], replied.revision)
 
 
 def compare_and_set(

@@ -29,6 +29,7 @@ from raftudp.store.commands import (
     RestoreMachine,
     Transaction,
 )
+from raftudp.store.key_records import KeyValue
 from raftudp.store.keyspace_commands import (
     Assign,
     Branches,
@@ -86,6 +87,8 @@ class ConditionalChange(NamedTuple):
     """Its value; None if it is absent."""
     after: bytes | None
     """None: it is deleted."""
+    restored: KeyValue | None = None
+    """The key in a backup, if it must also get its create revision, version and lease."""
 
 
 class ListKeys(NamedTuple):

@@ -30,6 +30,16 @@ class Deleted(NamedTuple):
         return self.found
 
 
+class PrefixDeleted(NamedTuple):
+    """The result of `delete_prefix`."""
+
+    deleted: int | None
+    """The number of keys. None in the rare case that the answer was lost, and the next leader has
+    only a snapshot from after the deletion.
+    """
+    revision: int
+
+
 class Swapped(NamedTuple):
     """The result of a compare-and-set. It is true if the key was written."""
 

@@ -44,6 +44,7 @@ from raftudp.client.results import (
     Fetched,
     Found,
     Listing,
+    PrefixDeleted,
     Renewed,
     Replied,
     Reported,
@@ -58,6 +59,7 @@ from raftudp.common.clock import monotonic_s, monotonic_us
 from raftudp.congestion.backlog import Backlog
 from raftudp.consensus.vocabulary import Cluster, Membership
 from raftudp.diagnosis.reports import Explanation
+from raftudp.encoding.keyspace import decode_result
 from raftudp.errors import ClientError, NotDone
 from raftudp.limits import (
     INTEGER_MAXIMUM,
@@ -65,6 +67,7 @@ from raftudp.limits import (
     LEASE_MS_MINIMUM,
     LONG_PAGE_BYTES,
     MIB,
+    REVISION_MINIMUM_MAXIMUM,
     SESSION_OUTSTANDING_MAXIMUM,
     TOKEN_MINIMUM_MAXIMUM,
 )
@@ -77,6 +80,7 @@ from raftudp.store.commands import (
     RestoreMachine,
     Transaction,
 )
+from raftudp.store.keyspace_commands import AdvanceRevision, GrantLease, RestoreKey
 from raftudp.wire.client_messages import (
     Backup,
     CreateCluster,
@@ -107,6 +111,7 @@ ADMINISTRATION_STEPS: Final = (
     *("fetch_backup", "restore_machine", "raise_token", "list_page", "create_all", "change_all"),
     "lifetimes",
     "ask_for_block",
+    *("advance_revision", "grant_leases"),
 )
 """Methods of `Client` that are not for applications. `raftudp.administration` calls them."""
 TRANSACTIONS_TIMEOUT_S: Final = 3.0
@@ -207,6 +212,15 @@ class Client(ClientBase):
             return self._call(calls.delete(key), Deleted, timeout)
         operation = calls.transact({key: expected}, delete=[key])
         return calls.delete_result(expected, self._call(operation, Transacted, timeout))
+
+    def delete_prefix(self, prefix: str | bytes, *, timeout: float | None = None) -> PrefixDeleted:
+        """Delete all keys that begin with `prefix`, at one revision. There may be any number.
+
+        Locks and the keys of the system stay, unless the prefix begins with `raftudp/lock/` or
+        `raftudp/system/`. The first call in a cluster needs all members, with version 0.5.0 or
+        later. After it, the cluster can't go back to an older version.
+        """
+        return calls.prefix_result(self._call(calls.delete_prefix(prefix), Replied, timeout))
 
     def compare_and_set(
         self,
@@ -676,6 +690,18 @@ class Client(ClientBase):
         minimum = min(latest + 1, TOKEN_MINIMUM_MAXIMUM)
         self._call(PutLeased(key, b"restore", LEASE_MS_MINIMUM, 0, minimum), Swapped, timeout)
 
+    def advance_revision(self, minimum: int, *, timeout: float) -> None:
+        """Show etcd's clients only revisions above this one from now on."""
+        self._call(AdvanceRevision(min(minimum, REVISION_MINIMUM_MAXIMUM)), Replied, timeout)
+
+    def grant_leases(self, ttls_ms: Mapping[int, int], *, timeout: float) -> None:
+        """Create shared leases with these IDs, unless they exist."""
+        grants = [GrantLease(*lease) for lease in ttls_ms.items()]
+        for first in range(0, len(grants), CHANGES_AT_A_TIME):
+            some = grants[first : first + CHANGES_AT_A_TIME]
+            for grant, outcome in [(grant, self._begin(grant, timeout)) for grant in some]:
+                calls.value_or_raise(self._thread.wait(grant, timeout, outcome), Replied)
+
     def list_page(self, after: bytes | None, limit: int, *, timeout: float) -> Sequence[Item]:
         """Up to `limit` keys after `after`, in order, with about 16 MiB at most. The read is
         linearizable.
@@ -710,7 +736,10 @@ class Client(ClientBase):
         """None before the first deletion."""
 
         def operation_of(change: ConditionalChange) -> Operation:
-            key, before, after = change
+            key, before, after, restored = change
+            if restored is not None:
+                _, value, created, _, version, lease = restored
+                return RestoreKey(key, before, value, created, version, lease)
             if after is not None:
                 return CompareAndSet(key, before, after)
             return calls.transact({key: before}, delete=[key]) if has_transactions else Delete(key)
@@ -737,7 +766,7 @@ class Client(ClientBase):
                     begin(change, operation_of(change))
                 else:
                     yield change, value
-            elif isinstance(value, Swapped | Transacted) and not value:
+            elif _is_not_made(value):
                 begin(change, calls.get(change.key, stale=False))
             else:
                 yield change, None
@@ -761,6 +790,13 @@ class Client(ClientBase):
             return self._call(calls.transact(), Transacted, timeout_s).done
         except NotDone:
             return False
+
+
+def _is_not_made(result: Value) -> bool:
+    """Whether a conditional change may have found another value."""
+    if isinstance(result, Replied):
+        return bool(decode_result(result.data)[0].failure)
+    return isinstance(result, Swapped | Transacted) and not result
 
 
 def _warn_if_not_closed(thread: SessionThread) -> None:

@@ -44,7 +44,7 @@ class Leases:
     def get(self, key: bytes) -> Lease | None:
         """The time to live of a key, or None if it has none."""
         record = self.records.get(key)
-        return None if record is None else _lease_from(record)
+        return None if record is None else lease_from(record)
 
     def begin(self, key: bytes, index: int, ttl_ms: int) -> None:
         """Begin the time to live of a key, or begin it again."""
@@ -131,5 +131,6 @@ def _encode(number: int) -> bytes:
     return number.to_bytes(REVISION_BYTES)
 
 
-def _lease_from(record: bytes) -> Lease:
+def lease_from(record: bytes) -> Lease:
+    """The time to live that a record of `Leases` has."""
     return Lease(int.from_bytes(record[:REVISION_BYTES]), int.from_bytes(record[REVISION_BYTES:]))

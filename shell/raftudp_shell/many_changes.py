@@ -1,4 +1,4 @@
-"""Shows and makes the changes of `import` and `del --prefix`, in the same way as a restore."""
+"""Shows and makes the changes of `import` one by one, in the same way as a restore."""
 
 from __future__ import annotations
 

@@ -20,6 +20,8 @@ from tests.integration.writers import Told, Writers
 RELEASED_COMMIT = "0b0a47d"
 PREVIOUS_COMMIT = "a15e8c4"
 """Version 0.2.0, with transactions and without leases."""
+BEFORE_KEYSPACE_COMMIT = "085c376"
+"""Version 0.4.0."""
 
 
 def released_source(directory: Path, commit: str = RELEASED_COMMIT) -> Path:
@@ -27,11 +29,15 @@ def released_source(directory: Path, commit: str = RELEASED_COMMIT) -> Path:
     source = directory / "released"
     source.mkdir()
     archive = ["git", "-C", str(ROOT), "archive", commit, "raftudp"]
+    if commit == BEFORE_KEYSPACE_COMMIT:
+        archive.append("shell")  # its command imports the shell, which must be as old
     try:
         packed = subprocess.run(archive, capture_output=True, check=True).stdout
     except (OSError, subprocess.CalledProcessError) as error:
         pytest.skip(f"the released version needs git and the whole history: {error}")
     subprocess.run(["tar", "-x", "-C", str(source)], input=packed, check=True)
+    if (shell := source / "shell" / "raftudp_shell").exists():
+        shell.rename(source / shell.name)
     return source
 
 

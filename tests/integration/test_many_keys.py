@@ -170,10 +170,7 @@ def test_a_bad_file_changes_nothing(
     assert not contents(client)
 
 
-@pytest.mark.parametrize("line", ["import f --yes", "del --prefix k"])
-def test_a_write_of_another_client_is_kept(
-    client: Client, monkeypatch: pytest.MonkeyPatch, line: str
-) -> None:
+def test_a_write_of_another_client_is_kept(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     """It comes after the keys were compared, so the user has not confirmed its loss."""
     change_all = client.change_all
 
@@ -184,7 +181,7 @@ def test_a_write_of_another_client_is_kept(
     client.put("k", "old")
     Path("f").write_text("k=new")
     monkeypatch.setattr(client, "change_all", late)
-    assert shell(client, line) == 3
+    assert shell(client, "import f --yes") == 3
     assert contents(client) == {b"k": b"other"}
 
 
