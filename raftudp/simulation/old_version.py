@@ -19,7 +19,15 @@ from raftudp.errors import DamageError, DecodeError
 from raftudp.feature_level import SKIPS
 from raftudp.replica.received import ReceivedRequest
 from raftudp.store.commands import Command, level_of
-from raftudp.wire.client_messages import Admin, Ask, RaiseLevel, StartMachine, Write
+from raftudp.wire.client_messages import (
+    Admin,
+    Ask,
+    EventsRequest,
+    KeyspaceRead,
+    RaiseLevel,
+    StartMachine,
+    Write,
+)
 
 _VERSION_OFFSET = 6
 """Where the first piece of a snapshot has the format version: after the length of the first record,
@@ -57,7 +65,7 @@ def _has_news(received: ReceivedRequest, level: int) -> bool:
     if isinstance(request, Admin):
         is_first_news = isinstance(request.action, RaiseLevel) and not level
         return is_first_news or isinstance(request.action, StartMachine)
-    return isinstance(request, Ask)
+    return isinstance(request, Ask | KeyspaceRead | EventsRequest)
 
 
 def decoder_of(decode: Callable[[bytes], Command], level: int) -> Callable[[bytes], Command]:

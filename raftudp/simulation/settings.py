@@ -67,7 +67,7 @@ RARE: Final = {"disaster": 0.3, "disks": 0.3, "full-stores": 0.2}
 """The probability that a seed draws a fault, if all faults are allowed. The default is one half."""
 BODY_BYTES: Final = 944
 """The largest body of a datagram."""
-SHORT_HISTORY: Final = HistoryLimits(changes=40, block_changes=4)
+SHORT_HISTORY: Final = HistoryLimits(changes=40, block_changes=4, single_deletions=1)
 BATCH_INTERVALS_US: Final = (1, 1_000)
 
 
@@ -85,6 +85,10 @@ class Settings(NamedTuple):
     """The user's own state machine that the replicas run, as MODULE:CLASS."""
     is_exhaustive: bool | None = None
     """Whether to encrypt messages and to search for linearizability. None means for some seeds."""
+    uses_keyspace: bool | None = None
+    """Whether there are also clients of etcd's API. None means for some seeds, so that the others
+    run at lower feature levels.
+    """
 
 
 class DrawnFaults(NamedTuple):
@@ -119,6 +123,7 @@ class DrawnFaults(NamedTuple):
     """The feature level of the old version, if there is one."""
     wants_encryption: bool
     wants_search: bool
+    wants_keyspace: bool
 
 
 def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
@@ -135,6 +140,8 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
         # All members need the machine, and version 0.1.0 can't run it.
         faults = tuple(fault for fault in faults if fault != "updates")
     exhaustive = settings.is_exhaustive
+    # In a full store, their keys would leave no room for the last writes of the other clients.
+    is_keyspace_drawn = seed % 4 == 3 and "full-stores" not in faults
     short = Compaction(random.choice((4, 16, 64)), random.choice((2_000, 20_000)))
     return DrawnFaults(
         faults=faults,
@@ -154,4 +161,7 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
         old_level=random.choice((0, 1)) if "updates" in faults else 0,
         wants_encryption=seed % 32 == 0 if exhaustive is None else exhaustive,
         wants_search=seed % 8 == 0 if exhaustive is None else exhaustive,
+        wants_keyspace=is_keyspace_drawn
+        if settings.uses_keyspace is None
+        else settings.uses_keyspace,
     )

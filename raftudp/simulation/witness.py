@@ -23,6 +23,7 @@ from raftudp.consensus.vocabulary import Cluster, Entry, EntryKind, Skip
 from raftudp.encoding.records import decode_command
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import Done
+from raftudp.simulation.keyspace_model import KeyspaceModel
 from raftudp.simulation.watchers import Watched
 from raftudp.store.commands import (
     Call,
@@ -41,10 +42,17 @@ from raftudp.store.commands import (
     Transaction,
     UseMachine,
 )
-from raftudp.store.keyspace_commands import is_keyspace_operation
+from raftudp.store.keyspace_commands import (
+    KEYSPACE_OPERATIONS,
+    AdvanceEpoch,
+    ExpireSharedLease,
+    is_keyspace_operation,
+)
 
 ABSENT = (0, None)
 LEVELS = {Transaction: 1, PutLeased: 2, RenewLease: 2, ExpireLease: 2}
+KEYSPACE_LEVEL = 5
+LEVELS |= dict.fromkeys(KEYSPACE_OPERATIONS, KEYSPACE_LEVEL)
 
 
 class Model:
@@ -64,6 +72,7 @@ class Model:
         self._renewals: dict[bytes, int] = {}
         """For each key with a time to live, the index of its latest renewal."""
         self._latest_token = 0
+        self.keyspace = KeyspaceModel(self._change)
         self._skips = [
             (data.skipped, at) for at, (_, _, data) in enumerate(log, 1) if isinstance(data, Skip)
         ]
@@ -84,6 +93,8 @@ class Model:
             elif kind is EntryKind.LEVEL:
                 assert isinstance(data, int)
                 self._level = max(self._level, data)
+                if self._level >= KEYSPACE_LEVEL:
+                    self.keyspace.enable(index)
             parts = []
 
     def _apply(self, index: int, command: Command) -> None:
@@ -94,6 +105,9 @@ class Model:
         if self._level < LEVELS.get(type(operation), 0):
             return
         if isinstance(operation, UseMachine | CompareMachines):
+            return
+        if isinstance(operation, ExpireSharedLease | AdvanceEpoch):
+            self.keyspace.execute(index, operation)
             return
         if isinstance(operation, ExpireLease):
             if self._renewals.get(operation.key) == operation.renewed_at:
@@ -109,8 +123,10 @@ class Model:
         if command.sequence < complete or request in self._seen:
             return
         self._seen.add(request)
-        assert not is_keyspace_operation(operation)
-        self.applied[index] = (operation, self._run(index, operation))
+        if is_keyspace_operation(operation):
+            self.keyspace.execute(index, operation)
+        else:
+            self.applied[index] = (operation, self._run(index, operation))
 
     def _run(self, index: int, operation: WriteOperation) -> Outcome:
         if isinstance(operation, Call | RestoreMachine):
@@ -157,6 +173,7 @@ class Model:
             return  # a transaction may delete a key that is absent
         self._values[key] = (index, value)
         self._renewals.pop(key, None)
+        self.keyspace.note_change(key, index, value)
         self.changes.setdefault(key, []).append((index, value))
 
     def calls(self) -> dict[int, bytes | None]:
@@ -266,12 +283,13 @@ def check_watch(model: Model, watched: Watched) -> None:
             f"{watched.watcher} began with the contents at {watched.begun_at}, although"
             f" {watched.committed_before} was committed before",
         )
-    made = sorted(
+    made = [
         (revision, key, value)
         for key, changes in model.changes.items()
         for revision, value in changes
         if key.startswith(watched.prefix)
-    )
+    ]
+    made.sort(key=lambda change: change[:2])  # a key may change twice in one revision
     contents = {
         key: (revision, value) for revision, key, value in made if revision <= watched.begun_at
     }
@@ -291,7 +309,11 @@ def check_watch(model: Model, watched: Watched) -> None:
     ]
     # Changes that were made at once have no order.
     together = groupby(watched.changes, lambda change: change.revision)
-    had = [(*change[:3],) for _, changes in together for change in sorted(changes)]
+    had = [
+        (*change[:3],)
+        for _, changes in together
+        for change in sorted(changes, key=lambda change: change.key)
+    ]
     if had != following:
         place = next(
             (n for n, pair in enumerate(zip(had, following, strict=False)) if pair[0] != pair[1]),

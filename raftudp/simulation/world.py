@@ -31,6 +31,7 @@ from raftudp.simulation.checks.linearizability import SearchResult, check
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.clients import CallerEnvironment, Done, SimulatedCaller, SimulatedClient
 from raftudp.simulation.event_queue import EventQueue
+from raftudp.simulation.keyspace_users import KeyspaceUser, KeyspaceWatcher, Observations
 from raftudp.simulation.links import Link, Links
 from raftudp.simulation.lockers import Locker, Resource
 from raftudp.simulation.machine_replay import MachineReplay
@@ -55,6 +56,7 @@ from raftudp.simulation.transport import (
 )
 from raftudp.simulation.watchers import Watcher
 from raftudp.simulation.witness import Model, check_history, check_watch
+from raftudp.store.key_records import key_value_of
 from raftudp.timeline.page import Timeline
 from raftudp.wire.envelope import KeyRing
 
@@ -171,6 +173,8 @@ class World:
         self._clients: list[SimulatedClient] = []
         self._watchers: list[Watcher] = []
         self._lockers: list[Locker] = []
+        self._keyspace_users: list[KeyspaceUser] = []
+        self._observations = Observations()
         self._resource = Resource(self.schedule, self.checks)
         self.administrators = Administrators(
             schedule=self.schedule,
@@ -216,6 +220,8 @@ class World:
             raise Violation("machine", str(error)) from error
         finally:
             self.administrators.end_all()
+            for user in self._keyspace_users:
+                user.end()
 
     def create_cluster(self) -> None:
         """Start the processes, and let one or two administrators create the cluster.
@@ -260,7 +266,12 @@ class World:
             Locker(f"locker-{i}", self._new_environment(names), resource=self._resource)
             for i in range(LOCKERS)
         ]
-        for caller in (*self._clients, *self._watchers, *self._lockers):
+        kinds = (KeyspaceUser, KeyspaceUser, KeyspaceWatcher)
+        self._keyspace_users = [
+            kind(f"etcd-{i}", self._new_environment(names), self.checks, self._observations)
+            for i, kind in enumerate(kinds if self.drawn_faults.wants_keyspace else ())
+        ]
+        for caller in (*self._clients, *self._watchers, *self._lockers, *self._keyspace_users):
             self._callers[caller.name] = caller
 
     def _start_operator(
@@ -291,6 +302,8 @@ class World:
             client.finish()
         for locker in self._lockers:
             locker.finish()
+        for user in self._keyspace_users:
+            user.finish()
         recoveries = self.checks.recoveries
         is_lost = self.administrators.is_recovery_due()
         deadline_us = self.schedule.now_us + HEALED_US
@@ -351,6 +364,7 @@ class World:
         committed = len(newest.committed)
         has_finished = [client.has_finished for client in self._clients]
         has_finished += [locker.has_finished for locker in self._lockers]
+        has_finished += [user.has_finished for user in self._keyspace_users]
         if not all(has_finished) or not all(
             watcher.has_all(newest.cluster, committed) for watcher in self._watchers
         ):
@@ -379,6 +393,7 @@ class World:
         self._check_machine(models, done)
         for watched in [one for watcher in self._watchers for one in watcher.watched]:
             check_watch(models[watched.cluster], watched)
+        self._observations.check({cluster: model.keyspace for cluster, model in models.items()})
         model = models[newest.cluster]
         contents = model.contents()
         for process in self.pods.running():
@@ -387,6 +402,9 @@ class World:
                 held = None if item is None else (item.revision, item.value)
                 if held != contents.get(key):
                     raise Violation("store", f"{process.name} holds {held} under {key!r}")
+            records = process.state_machine.store.records.items()
+            if {key: key_value_of(key, record) for key, record in records} != model.keyspace.keys:
+                raise Violation("store", f"{process.name} holds other versions or leases")
         return self._outcome(done, self._search(done))
 
     def _check_machine(self, models: Mapping[Cluster, Model], done: Sequence[Done]) -> None:

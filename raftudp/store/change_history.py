@@ -18,6 +18,7 @@ from raftudp.limits import (
     HISTORY_BYTES_MAXIMUM,
     HISTORY_CHANGES_MAXIMUM,
     REVISION_BYTES,
+    SINGLY_DELETED_KEYS_MAXIMUM,
     TRANSACTION_KEYS_MAXIMUM,
     WATCH_ANSWER_BYTES,
 )
@@ -89,6 +90,8 @@ class HistoryLimits(NamedTuple):
     size_bytes: int = HISTORY_BYTES_MAXIMUM
     block_changes: int = HISTORY_BLOCK_CHANGES
     """The oldest changes are dropped in blocks of this length."""
+    single_deletions: int = SINGLY_DELETED_KEYS_MAXIMUM
+    """A deleted range with more keys is one entry. All replicas need the same number."""
 
 
 class ChangeHistory:

@@ -10,7 +10,6 @@ from raftudp.limits import (
     FREED_BLOCKS_PER_STEP,
     KEY_MEMORY_BYTES,
     REVISION_BYTES,
-    SINGLY_DELETED_KEYS_MAXIMUM,
 )
 from raftudp.store.change_history import ChangeHistory, HistoryLimits
 from raftudp.store.commands import Item
@@ -55,6 +54,7 @@ class KeyValueStore:
         """The log index of the current revision. Only valid with `counts_versions`."""
         self.long_heads_bytes = 0
         """How much larger all heads of records are than those of short records."""
+        self._single_deletions = history_limits.single_deletions
         self._leftovers = Leftovers()
         self._frozen: FrozenKeys | None = None
         self.unfrozen_records: OrderedRecords | None = self.records
@@ -150,7 +150,7 @@ class KeyValueStore:
         Call `clean_up` afterwards, while `needs_clean_up`.
         """
         count = self.records.count(start, end)
-        if count <= SINGLY_DELETED_KEYS_MAXIMUM:
+        if count <= self._single_deletions:
             for key in [*self.records.keys_between(start, end)]:
                 self.delete(key, index)
             return count

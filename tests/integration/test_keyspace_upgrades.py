@@ -68,7 +68,9 @@ def test_the_way_back_stays_open_until_the_first_use(tmp_path: Path) -> None:
 
         assert items(cluster) == (KeyValue(b"a", b"2", created, created, 1, 0),)
         changed = client.put("a", "3").revision
-        restart(cluster, client, "ss-1", None)
+        cluster.kill("ss-1")
+        cluster.start("ss-1")
+        wait_for_voters(client, *cluster.names)
         assert items(cluster) == (KeyValue(b"a", b"3", created, changed, 2, 0),)
         assert client.compare().equal
 

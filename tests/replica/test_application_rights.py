@@ -10,6 +10,7 @@ from raftudp.administration.restore import LOCK
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp.limits import KEY_BYTES_MAXIMUM, SYSTEM_PREFIX
 from raftudp.store import commands as c
+from raftudp.store import keyspace_commands as k
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import encode_request
 from tests.replica.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster, Node
@@ -38,6 +39,11 @@ def application(cluster: InMemoryCluster, client: InMemoryClient) -> InMemoryCli
     [
         c.Put(SECRET, b"x"),
         c.Delete(SECRET),
+        k.PlainAssign(SECRET, b"x"),
+        k.DeletePrefix(SECRET),
+        k.DeletePrefix(LOCK_PREFIX),
+        k.RestoreKey(b"k", None, b"x", 1, 1, 0),
+        k.AdvanceRevision(5),
         c.CompareAndSet(SECRET, b"v", b"x"),
         c.PutLeased(SECRET, b"x", 1000, None, None),
         c.RenewLease(SECRET, b"v", 1000),

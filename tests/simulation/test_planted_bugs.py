@@ -41,6 +41,7 @@ SPOILT = PlantedBug("spoilt", ("one vote",), (Patch(Victim, "answer", "spoilt"),
         "full-store-refuses-deletes",
         "full-store-stays-full",
         "lock-granted-after-renewal",
+        "transaction-reads-before-its-writes",
     ],
 )
 def test_random_runs_catch_bugs(name: str) -> None:

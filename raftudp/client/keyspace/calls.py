@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import secrets
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Final, Protocol, TypeVar
 
-from raftudp.client.calls import ValueT, call_timeout
+from raftudp.client.calls import ValueT, call_timeout, value_or_raise
 from raftudp.client.keyspace import ranges, transactions
 from raftudp.client.keyspace.failures import Compacted, FutureRevision, LeaseExists, error_of
 from raftudp.client.keyspace.transactions import Fetched
@@ -24,7 +24,8 @@ from raftudp.client.keyspace.types import (
 )
 from raftudp.client.keyspace.watches import EventProgress
 from raftudp.client.requests import Operation, Question, check_limits
-from raftudp.client.results import Replied, Written
+from raftudp.client.results import Replied, Value, Written
+from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest, NoAnswer, NotDone
 from raftudp.limits import (
@@ -38,15 +39,24 @@ from raftudp.store.key_records import key_value_of
 from raftudp.store.keyspace_commands import Branches, Failure, Fetch, Page, Receipt
 from raftudp.wire import client_messages as wire
 
-if TYPE_CHECKING:
-    from raftudp.client.async_client import AsyncClient
-
 STARTS_MAXIMUM: Final = 3
 """How often a read of many pages begins, if its revision is lost meanwhile."""
 _NOTHING: Final = Branches((), (), ())
 _NO_KEYS: Final = Fetch(b"", b"", 0, False)
 
 AnswerT = TypeVar("AnswerT", wire.RangeAnswer, wire.LeaseAnswer, wire.LeasesAnswer)
+
+
+class Requester(Protocol):
+    """What is needed of an `AsyncClient`. The simulator has another one."""
+
+    _timeout_s: float
+
+    @property
+    def cluster(self) -> Cluster | None:
+        """The cluster that answered last."""
+
+    async def _result_of(self, operation: Operation, timeout_s: float) -> Value | ClientError: ...
 
 
 class _RevisionLost(Exception):  # never leaves this module
@@ -60,7 +70,7 @@ class Keyspace:
     request to the replicas, so a large range may take longer.
     """
 
-    def __init__(self, client: AsyncClient) -> None:
+    def __init__(self, client: Requester) -> None:
         self._client = client
 
     async def enable(self, *, timeout: float | None = None) -> int:
@@ -248,7 +258,8 @@ class Keyspace:
     async def _call(
         self, operation: Operation, kind: type[ValueT], timeout: float | None
     ) -> ValueT:
-        return await self._client._call(operation, kind, timeout)
+        timeout_s = call_timeout(timeout, self._client._timeout_s)
+        return value_or_raise(await self._client._result_of(operation, timeout_s), kind)
 
     async def _write(self, command: commands.KeyspaceWrite, timeout: float | None) -> Receipt:
         return _decoded((await self._call(command, Replied, timeout)).data)[0]

@@ -1,0 +1,169 @@
+"""A model of what etcd's clients see. It shares no code with the store, and keeps every state."""
+
+from __future__ import annotations
+
+import operator
+from bisect import bisect_right
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from raftudp.store import keyspace_commands as commands
+from raftudp.store.key_records import KeyValue
+
+Keys: TypeAlias = dict[bytes, KeyValue]
+Items: TypeAlias = tuple[KeyValue, ...]
+
+_FIELDS: Final = ("key", "version", "create_revision", "mod_revision", "value", "lease")
+_RELATIONS: Final[tuple[Any, ...]] = (operator.eq, operator.gt, operator.lt, operator.ne)
+
+
+class Moment(NamedTuple):
+    """The keys from a log index on."""
+
+    since: int
+    revision: int
+    keys: Keys
+
+
+class Execution(NamedTuple):
+    """What a transaction must tell its client."""
+
+    succeeded: tuple[bool, ...]
+    read: tuple[Items, ...]
+
+
+def select(keys: Keys, key: bytes, end: bytes) -> Items:
+    """The visible keys of a range."""
+    return tuple(
+        keys[each]
+        for each in sorted(keys)
+        if (each == key if not end else key <= each and (end == b"\0" or each < end))
+        and not each.startswith(b"raftudp/")
+    )
+
+
+class KeyspaceModel:
+    """Follows the changes of `witness.Model`, and executes the commands of etcd's API."""
+
+    def __init__(self, change: Callable[[bytes, int, bytes | None], None]) -> None:
+        """`change` changes a key in the witness, which then calls `note_change`."""
+        self._change = change
+        self.keys: Keys = {}
+        self.moments = [Moment(0, 0, {})]
+        self.events: list[tuple[int, bytes, KeyValue | None, KeyValue | None]] = []
+        """Revision, key, and the key after and before each change."""
+        self.executions: dict[int, Execution | None] = {}
+        """By log index. None if the transaction failed."""
+        self._is_enabled = False
+        self._offset = 0
+        self._epoch = 1
+        self._leases: dict[int, int] = {}
+        """The index of the latest renewal of each."""
+        self._lease = 0
+        """The lease of the key that is being written."""
+
+    def enable(self, index: int) -> None:
+        """The log has the feature level from here on."""
+        if not self._is_enabled:
+            self._is_enabled = True
+            self._note_moment(index)
+
+    def note_change(self, key: bytes, index: int, value: bytes | None) -> None:
+        """Any command has changed a key."""
+        revision, before = index + self._offset, self.keys.pop(key, None)
+        if value is not None:
+            counted = before if self._is_enabled else None
+            created, version = (
+                (counted.create_revision, counted.version) if counted else (revision, 0)
+            )
+            self.keys[key] = KeyValue(key, value, created, revision, version + 1, self._lease)
+        self.events.append((revision, key, self.keys.get(key), before))
+        self._note_moment(index)
+
+    def _note_moment(self, index: int) -> None:
+        if self.moments[-1].since == index:
+            self.moments.pop()
+        self.moments.append(Moment(index, index + self._offset, dict(self.keys)))
+
+    def between(self, first_index: int, last_index: int) -> Sequence[Moment]:
+        """The states that the keys had at these log indexes."""
+        first = bisect_right(self.moments, first_index, key=lambda moment: moment.since)
+        last = bisect_right(self.moments, last_index, key=lambda moment: moment.since)
+        return self.moments[first - 1 : last]
+
+    def at_revision(self, revision: int) -> Moment:
+        """The state at a revision."""
+        return self.moments[bisect_right(self.moments, revision, key=lambda one: one.revision) - 1]
+
+    def execute(self, index: int, operation: commands.KeyspaceOperation) -> None:
+        """Execute a command that is not a repetition."""
+        match operation:
+            case commands.PlainAssign(key, value):
+                self._change(key, index, value)
+            case commands.Branches():
+                self.executions[index] = self.transact(operation, self.keys, index)
+            case commands.DeletePrefix(prefix):
+                self._delete([key for key in self.keys if key.startswith(prefix)], index)
+            case commands.GrantLease(lease):
+                self._leases.setdefault(lease, index)
+            case commands.KeepLease(lease) if lease in self._leases:
+                self._leases[lease] = index
+            case commands.RevokeLease(lease):
+                self._end_lease(lease, index)
+            case commands.ExpireSharedLease(lease, at) if self._leases.get(lease) == at:
+                self._end_lease(lease, index)
+            case commands.AdvanceEpoch(minimum, epoch) if epoch > self._epoch:
+                self._offset = max(self._offset + (epoch - self._epoch) * 2**20, minimum - index)
+                self._epoch = epoch
+                self._note_moment(index)
+            case _:
+                pass
+
+    def _end_lease(self, lease: int, index: int) -> None:
+        if self._leases.pop(lease, None) is not None:
+            self._delete([key for key, item in self.keys.items() if item.lease == lease], index)
+
+    def _delete(self, keys: list[bytes], index: int) -> None:
+        for key in sorted(keys):
+            self._change(key, index, None)
+
+    def transact(self, branches: commands.Branches, keys: Keys, index: int) -> Execution | None:
+        """Execute a transaction on the present keys, or one that only reads on any."""
+        succeeded: list[bool] = []
+        steps = list(_steps(branches, keys, succeeded))
+        for step in steps:
+            if isinstance(step, commands.Assign) and (
+                (step.lease and step.lease not in self._leases)
+                or ((step.keeps_value or step.keeps_lease) and step.key not in keys)
+            ):
+                return None
+        read = []
+        for step in steps:
+            if isinstance(step, commands.Fetch):
+                read.append(select(keys, step.key, step.end)[: step.limit])
+            elif isinstance(step, commands.Erase):
+                self._delete([item.key for item in select(keys, *step)], index)
+            elif isinstance(step, commands.Assign):
+                self._lease = keys[step.key].lease if step.keeps_lease else step.lease
+                self._change(
+                    step.key, index, keys[step.key].value if step.keeps_value else step.value
+                )
+                self._lease = 0
+        return Execution(tuple(succeeded), tuple(read))
+
+
+def _steps(
+    branches: commands.Branches, keys: Keys, succeeded: list[bool]
+) -> Iterator[commands.Step]:
+    holds = all(_holds(compare, keys) for compare in branches.compares)
+    succeeded.append(holds)
+    for step in branches.success if holds else branches.failure:
+        yield from _steps(step, keys, succeeded) if isinstance(step, commands.Branches) else [step]
+
+
+def _holds(compare: commands.Compare, keys: Keys) -> bool:
+    name, relates = _FIELDS[compare.target], _RELATIONS[compare.relation]
+    fields = [getattr(item, name) for item in select(keys, compare.key, compare.end)]
+    if not fields and name == "value":
+        return False
+    return all(relates(field, compare.operand) for field in fields or [0])

@@ -1,0 +1,307 @@
+"""Simulated users of etcd's API. They run the real `Keyspace`, and leave a check for each answer.
+
+They write only keys that begin with `e` or `g`, and read those of all other clients too. Their coroutines
+are run by the simulator's events, without asyncio.
+"""
+
+from __future__ import annotations
+
+import types
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any, Final, TypeAlias, TypeVar
+
+from raftudp.client import keyspace as api
+from raftudp.client.keyspace.transactions import command_of
+from raftudp.client.requests import Operation
+from raftudp.client.results import Replied, Value
+from raftudp.consensus.vocabulary import Cluster
+from raftudp.errors import ClientError
+from raftudp.simulation.checks.between_servers import Checks
+from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
+from raftudp.simulation.keyspace_model import Execution, Items, KeyspaceModel, select
+from raftudp.store.keyspace_commands import DeletePrefix
+
+KEYS: Final = tuple(b"e%d" % number for number in range(6))
+RANGES: Final = ((b"e", b"f"), (b"e1", b"e4"), (b"e2", b""), (b"\0", b"\0"), (b"k", b"l"))
+OWN_RANGES: Final = RANGES[:3]
+PAUSE_US: Final = 150_000
+LEASE_S: Final = 2
+LEASE_US_MINIMUM: Final = LEASE_S * 1_000_000 * 10 // 11
+"""The clock of a server may be a tenth too fast."""
+
+T = TypeVar("T")
+_Check: TypeAlias = Callable[[KeyspaceModel], None]
+
+
+@dataclass
+class Observations:
+    """What all users have seen."""
+
+    highest: dict[bytes, int] = field(default_factory=dict)
+    """The highest revision, by the ID of the cluster."""
+    checks: list[tuple[Cluster, _Check]] = field(default_factory=list)
+
+    def check(self, models: Mapping[Cluster, KeyspaceModel]) -> None:
+        """Raise Violation unless the committed logs explain all answers."""
+        for cluster, check in self.checks:
+            check(models[cluster])
+
+
+@types.coroutine
+def _suspend() -> Generator[None, Any, Any]:
+    return (yield)
+
+
+def _require(is_right: bool, *what: object) -> None:  # like `assert`
+    if not is_right:
+        raise Violation("keyspace", " ".join(map(str, what)))
+
+
+class KeyspaceUser(SimulatedCaller):
+    """A client process that makes one call at a time."""
+
+    _timeout_s = TIMEOUT_US / 1_000_000
+
+    def __init__(
+        self, name: str, environment: CallerEnvironment, checks: Checks, seen: Observations
+    ) -> None:
+        super().__init__(name, environment)
+        self._checks = checks
+        self._seen = seen
+        self._space = api.Keyspace(self)
+        self._is_finishing = self.has_finished = False
+        self._answered_by: list[Cluster | None] = []
+        """The epochs that have answered the requests of the current call."""
+        self._index = 0
+        """The log index of its command."""
+        self._count = 0
+        self._lease = 0
+        self._renewed: tuple[Cluster | None, int] = (None, 0)
+        """Where the lease was renewed last, and when that request was sent."""
+        self._program: Coroutine[None, Any, None] = self._run()
+        self._schedule.after(0, self._resume, None)
+
+    def finish(self) -> None:
+        """Make no more calls."""
+        self._is_finishing = True
+
+    def end(self) -> None:
+        """The run is over."""
+        self._program.close()
+
+    # ---- what `Keyspace` needs
+
+    @property
+    def cluster(self) -> Cluster | None:
+        """As of a client."""
+        return self._session.roster.cluster
+
+    async def _result_of(self, operation: Operation, timeout_s: float) -> Value | ClientError:
+        now_us = self._schedule.now_us
+        self._session.submit(operation, now_us, now_us + int(timeout_s * 1_000_000))
+        self._settle()
+        result: Value | ClientError = await _suspend()
+        return result
+
+    def _complete(self, _: int, value: Value | ClientError, cluster: Cluster | None) -> None:
+        self._answered_by.append(cluster)
+        if isinstance(value, Replied):
+            self._index = value.revision
+        self._schedule.after(0, self._resume, value)
+
+    def _resume(self, value: object) -> None:
+        try:
+            self._program.send(value)
+        except StopIteration:
+            self.has_finished = True
+
+    # ---- calls
+
+    async def _run(self) -> None:
+        while not self._is_finishing:
+            newest = self._checks.moment().cluster
+            if newest is not None and self._session.cluster_id not in (None, newest.cluster_id):
+                self._start_process()  # a session stays with its cluster
+            with suppress(ClientError):
+                await self._act()
+            self._schedule.after(self._random.randrange(PAUSE_US), self._resume, None)
+            await _suspend()
+
+    async def _act(self) -> None:
+        actions = (self._put, self._transact, self._read, self._use_lease, self._delete_prefix)
+        await self._random.choices(actions, (6, 8, 4, 4, 1))[0]()
+
+    async def _observe(
+        self, call: Awaitable[T], check: Callable[[KeyspaceModel, T, int, int], None]
+    ) -> T:
+        """Make a linearizable call. `check` later gets its result, and how much was committed
+        before and after it.
+        """
+        began, highest = self._checks.moment(), dict(self._seen.highest)
+        self._answered_by, self._index = [], 0
+        result = await call
+        cluster, record = self._answered_by[-1], self._checks.epoch_record(self._answered_by[-1])
+        if cluster is None or record is None or set(self._answered_by) != {cluster}:
+            return result
+        revision: int = result[0]  # type: ignore[index]  # all results begin with it
+        if revision < highest.get(cluster.cluster_id, 0):
+            raise Violation("revision", f"{self.name} got {result} after {highest} was seen")
+        self._seen.highest[cluster.cluster_id] = max(
+            revision, self._seen.highest.get(cluster.cluster_id, 0)
+        )
+        before, after = began.committed if began.cluster == cluster else 0, len(record.committed)
+        self._seen.checks.append((cluster, lambda model: check(model, result, before, after)))
+        return result
+
+    def _new_value(self) -> bytes:
+        self._count += 1
+        padding = 1_000 if self._random.random() < 0.05 else 0
+        return b"%b-%d" % (self.name.encode(), self._count) + bytes(padding)
+
+    async def _put(self) -> None:
+        wanted = api.PutKey(self._random.choice(KEYS), self._new_value())
+
+        def check(model: KeyspaceModel, result: api.PutResult, *_: int) -> None:
+            item = model.at_revision(result.revision).keys.get(wanted.key)
+            is_right = item and (item.value, item.mod_revision) == (wanted.value, result.revision)
+            _require(bool(is_right), wanted, "gave", result, "but the key was", item)
+
+        await self._observe(self._space.put(wanted), check)
+
+    async def _delete_prefix(self) -> None:
+        await self._result_of(DeletePrefix(b"e"), self._timeout_s)
+
+    async def _read(self) -> None:
+        latest = self._seen.highest.get(self._session.cluster_id or b"", 0)
+        revision = self._random.choice((0, max(0, latest - self._random.randrange(30))))
+        wanted = api.Range(*self._random.choice(RANGES), revision=revision)
+
+        def check(model: KeyspaceModel, result: api.RangeResult, before: int, after: int) -> None:
+            current = [moment.revision for moment in model.between(before, after)]
+            _require(result.revision in current, wanted, "was read at", result.revision, current)
+            items = select(model.at_revision(revision or result.revision).keys, *wanted[:2])
+            _require((result.items, result.total) == (items, len(items)), wanted, result, items)
+
+        await self._observe(self._space.range(wanted), check)
+
+    async def _transact(self) -> None:
+        keys = self._random.sample(KEYS, len(KEYS))
+        txn = self._draw_txn(keys, is_nested=False)
+        command, index = command_of(txn, {}), 0
+
+        def check(model: KeyspaceModel, result: api.TxnResult, before: int, after: int) -> None:
+            told = Execution(tuple(_outcomes(result)), tuple(_reads(result)))
+            if index:
+                possible = [model.executions.get(index)]
+            else:
+                possible = [
+                    model.transact(command, m.keys, 0) for m in model.between(before, after)
+                ]
+            _require(told in possible, txn, "gave", told, "and not one of", possible)
+
+        await self._observe(self._space.txn(txn), check)
+        index = self._index
+
+    def _draw_txn(self, unused_keys: list[bytes], *, is_nested: bool) -> api.Txn:
+        random = self._random
+        target = random.choice((api.Target.VERSION, api.Target.CREATE, api.Target.LEASE))
+        relation = random.choice(tuple(api.Relation))
+        compare = api.Compare(*random.choice(RANGES), target, relation, random.randrange(3))
+
+        def draw_part() -> api.Range | api.PutKey | api.DeleteRange | api.Txn:
+            drawn = random.random()
+            if drawn < 0.4 and unused_keys:
+                lease = random.choice((0, self._lease, self._lease))
+                return api.PutKey(unused_keys.pop(), self._new_value(), lease, with_previous=True)
+            if drawn < 0.5:
+                return api.DeleteRange(*random.choice(OWN_RANGES), with_previous=True)
+            if drawn < 0.65 and not is_nested:
+                return self._draw_txn(unused_keys, is_nested=True)
+            return api.Range(*random.choice(RANGES), limit=random.randrange(3))
+
+        success, failure = (
+            tuple(draw_part() for _ in range(random.randrange(4))) for _ in range(2)
+        )
+        return api.Txn((compare,), success, failure)
+
+    async def _use_lease(self) -> None:
+        sent_us = self._schedule.now_us
+        if not self._lease or self._random.random() < 0.15:
+            earlier, self._lease = self._lease, self._random.getrandbits(32) + 1
+            self._renewed = (None, 0)
+            if self._random.random() < 0.5:  # otherwise it expires
+                await self._space.revoke(earlier)
+            await self._observe(self._space.grant(LEASE_S, self._lease), lambda *_: None)
+            # Nothing else changes this key, so it is there when the lease ends.
+            await self._space.put(api.PutKey(b"g%d" % self._lease, self._new_value(), self._lease))
+        else:
+            try:
+                await self._observe(self._space.keep_alive(self._lease), lambda *_: None)
+            except api.LeaseNotFound:
+                self._check_expiry()
+                self._lease = 0
+                return
+        self._renewed = (self._answered_by[-1], sent_us)
+
+    def _check_expiry(self) -> None:
+        cluster, renewed_us = self._renewed
+        lived_us = self._schedule.now_us - renewed_us
+        is_comparable = (
+            cluster == self._answered_by[-1] and self._checks.clock_jumped_us < renewed_us
+        )
+        if is_comparable and lived_us < LEASE_US_MINIMUM:
+            raise Violation("lease", f"{self.name} lost its lease {lived_us} µs after a renewal")
+
+
+class KeyspaceWatcher(KeyspaceUser):
+    """Follows a range until changes are missing."""
+
+    async def _act(self) -> None:
+        key_range = self._random.choice(RANGES)
+        after = await self._space.revision()
+        began_in = self._answered_by[-1]
+        watch = self._space.watch(*key_range, after=after, with_previous=True)
+        while not self._is_finishing:
+            batch = await watch.read()
+            cluster = self._answered_by[-1]
+            assert cluster is not None, "only a member answers"
+            if cluster != began_in:
+                raise Violation("revision", f"the watch of {self.name} continues in {cluster}")
+            self._seen.checks.append((cluster, _check_of(key_range, after, batch)))
+            after = max(after, batch.revision)
+
+
+def _check_of(key_range: tuple[bytes, bytes], after: int, batch: api.Events) -> _Check:
+    def check(model: KeyspaceModel) -> None:
+        made = [
+            api.Event(item is None, item or api.KeyValue(key, b"", 0, revision, 0, 0), previous)
+            for revision, key, item, previous in model.events
+            if after < revision <= batch.revision
+        ]
+        wanted = tuple(one for one in made if select({one.item.key: one.item}, *key_range))
+        _require(batch.events == wanted, "a watch after", after, "got", batch, "and not", wanted)
+
+    return check
+
+
+def _outcomes(result: api.TxnResult) -> Iterator[bool]:
+    yield result.succeeded
+    for part in result.results:
+        if isinstance(part, api.TxnResult):
+            yield from _outcomes(part)
+
+
+def _reads(result: api.TxnResult) -> Iterator[Items]:
+    for part in result.results:
+        if isinstance(part, api.TxnResult):
+            yield from _reads(part)
+        elif isinstance(part, api.PutResult):
+            yield () if part.previous is None else (part.previous,)
+        elif isinstance(part, api.DeleteResult):
+            _require(part.deleted == len(part.previous), "the count is wrong in", part)
+            yield part.previous
+        else:
+            yield part.items

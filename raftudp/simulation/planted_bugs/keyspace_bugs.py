@@ -1,0 +1,68 @@
+"""Planted bugs in what etcd's clients see."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.replica.keyspace_requests import KeyspaceRequests
+from raftudp.replica.lease_expiry import SharedLeaseExpiry
+from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
+from raftudp.store.change_history import ChangeHistory, Place
+from raftudp.store.key_intervals import ABOVE_ALL_KEYS
+from raftudp.store.key_value_store import KeyValueStore
+from raftudp.store.leases import Lease
+from raftudp.store.ordered_records import OrderedRecords
+from raftudp.store.slices import RecordsSlice
+
+QUIET: Final = SHORT._replace(faults=(), uses_keyspace=True)
+_load = KeyValueStore.load
+_undo = ChangeHistory.undo
+
+
+@bug(
+    "revision-falls-after-recovery",
+    ["revision"],
+    settings=QUIET._replace(seconds=20, rate=10, faults=("disaster",)),
+)
+@replaces(KeyspaceRequests, "must_wait")
+def _never_wait(self: KeyspaceRequests) -> bool:
+    """Revisions are log indexes, so those of lost writes are used again."""
+    return False
+
+
+@bug("transaction-reads-before-its-writes", ["keyspace"], settings=QUIET)
+@replaces(ChangeHistory, "undo")
+def _undo_whole_revision(
+    self: ChangeHistory, start: bytes, end: bytes, place: Place
+) -> tuple[dict[bytes, bytes], list[OrderedRecords]]:
+    """A read in a transaction does not see the steps before it."""
+    return _undo(self, start, end, Place(place.after))
+
+
+@bug(
+    "range-deletion-without-events",
+    ["keyspace", "watch"],
+    settings=QUIET._replace(faults=("compaction",)),
+)
+@replaces(ChangeHistory, "_deleted_between")
+def _without_ranges(*_: object) -> None:
+    """The history knows nothing of a range that was deleted by whole blocks."""
+
+
+@bug(
+    "lease-keys-lost-in-snapshot",
+    ["equal states", "keyspace", "store"],
+    settings=QUIET._replace(seconds=10, rate=10, faults=("amnesia", "compaction")),
+)
+@replaces(KeyValueStore, "load")
+def _load_without_index(self: KeyValueStore, loaded: RecordsSlice) -> None:
+    """A replica that loaded a snapshot does not know which keys a lease has, and keeps them."""
+    _load(self, loaded)
+    self.shared_leases.index.cut(b"", ABOVE_ALL_KEYS)
+
+
+@bug("shared-lease-ends-early", ["lease"], settings=QUIET._replace(seconds=10))
+@replaces(SharedLeaseExpiry, "_wait_us")
+def _wait_too_short(self: SharedLeaseExpiry, lease: Lease) -> int:
+    """The leader takes the time to live for a number of tenths of a millisecond."""
+    return lease.ttl_ms * 100

@@ -1,0 +1,147 @@
+"""The requests of etcd's API, on replicas in memory."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftudp.encoding.keyspace import decode_result, encode_operation
+from raftudp.errors import DecodeError
+from raftudp.feature_level import KEYSPACE
+from raftudp.limits import KEY_BYTES_MAXIMUM, TOKEN_RECORD_PREFIX
+from raftudp.store import keyspace_commands as k
+from raftudp.store.change_history import Place
+from raftudp.store.commands import Put, Transaction
+from raftudp.wire import client_messages as w
+from raftudp.wire.codec import decode_request, encode_request
+from tests.replica.in_memory_cluster import (
+    CLUSTER,
+    ELECTION_US,
+    InMemoryClient,
+    InMemoryCluster,
+    Node,
+    only,
+)
+
+SECOND = 1_000_000
+GRANT = k.GrantLease(7, 10_000)
+LEASED = k.Branches((), tuple(k.Assign(key, b"", 7, False, False) for key in (b"a", b"b")), ())
+
+
+@pytest.fixture(autouse=True)
+def feature_level(client: InMemoryClient, leader: Node) -> None:
+    client.command(leader, w.RaiseLevel(KEYSPACE))
+
+
+def receipt(client: InMemoryClient, operation: k.KeyspaceWrite) -> k.Receipt:
+    return decode_result(only(client.execute(operation), w.Called).data)[0]
+
+
+def keys_count(cluster: InMemoryCluster) -> int:
+    return cluster.leader().replica.keys_count
+
+
+def test_a_lease_lasts_as_long_as_in_etcd(cluster: InMemoryCluster, client: InMemoryClient) -> None:
+    """From its latest renewal, and at most half a second longer. One entry deletes all its keys."""
+    client.execute(GRANT, LEASED)
+    cluster.run(6 * SECOND)
+    assert (
+        client.ask(cluster.leader(), w.LeaseRequest(1, 7, None), w.LeaseAnswer).left_us
+        == 4 * SECOND
+    )
+    receipt(client, k.KeepLease(7))
+    applied = cluster.leader().replica.last_applied
+    cluster.run(10 * SECOND)
+    assert keys_count(cluster) == 2
+    cluster.run(SECOND // 2)
+    assert {(n.replica.keys_count, n.replica.last_applied) for n in cluster.nodes.values()} == {
+        (0, applied + 1)
+    }
+    assert receipt(client, k.KeepLease(7)).failure is k.Failure.LEASE_NOT_FOUND
+
+
+def test_a_new_leader_starts_a_lease_again(
+    cluster: InMemoryCluster, client: InMemoryClient, leader: Node
+) -> None:
+    """It does not know how much time has passed."""
+    client.execute(GRANT, LEASED)
+    cluster.run(9 * SECOND)
+    cluster.cut_off.add(leader.identity.name)
+    cluster.run(11 * SECOND)
+    assert keys_count(cluster) == 2
+    cluster.run(SECOND + ELECTION_US)
+    assert keys_count(cluster) == 0
+
+
+def test_a_repeated_command_gets_its_first_result(client: InMemoryClient, leader: Node) -> None:
+    """Also the values that it read, although they have changed since."""
+    client.execute(Put(b"a", b"first"))
+    read = k.Branches((), (k.Fetch(b"a", b"", None, False), k.Erase(b"a", b"")), ())
+    first = client.ask(leader, client.write(leader, {50: read}), w.Called)
+    client.execute(Put(b"a", b"second"))
+    assert client.ask(leader, client.write(leader, {50: read}), w.Called) == first
+    assert b"first" in first.data and client.get(leader, b"a") == b"second"
+
+
+def test_revisions_advance_after_a_recovery(
+    cluster: InMemoryCluster, client: InMemoryClient, leader: Node
+) -> None:
+    """The surviving replica lacks the latest writes. Requests wait until it has passed their
+    revisions, and earlier watches get "compacted".
+    """
+    survivor = cluster.follower()
+    cluster.cut_off.add(survivor.identity.name)
+    lost = max(client.result(k.PlainAssign(b"a", b"")).revision for _ in range(20))
+    cluster.cut_off = set(cluster.nodes) - cluster.cut_off
+    client.cluster = CLUSTER._replace(epoch=2, epoch_id=b"2" * 16)
+    client.command(survivor, w.RecoverEpoch(client.cluster))
+    cluster.run(ELECTION_US)
+    client.command(survivor, w.OpenCluster(client.cluster))
+    cluster.run(ELECTION_US)
+    write = k.PlainAssign(b"b", b"")
+    assert only(client.execute(write), w.WriteRefused).reason is w.RefusalReason.NOT_READY
+    assert survivor.replica.last_applied < lost < client.result(write).revision
+    watch = w.EventsRequest(1, b"a", b"", Place(lost), False, False, 0)
+    assert client.ask(survivor, watch, w.EventsAnswer).failure is k.Failure.COMPACTED
+
+
+@pytest.mark.parametrize(("count", "key_bytes"), [(10_000, 100), (3_000, KEY_BYTES_MAXIMUM)])
+def test_a_watch_is_told_if_a_deletion_is_too_large_for_it(
+    cluster: InMemoryCluster, client: InMemoryClient, leader: Node, count: int, key_bytes: int
+) -> None:
+    """The answer has the form that older clients take for lost changes."""
+    store, after = leader.replica._state_machine.store, leader.replica.last_applied
+    for number in range(count):
+        store.records.put((b"%d" % number).ljust(key_bytes), after.to_bytes(8))
+    assert not client.send(leader, w.WatchRequest(1, b"", after, 1_000))
+    answers = client.execute(k.DeletePrefix(b""))
+    (told,) = (each for each in answers if isinstance(each, w.WatchAnswer))
+    assert (told.begins_after, told.changes) == (after + 1, b"")
+    cluster.run(1)
+    assert leader.replica.data_bytes == 0
+
+
+def test_deleting_tokens_by_prefix_is_audited(client: InMemoryClient, leader: Node) -> None:
+    """Also if the prefix is shorter than that of the tokens."""
+    client.execute(Transaction((), ((TOKEN_RECORD_PREFIX + b"a", b""),), ()))
+    leader.watcher.reports.clear()
+    receipt(client, k.DeletePrefix(TOKEN_RECORD_PREFIX[:-2]))
+    assert [(each.kind, each.outcome) for each in leader.watcher.reports] == [
+        ("remove-token", "done")
+    ]
+
+
+def test_a_full_store_refuses_only_what_adds_data() -> None:
+    """A transaction counts with the branch that it would execute."""
+    cluster = InMemoryCluster(1, data_bytes_maximum=100).create_cluster()
+    client = cluster.connect()
+    client.command(cluster.leader(), w.RaiseLevel(KEYSPACE))
+    for operation in (GRANT, LEASED, k.PlainAssign(b"a", b"")):
+        assert only(client.execute(operation), w.WriteRefused).reason is w.RefusalReason.STORE_FULL
+    assert not receipt(client, k.Branches((), (k.Erase(b"a", b""),), LEASED.success)).failure
+
+
+def test_a_read_can_not_write() -> None:
+    """A transaction outside of the log would change only one replica."""
+    nested = k.Branches((), (), (k.Branches((), (k.Erase(b"a", b""),), ()),))
+    with pytest.raises(DecodeError):
+        decode_request(encode_request(w.TxnRequest(1, True, encode_operation(nested))))

@@ -1,0 +1,244 @@
+"""The commands of etcd's API: against a model, through snapshots, and with very many keys."""
+
+from __future__ import annotations
+
+from contextlib import AbstractContextManager
+from unittest import mock
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from raftudp.consensus.vocabulary import Entry, EntryKind
+from raftudp.encoding.records import decode_command, encode_command
+from raftudp.encoding.snapshots import SnapshotDecoder
+from raftudp.errors import DecodeError
+from raftudp.feature_level import KEYSPACE, SKIPS
+from raftudp.limits import LOCK_PREFIX, SYSTEM_PREFIX, TRANSACTION_DEPTH_MAXIMUM
+from raftudp.simulation.keyspace_model import select
+from raftudp.simulation.witness import Model
+from raftudp.store import keyspace_commands as k
+from raftudp.store import ordered_records
+from raftudp.store.change_history import ChangesMissing, HistoryLimits, Place
+from raftudp.store.commands import Delete, Operation, Outcome, Put, PutLeased
+from raftudp.store.key_records import KeyValue, key_value_of
+from raftudp.store.keyspace_reads import read_events, read_page
+from raftudp.store.revisions import STEP, Revisions, revision_at
+from raftudp.store.slices import Slice
+from raftudp.store.state_machine import ReplicatedState
+from tests.encoding.test_snapshots import HEAD, stream_of
+from tests.store.applying import (
+    CLIENT,
+    apply,
+    execute,
+    loaded_from,
+    machine_with_session,
+    opening,
+    read_all,
+    write,
+)
+
+ALL = (b"\0", b"\0")
+TINY = HistoryLimits(block_changes=2, single_deletions=1)
+keys = st.sampled_from([bytes([letter]) for letter in b"abcdefghst"])
+values = st.binary(max_size=2)
+leases = st.sampled_from([0, 1, -2])
+ends = keys | st.sampled_from([b"", b"\0"])
+assigns = st.builds(k.Assign, keys, values, leases, st.just(False), st.just(False))
+steps = st.lists(assigns | st.builds(k.Erase, keys, ends), max_size=4).map(tuple)
+compares = st.builds(
+    k.Compare, keys, ends, st.just(k.Target.VERSION), st.sampled_from(k.Relation), st.integers(0, 2)
+)
+fill = k.Branches((), tuple(k.Assign(bytes([b]), b"", 0, False, False) for b in b"abcdefgh"), ())
+operations: st.SearchStrategy[Operation] = st.one_of(
+    st.just(fill),
+    st.builds(Put, keys | st.just(LOCK_PREFIX), values),
+    st.builds(k.PlainAssign, keys, values),
+    st.builds(Delete, keys),
+    st.builds(PutLeased, keys, values, st.just(1_000), st.none(), st.none()),
+    st.builds(k.Branches, st.lists(compares, max_size=1).map(tuple), steps, steps),
+    st.builds(k.GrantLease, leases.filter(bool), st.just(1_000)),
+    st.builds(k.RevokeLease, leases),
+    st.builds(k.AdvanceEpoch, st.just(0), st.just(2)),
+)
+programs = st.lists(operations, min_size=8, max_size=25)
+
+
+def small_blocks() -> AbstractContextManager[object]:
+    return mock.patch.multiple(
+        ordered_records, BLOCK_KEYS_MAXIMUM=2, _HALF=1, _MERGE_KEYS_MAXIMUM=0
+    )
+
+
+def log_of(before_level: list[Operation], after_level: list[Operation]) -> list[Entry]:
+    log = [
+        Entry(1, EntryKind.COMMAND, encode_command(opening(CLIENT))),
+        Entry(1, EntryKind.LEVEL, SKIPS),
+    ]
+    for operation in (*before_level, None, *after_level):
+        if operation is None:
+            log.append(Entry(1, EntryKind.LEVEL, KEYSPACE))
+        else:
+            sequence = 0 if isinstance(operation, k.AdvanceEpoch) else len(log)
+            log.append(Entry(1, EntryKind.COMMAND, encode_command(write(sequence, operation))))
+    return log
+
+
+def apply_up_to(machine: ReplicatedState, log: list[Entry], last: int) -> None:
+    """As a replica does: by the native module, where that is possible."""
+    while (index := machine.last_applied + 1) <= last:
+        _, kind, data = log[index - 1]
+        if kind is EntryKind.LEVEL:
+            machine.apply_level(index, data)
+        elif not machine.apply_puts(log[:last], index - 1, EntryKind.COMMAND):
+            machine.apply_command(index, 1, data)
+
+
+def items_of(machine: ReplicatedState) -> dict[bytes, KeyValue]:
+    return {key: key_value_of(key, record) for key, record in machine.store.records.items()}
+
+
+def cleaned(machine: ReplicatedState) -> ReplicatedState:
+    while machine.store.needs_clean_up:
+        machine.store.clean_up()
+    return machine
+
+
+def through_stream(slices: list[Slice], index: int, level: int) -> ReplicatedState:
+    head = HEAD._replace(index=index, membership_index=1, level=level)
+    return loaded_from(SnapshotDecoder().feed(stream_of(slices, head)), index, level)
+
+
+def enabled(limits: HistoryLimits | None = None) -> ReplicatedState:
+    machine = machine_with_session(limits)
+    machine.apply_level(2, KEYSPACE)
+    return machine
+
+
+@given(st.lists(operations, max_size=4), programs, st.data())
+def test_a_snapshot_and_a_replay_give_the_same_state(
+    early: list[Operation], late: list[Operation], data: st.DataObject
+) -> None:
+    """The snapshot may be from before the feature level, and is read while keys change. Both
+    replicas hold what the model holds.
+    """
+    log = log_of(early, late)
+    index = data.draw(st.integers(2, len(log)))
+    with small_blocks():
+        replayed = ReplicatedState(decode_command, TINY)
+        apply_up_to(replayed, log, index)
+        digest, frozen, slices = replayed.digest(), replayed.freeze(), []
+        for last in range(index, len(log) + 1):
+            apply_up_to(replayed, log, last)
+            if data.draw(st.booleans()):
+                slices += filter(None, [frozen.read()])
+                cleaned(replayed)
+        restored = through_stream(slices + read_all(frozen), index, frozen.level)
+        frozen.release()
+        assert restored.digest() == digest
+        apply_up_to(restored, log, len(log))
+        assert restored.digest() == replayed.digest()
+        expected = Model(log).keyspace.keys
+        for machine in (cleaned(restored), cleaned(replayed)):
+            machine.store.records.check()
+            assert items_of(machine) == expected
+            assert machine.size_bytes == sum(len(i.key) + len(i.value) for i in expected.values())
+            assert len(machine.store.shared_leases.index) == sum(
+                bool(i.lease) for i in expected.values()
+            )
+
+
+@given(programs, keys, ends, st.sampled_from([1, 1_000]))
+def test_the_history_has_earlier_states_and_all_changes(
+    program: list[Operation], key: bytes, end: bytes, bytes_maximum: int
+) -> None:
+    """Also across deleted ranges, and if the changes of a revision are read one by one."""
+    log = log_of([], [each for each in program if not isinstance(each, k.AdvanceEpoch)])
+    model = Model(log).keyspace
+    with small_blocks():
+        machine = ReplicatedState(decode_command, TINY)
+        apply_up_to(machine, log, len(log))
+    for since, _, held in model.moments:
+        page = read_page(machine.store, k.Fetch(key, end, 3, False), Place(since), 1_000)
+        expected = select(held, key, end)
+        assert (page.total, *map(key_value_of, page.keys, page.records)) == (
+            len(expected),
+            *expected[:3],
+        )
+    place, told = Place(0), []
+    while place.after < machine.store.changed_at:
+        events, place = read_events(
+            machine.store, (key, end), place, with_previous=True, bytes_maximum=bytes_maximum
+        )
+        told += [
+            (revision, name, *(key_value_of(name, each) if each else None for each in records))
+            for revision, name, *records in events
+        ]
+    assert told == [one for one in model.events if select({one[1]: one}, key, end)]
+
+
+def test_a_large_range_is_deleted_without_visiting_its_keys() -> None:
+    """It is one entry of the history. Locks and the keys of the system stay. If the history drops
+    the range, watches of other keys continue.
+    """
+    machine = enabled(HistoryLimits(changes=5_000))
+    kept = [LOCK_PREFIX + b"a", SYSTEM_PREFIX + b"a"]
+    for key in (*kept, *(b"k%05d" % number for number in range(6_000))):
+        machine.store.put(key, b"", 2)
+    with mock.patch.object(machine.store, "delete") as delete:
+        execute(machine, k.DeletePrefix(b""), Put(b"z", b""))
+    assert not delete.called and machine.keyspace.receipt_at(3).numbers == (6_000,)
+    assert list(items_of(machine)) == [*kept, b"z"]
+    assert len(machine.history.read(b"k0000", 2, 1_000, 4)[0]) == 10
+    assert cleaned(machine).size_bytes == len(b"".join(kept)) + 1
+    with pytest.raises(ChangesMissing):
+        machine.history.read(b"k0000", 2, 1_000, 4)
+    assert machine.history.read(b"z", 2, 1_000, 4) == ([(b"z", b"", 4)], 4)
+
+
+def test_large_previous_values_do_not_shorten_the_history() -> None:
+    """They have a limit of their own. Beyond it, only a watch that wants them loses changes."""
+    machine = enabled(HistoryLimits(size_bytes=10_000))
+    machine.store.put(b"a", bytes(20_000), 2)
+    execute(machine, Delete(b"a"), Put(b"b", b""))
+    arguments = (machine.store, ALL, Place(2))
+    assert len(read_events(*arguments, with_previous=False, bytes_maximum=1_000)[0]) == 2
+    with pytest.raises(ChangesMissing):
+        read_events(*arguments, with_previous=True, bytes_maximum=1_000)
+
+
+def test_a_repeated_command_is_not_executed_again_after_a_snapshot() -> None:
+    """Only its receipt is lost."""
+    machine = enabled()
+    command = write(1, k.Branches((), (k.Assign(b"a", b"", 0, False, False),), ()))
+    first = apply(machine, command)
+    restored = through_stream(read_all(machine.freeze()), 3, KEYSPACE)
+    assert apply(restored, command) == first == (Outcome.DONE, 3)
+    assert items_of(restored)[b"a"].version == 1
+    assert restored.keyspace.receipt_at(3).failure is k.Failure.FORGOTTEN
+
+
+def test_a_snapshot_below_the_level_has_no_long_records() -> None:
+    """Version 0.4.0 would take their numbers for a part of the value."""
+    machine = enabled()
+    execute(machine, Put(b"a", b"1"), Put(b"a", b"2"))
+    with pytest.raises(DecodeError, match="a key or record is invalid"):
+        through_stream(read_all(machine.freeze()), 4, SKIPS)
+
+
+def test_the_depth_of_a_transaction_is_limited() -> None:
+    """At the limit it is decoded, and one level deeper it is not."""
+    nested = k.Branches((), (), ())
+    for _ in range(TRANSACTION_DEPTH_MAXIMUM - 1):
+        nested = k.Branches((), (nested,), ())
+    assert decode_command(encode_command(write(1, nested))).operation == nested
+    with pytest.raises(DecodeError):
+        decode_command(encode_command(write(1, k.Branches((), (), (nested,)))))
+
+
+def test_revisions_advance_whatever_the_clock_says() -> None:
+    """A replica that missed a recovery epoch passes its revisions too. They stay below 2^53."""
+    second = Revisions().advanced(500, revision_at(0), 2)
+    third = Revisions().advanced(10, revision_at(0), 3)
+    assert 500 + STEP == second.compacted < third.compacted
+    assert third.advanced(11, revision_at(2**62), 3).compacted == 2**52
