@@ -1,7 +1,7 @@
 """Simulated users of etcd's API. They run the real `Keyspace`, and leave a check for each answer.
 
-They write only keys that begin with `e` or `g`, and read those of all other clients too. Their coroutines
-are run by the simulator's events, without asyncio.
+They write only keys that begin with `e` or `g`, and read those of all other clients too. Their
+coroutines are run by the simulator's events, without asyncio.
 """
 
 from __future__ import annotations
