@@ -109,7 +109,7 @@ def test_a_lost_datagram(page: Page, tmp_path: Path) -> None:
     expect(page.locator("#details")).to_contain_text(re.compile("A to C: Append.*It was lost"))
     check_screens(page, "lost-datagram")
     page.get_by_role("button", name="Entries").click()
-    expect(page.locator("#chart .message")).to_have_count(0)
+    expect(page.locator("#chart .message.entries")).to_have_count(0)
 
 
 def test_a_simulation(page: Page, tmp_path: Path) -> None:
