@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from raftudp.congestion.path import NEVER
+from raftudp.congestion.shared_uplink import SharedUplink
 from raftudp.limits import (
     DATAGRAMS_PER_WAKEUP,
     MESSAGE_BYTES_MAXIMUM,
@@ -78,6 +79,7 @@ class LargeMessages:
         """A heap of `due_us` and process. Entries with another time than the client's are stale."""
         self.next_deadline_us = NEVER
         """When `acknowledge` and `take_parts` must be called."""
+        self._uplink = SharedUplink()
         self._transfer = 0
         self._outgoing_count = 0
         self.outgoing_bytes = 0
@@ -151,8 +153,12 @@ class LargeMessages:
             if client.wants_page:
                 self._add_page(client, now_us)
                 room //= 2  # reading a page takes as long as sending many parts
+            if client.sender:
+                client.sender.is_throttled = not self._uplink.admits(client.sender.path, now_us)
             parts = client.sender.take_parts(now_us, room or 1)
             self._note_ended(client, now_us)
+            if not client.sender:
+                self._uplink.release(client.sender.path)
             taken += [AnswerTo(client.origin, part) for part in parts]
             room -= len(parts)
         self.next_deadline_us = min(timers[0][0] if timers else NEVER, self._unacknowledged.due_us)

@@ -96,6 +96,8 @@ class PartSender:
         self._part_bytes = body_bytes - PART_BYTES_OVERHEAD
         is_loopback = self._part_bytes > LOOPBACK_PART_BYTES
         self._in_flight_bytes_maximum = LOOPBACK_IN_FLIGHT_BYTES if is_loopback else NEVER
+        self.is_throttled = False
+        """Whether only one new part may be in flight, whatever the path allows."""
         self.path = Path(self._part_bytes)
         self._flight = Flight(self.path)
         self._messages: dict[int, OutgoingParts] = {}
@@ -217,7 +219,8 @@ class PartSender:
         if self._lost:
             return True
         short, long = self._queues
-        return bool(short or long) and self.path.in_flight_bytes < self._in_flight_bytes_maximum
+        maximum = 1 if self.is_throttled else self._in_flight_bytes_maximum
+        return bool(short or long) and self.path.in_flight_bytes < maximum
 
     def _lost_part(self) -> Part | None:
         """None if the part is no longer needed."""

@@ -39,6 +39,10 @@ class FalseRequests:
                 w.Write(self._id(), number(), self._several(self._command)),
                 w.Read(self._yes(), self._several(lambda: w.GetRequest(number(), self._key()))),
                 w.List(number(), self._yes(), self._key(), self._key() or None, 1 + number(999)),
+                w.ListPages(
+                    number(), self._yes(), self._key(), None, 1 + number(999), 1 + number(999)
+                ),
+                self._parts_arrived(),
                 w.Backup(number(), self._id(), number()),
                 w.WatchRequest(number(), self._key(), number(), random.choice([0, 1, 9_999])),
                 w.Status(number()),
@@ -73,6 +77,15 @@ class FalseRequests:
                     self._several(lambda: Item(self._key(), b"v", number())),
                     self._yes(),
                 ),
+                w.ListPage(
+                    number(),
+                    number(),
+                    self._several(lambda: Item(self._key(), b"v", number())),
+                    self._yes(),
+                    self._key() or None,
+                    self._yes(),
+                ),
+                self._parts_arrived(),
                 w.BackupBlock(number(), number(), number(), number(), b"block"),
                 w.WatchAnswer(number(), number(), number(), self._yes(), self._changes()),
                 w.LockTurn(number()),
@@ -136,6 +149,10 @@ class FalseRequests:
         number = min(self._number(), count - 1)
         data = body[number::count] if self._yes() else body
         return w.Part(self._number(), number, count, self._random.choice([1, len(body), 9]), data)
+
+    def _parts_arrived(self) -> w.PartsArrived:
+        transfer = w.PACED + self._number(9)
+        return w.PartsArrived((w.ArrivedParts(transfer, self._random.randbytes(2)),))
 
     def _parts_received(self) -> w.PartsReceived:
         missing = self._several(lambda: min(self._number(), PARTS_MAXIMUM - 1))

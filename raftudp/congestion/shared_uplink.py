@@ -1,0 +1,55 @@
+"""Keeps many senders on one uplink from starting at the same moment.
+
+Each `Path` knows only its own datagrams. The first windows of a hundred clients would fill the
+replica's queue for so long that heartbeats are late. So only a few paths start at a time. The
+others have one datagram in flight until it is their turn.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.congestion.path import QUEUE_US_MINIMUM, Path
+
+STARTING_MAXIMUM: Final = 4
+TURN_US: Final = 1_000_000
+"""A path that has not left its place after this time loses it, if another one waits. Its receiver
+is gone, or the uplink is full.
+"""
+
+
+class SharedUplink:
+    """Knows the paths that have something to send."""
+
+    def __init__(self) -> None:
+        self._starting: dict[Path, int] = {}
+        """Since when each of these paths may use its window; the earliest one first."""
+        self._started: set[Path] = set()
+        self._least_rtt_us: dict[Path, int] = {}
+
+    def admits(self, path: Path, now_us: int) -> bool:
+        """Whether this path may use its whole window now."""
+        if path in self._started:
+            return True
+        starting, rtt_us = self._starting, path.rtt_us
+        least_us = self._least_rtt_us[path] = min(self._least_rtt_us.get(path) or rtt_us, rtt_us)
+        if path in starting:
+            is_measured = rtt_us and now_us - starting[path] > 3 * rtt_us // 2
+            if is_measured and rtt_us < least_us + least_us // 16 + QUEUE_US_MINIMUM:
+                # Its window has caused no queue, so the uplink has room for another path.
+                del starting[path]
+                self._started.add(path)
+            return True
+        if len(starting) == STARTING_MAXIMUM:
+            earliest, since_us = next(iter(starting.items()))
+            if now_us - since_us < TURN_US:
+                return False
+            del starting[earliest]
+        starting[path] = now_us
+        return True
+
+    def release(self, path: Path) -> None:
+        """The path has nothing more to send."""
+        self._starting.pop(path, None)
+        self._least_rtt_us.pop(path, None)
+        self._started.discard(path)
