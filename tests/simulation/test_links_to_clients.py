@@ -112,6 +112,8 @@ def four_mb() -> LinkedCluster:
     [
         (30, 100, 2_000),
         (150, 100, 2_000),
+        (30, 100, 20_000),
+        (150, 100, 20_000),
     ],
 )
 def test_many_large_writes_reach_what_the_links_allow(
@@ -122,13 +124,13 @@ def test_many_large_writes_reach_what_the_links_allow(
     cluster.use(Link(rtt_ms * 1_000, mbit * MBIT))
     caller = cluster.caller()
     caller.repeat(Put(b"key", bytes(value_bytes)), 64)
-    cluster.wait_until(lambda: len(caller.took_us) >= 6 * 64)
+    cluster.wait_until(lambda: len(caller.took_us) >= 5 * 64)
     rate = 64 / (statistics.mean(caller.took_us[-2 * 64 :]) / 1e6)
     limit = min(64 / (2 * rtt_ms / 1e3), mbit * MBIT / (2 * value_bytes * 1.15))
     assert rate >= 0.8 * limit
 
 
-@pytest.mark.parametrize(("rtt_ms", "mbit"), [(150, 100), (300, 1_000)])
+@pytest.mark.parametrize(("rtt_ms", "mbit"), [(150, 100), (300, 1_000), (1, 5)])
 def test_the_largest_value_takes_about_as_long_as_with_tcp(rtt_ms: int, mbit: int) -> None:
     """A write goes to the leader and then to two followers. A read needs a round trip to one."""
     cluster, link = LinkedCluster(), Link(rtt_ms * 1_000, mbit * MBIT)
@@ -213,6 +215,23 @@ def test_many_clients_get_their_answers_within_the_memory_limit(
     cluster.wait(1)
     assert 150_000 < max(sizes) <= 200_000
     assert messages.outgoing_bytes == 0
+    assert cluster.leader.state.current_term == term
+
+
+def test_many_large_answers_at_once_cause_no_election() -> None:
+    """The first windows of all clients together would fill the queue of one second."""
+    cluster = LinkedCluster()
+    cluster.use(FAST)
+    cluster.call(cluster.caller(), Put(b"a", bytes(40_000)))
+    writer, *readers = (cluster.caller() for _ in range(81))
+    cluster.use(Link(30_000, 20 * MBIT, queue_us=1_000_000))
+    term = cluster.leader.state.current_term
+    writer.repeat(Put(b"small", b""))
+    for reader in readers:
+        reader.submit(Get(b"a"))
+    took_s = cluster.wait_until(lambda: all(reader.is_idle for reader in readers))
+    assert took_s <= 1.5 * 80 * 40_000 / (20 * MBIT)
+    assert max(writer.took_us) < 250_000
     assert cluster.leader.state.current_term == term
 
 
