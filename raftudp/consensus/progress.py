@@ -43,10 +43,12 @@ class Progress:
         "matched_round",
         "mode",
         "next_index",
+        "notice_us",
         "path",
         "probe_sent",
         "rewound_at_round",
         "rtt_us",
+        "sent_commit_index",
         "snapshot",
     )
 
@@ -61,6 +63,10 @@ class Progress:
         """The number of the state machine that it runs, as its latest answer says; 0 for none."""
         self.is_outdated = False
         """Whether it was reported that it does not support the log's feature level."""
+        self.sent_commit_index: Index = 0
+        """The commit index in the latest message for it."""
+        self.notice_us: int | None = None
+        """When it gets a message only to learn a higher one."""
         self.probe_sent = False
         """In probe mode: a message was sent. Wait for its answer or the next heartbeat."""
         self.acknowledged_round = 0

@@ -268,7 +268,9 @@ def flush(
         messages: list[AppendEntries] = []
         if not level or progress.can_read(level):
             messages = _entries_for(state, progress, built, now_us)
-        if not messages and (heartbeat or (asked and follower in asked)):
+        if not messages and (
+            heartbeat or (asked and follower in asked) or _is_notice_due(state, progress, now_us)
+        ):
             previous = progress.next_index - 1
             messages.append(_build(state, previous, previous, built)[0])
             if heartbeat:
@@ -277,7 +279,8 @@ def flush(
             messages *= 2
             transfer.watch(round_, 2, now_us)
         for message in messages:
-            sent.append((follower, message))  # noqa: PERF401  # faster for one message
+            sent.append((follower, message))  # faster for one message
+            progress.sent_commit_index, progress.notice_us = message.leader_commit, None
     if sent or asked is not None:
         state.round = round_
         state.rounds_sent_us.append(now_us)
@@ -289,6 +292,29 @@ def flush(
     if heartbeat:
         state.heartbeat_deadline_us = now_us + state.configuration.heartbeat_us
     return sent
+
+
+def _is_notice_due(state: State, progress: Progress, now_us: int) -> bool:
+    """Whether a follower that has all entries gets a message only to learn that they are committed.
+
+    Otherwise its watches would wait for the next heartbeat. The short delay lets the next write of
+    a busy client carry the commit index, which needs no further message.
+    """
+    is_idle = progress.match_index == state.log.last_index
+    delay_us = state.configuration.commit_notice_us
+    if not is_idle or not delay_us or progress.sent_commit_index >= _commit_index_to_send(state):
+        return False
+    if progress.notice_us is None:
+        progress.notice_us = now_us + delay_us
+    if now_us >= progress.notice_us:
+        return True
+    state.send_deadline_us = min(state.send_deadline_us, progress.notice_us)
+    return False
+
+
+def _commit_index_to_send(state: State) -> Index:
+    # A command for a user's state machine may be skipped until the leader has applied it.
+    return state.applied_index if state.configuration.machine else state.commit_index
 
 
 def _wants_copy(state: State, progress: Progress) -> bool:
@@ -363,8 +389,7 @@ def _build(state: State, previous: Index, last: Index, built: _Built) -> tuple[A
         budget = state.configuration.body_bytes - APPEND_ENTRIES_OVERHEAD_BYTES
         count = min(last - previous, ENTRIES_PER_MESSAGE_MAXIMUM)
         entries, size = log.batch(previous + 1, budget, count)
-    # A command for a user's state machine may be skipped until the leader has applied it.
-    commit_index = state.applied_index if state.configuration.machine else state.commit_index
+    commit_index = _commit_index_to_send(state)
     fields = state.current_term, state.round + 1, previous, log.term_at(previous), commit_index
     known = built[previous, last] = (new_tuple(AppendEntries, (*fields, entries)), size)
     return known

@@ -56,6 +56,10 @@ class ServerConfiguration(NamedTuple):
     """Identifies the user's own state machine that this server runs (`machine_number`); 0 if there
     is none.
     """
+    commit_notice_us: int = 3_000
+    """How long a leader waits for other entries before it sends a new commit index alone. 0: until
+    the next heartbeat, for scripts that name each message.
+    """
 
     @property
     def heartbeat_us(self) -> int:

@@ -124,7 +124,9 @@ class OrderedRecords:
     def count(self, start: bytes, end: bytes) -> int:
         """The number of these keys. Only the keys of the first and last block are visited."""
         first, last = self._positions(start, end)
-        at_edges = sum(len(_inside(self.blocks[edge], start, end)) for edge in {first, last})
+        at_edges = sum(
+            len(_inside(self.blocks[edge], start, end)) for edge in sorted({first, last})
+        )
         return at_edges + sum(map(len, self.blocks[first + 1 : last]))
 
     def cut(self, start: bytes, end: bytes) -> OrderedRecords:
@@ -136,7 +138,7 @@ class OrderedRecords:
         taken = OrderedRecords()
         taken.blocks = self.blocks[first : last + 1]
         taken.lower_bounds = self.lower_bounds[first : last + 1]
-        for edge in {first, last}:
+        for edge in sorted({first, last}):
             block = self.blocks[edge]
             inside = {key: block.pop(key) for key in _inside(block, start, end)}
             taken.blocks[edge - first] = untracked(inside)

@@ -100,7 +100,7 @@ class OneServer:
         peers = tuple((name.lower(), address if name == "a" else f"{name}:6000") for name in names)
         # Feature levels have tests of their own.
         settings = {"body_bytes": BODY_BYTES, "level": 0, **settings}
-        configuration = ServerConfiguration(self.identity, peers, **settings)
+        configuration = ServerConfiguration(self.identity, peers, commit_notice_us=0, **settings)
         self.server = Server(configuration, Random(0), 0, disk)
         self.last = Outputs()
         """The outputs of the latest step."""

@@ -27,14 +27,17 @@ ALLOWED_MODULES = {
     "heapq",
     "itertools",
     "operator",
+    "struct",
     "traceback",
     "typing",
+    "typing_extensions",
     "zlib",
 }
 """Modules without an effect outside the process. Add another one here with its reason.
 
-`heapq` keeps a snapshot's lost pieces in order. `zlib` has a checksum. `traceback` frees what a
-failed command has allocated.
+`heapq` keeps a snapshot's lost pieces in order. `zlib` has a checksum. `struct` packs the records
+of keys. `traceback` frees what a failed command has allocated. Only type checkers import
+`typing_extensions`.
 """
 SHARED = {
     "raftudp.congestion.flight",

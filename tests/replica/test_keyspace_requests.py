@@ -145,3 +145,18 @@ def test_a_read_can_not_write() -> None:
     nested = k.Branches((), (), (k.Branches((), (k.Erase(b"a", b""),), ()),))
     with pytest.raises(DecodeError):
         decode_request(encode_request(w.TxnRequest(1, True, encode_operation(nested))))
+
+
+def test_a_change_reaches_a_watch_at_a_follower_within_10_ms(
+    cluster: InMemoryCluster, client: InMemoryClient
+) -> None:
+    """In a quiet cluster, at any time between two heartbeats, and for both kinds of watches."""
+    follower = cluster.follower()
+    for _ in range(10):
+        cluster.run(13_000)
+        after = cluster.leader().replica.last_applied
+        events = w.EventsRequest(2, b"a", b"", Place(after), False, False, 1_000)
+        assert not client.send(follower, w.WatchRequest(1, b"a", after, 1_000), events)
+        client.execute(Put(b"a", b""))
+        cluster.run(5_000)
+        assert [type(each) for each in client.take(follower)] == [w.WatchAnswer, w.EventsAnswer]

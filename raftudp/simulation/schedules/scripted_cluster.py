@@ -189,7 +189,7 @@ class ScriptedCluster:
             self.names = (*self.names, name)
         identity = ServerId(name, f"{name}{life}".encode().ljust(16, b"."))
         peers = tuple((peer, f"{peer}:6000") for peer in self.names)
-        configuration = ServerConfiguration(identity, peers, **self._settings)
+        configuration = ServerConfiguration(identity, peers, commit_notice_us=0, **self._settings)
         random = Random(f"{self._seed} {name} {life}")
         self._keys[identity] = key
         self.machines[key] = Machine(WatchedServer(self.checks, configuration, random, self.now_us))
