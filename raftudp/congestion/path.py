@@ -154,6 +154,11 @@ class Path:
         return max(timeout_us, min(timeout_us << min(self._timeouts, 8), BACKOFF_US_MAXIMUM))
 
     @property
+    def idle_rtt_us(self) -> int:
+        """The round trip without this sender's queue and without single slow answers; or 0."""
+        return min(self._base_rtt_us, self.rtt_us)
+
+    @property
     def is_lossy(self) -> bool:
         """Whether so much is lost that it pays to send an urgent datagram twice."""
         return self.loss > LOSSY_FROM and self._counted >= LOSSY_DATAGRAMS_MINIMUM

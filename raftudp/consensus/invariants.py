@@ -91,7 +91,10 @@ def _check_leader(state: State) -> None:
     for progress in state.progress.values():
         assert 0 <= progress.match_index < progress.next_index <= last_index + 1
         assert progress.acknowledged_round <= latest_round
-        assert progress.path.in_flight_bytes >= 0
+        if in_flight_bytes := progress.path.in_flight_bytes:
+            assert in_flight_bytes > 0 and (progress.snapshot or progress.entries.flight), (
+                "a transfer that has ended does not fill the window"
+            )
 
 
 def check_step(before: BeforeStep, state: State) -> None:

@@ -169,6 +169,10 @@ class FollowerStatus(NamedTuple):
     """None until it has answered."""
     last_heard_us: int | None
     """The age of the latest round that it answered."""
+    smoothed_rtt_us: int = 0
+    """An average of the latest round trips; 0 until it has answered."""
+    loss: float = 0.0
+    """The share of the latest messages that were lost, or whose answers were; from 0 to 1."""
 
 
 class ServerStatus(NamedTuple):
@@ -206,3 +210,7 @@ class ServerStatus(NamedTuple):
     """For an empty server: the cluster of the member that answered its discovery message."""
     leader_seen: tuple[str, str] | None
     """Name and `host:port` of the leader, as a member told this server, which has none."""
+    long_round_trip: tuple[int, int] | None = None
+    """The round trip and the shortest election timeout in microseconds, if the round trip is too
+    long for it.
+    """

@@ -27,6 +27,7 @@ from raftudp.consensus import (
     reading,
     replication,
     rollback_detection,
+    round_trips,
     skipping,
     snapshotting,
     stop_permission,
@@ -232,6 +233,8 @@ class Server:
                 last_index - progress.match_index,
                 progress.rtt_us,
                 None if progress.last_heard_us is None else now_us - progress.last_heard_us,
+                progress.path.rtt_us,
+                progress.path.loss,
             )
             for identity, progress in state.progress.items()
         )
@@ -257,6 +260,7 @@ class Server:
             followers=followers,
             cluster_seen=state.cluster_seen,
             leader_seen=state.leader_seen,
+            long_round_trip=round_trips.too_long(state),
         )
 
     # ---- the log, for the runtime that compacts it
@@ -390,6 +394,7 @@ class Server:
             case RequestPreVote():
                 self._on_request_pre_vote(sender, message, now_us)
             case RequestPreVoteResponse():
+                round_trips.note_answer(state, message.ballot, now_us)
                 rollback_detection.observe(state, sender, message)
                 if self._check_term(message.term, now_us, or_lower=True):
                     if election.count_pre_vote(state, sender, message):
@@ -890,6 +895,7 @@ class Server:
                     transitions.end(state, "it has no data, and its leader does not answer")
                 return
             transitions.become_pre_candidate(state, now_us)
+            round_trips.note_ballot(state, now_us)
             if election.has_won(state):
                 self._campaign(now_us)
         if now_us >= state.resend_deadline_us:

@@ -231,6 +231,8 @@ class State:
     """Only members of the latest membership. Each vote is for the current ballot or term."""
     votes_answered: set[ServerId] = field(default_factory=set)
     resend_deadline_us: int = NEVER
+    pre_votes: dict[int, tuple[int, int]] = field(default_factory=dict)
+    """Recent pre-votes by ballot: when each began, and how long its first answer took (or 0)."""
 
     # Volatile, on leaders
     progress: dict[ServerId, Progress] = field(default_factory=dict)

@@ -103,6 +103,12 @@ SLOW_MEMBER = Case(
     "{servers} is slow: it answers the leader after {ms:.0f} ms, and lacks {lag:,} entries.",
     "Check its disk, its processor and the network.",
 )
+LONG_ROUND_TRIP = Case(
+    "long-round-trip",
+    "The round trip from {servers} to the other members takes {ms:.0f} ms. That is too long for an"
+    " election timeout of {timeout_ms} ms: elections fail or take long.",
+    "Restart all replicas with --election-timeout-ms {wanted_ms} (RAFTUDP_ELECTION_TIMEOUT_MS).",
+)
 SLOW_DISK = Case("slow-disk", "{servers} is slow: its disk took {seconds:.1f} s for a write.")
 OVERLOADED = Case(
     "overloaded",

@@ -20,6 +20,7 @@ from raftudp.diagnosis.evidence import (
 )
 from raftudp.diagnosis.failed_request import NO_KEY, Condition, Contact, FailedRequest
 from raftudp.diagnosis.finding import Case, Finding
+from raftudp.diagnosis.path_figures import ELECTION_TIMEOUT, ROUND_TRIP
 from raftudp.diagnosis.stopped_machine import stopped_machine
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.wire import replica_states
@@ -222,6 +223,8 @@ def _no_majority(evidence: Evidence, voters: Voters) -> Finding:
 
 
 def _no_leader(evidence: Evidence, voters: Voters) -> Finding:
+    if too_long := _long_round_trip(evidence):
+        return too_long
     if not evidence.has_waited:
         return _delay(evidence) or advice.ELECTION.found()
     for address, name in evidence.names.items():
@@ -258,6 +261,7 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
         if answer.state == replica_states.CATCHING_UP or answer.cluster is None:
             yield advice.CATCHING_UP.found(servers=[name])
     yield _delay(evidence)
+    yield _long_round_trip(evidence)
     for name, _index, lag, rtt_us, _heard_us in leader.followers:
         if (rtt_us or 0) > SLOW_US or lag > LAG_ENTRIES:
             yield advice.SLOW_MEMBER.found(servers=[name], ms=(rtt_us or 0) / 1000, lag=lag)
@@ -300,6 +304,21 @@ def _delay(evidence: Evidence) -> Finding | None:
             used = evidence.figure("pause_cpu_us").get(name, 0) / 1e6
             return advice.OVERLOADED.found(servers=[name], seconds=pause_us / 1e6, used=used)
     return None
+
+
+def _long_round_trip(evidence: Evidence) -> Finding | None:
+    round_trips = evidence.figure(ROUND_TRIP)
+    if not round_trips:
+        return None
+    name = max(round_trips, key=round_trips.__getitem__)
+    ms = round_trips[name] / 1000
+    wanted_ms = 500 * -(-int(ms) // 100)  # five round trips, rounded up
+    return advice.LONG_ROUND_TRIP.found(
+        servers=[name],
+        ms=ms,
+        timeout_ms=evidence.figure(ELECTION_TIMEOUT).get(name, 0) // 1000,
+        wanted_ms=f"{wanted_ms}-{2 * wanted_ms}",
+    )
 
 
 def _is_heard(evidence: Evidence, name: str) -> bool:

@@ -596,5 +596,5 @@ class Replica:
             uptime_s=(self._now_us - self._identity.started_us) // 1_000_000,
             version=self._identity.version,
             membership=status.membership,
-            followers=tuple(Follower(*follower) for follower in status.followers),
+            followers=tuple(Follower(*follower[:5]) for follower in status.followers),
         )

@@ -13,7 +13,7 @@ from raftudp.consensus.messages import AddressedMessage, AppendEntries, Discover
 from raftudp.consensus.splitting import split
 from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.errors import DecodeError
-from raftudp.limits import ENVELOPE_BYTES_MAXIMUM, HEARD_MAXIMUM
+from raftudp.limits import ENVELOPE_BYTES_MAXIMUM, FIGURES_MAXIMUM, HEARD_MAXIMUM
 from raftudp.network.addresses import AddressBook
 from raftudp.network.paths import PAYLOAD_BYTES_MINIMUM, PathChange, PathWatch, Probe
 from raftudp.network.udp import Datagram, SocketAddress, UdpSocket
@@ -198,7 +198,7 @@ class DatagramTransport:
             request,
             tuple(Heard(name, max(0, ago_us)) for ago_us, name in heard[:HEARD_MAXIMUM]),
             self._addresses.unresolved(),
-            tuple(Figure(name, value) for name, value in figures.items()),
+            tuple(Figure(name, value) for name, value in figures.items())[:FIGURES_MAXIMUM],
         )
 
     def _is_for_me(self, opened: DecryptedDatagram) -> bool:

@@ -61,6 +61,8 @@ DESCRIPTIONS: Final = {
     "failures_tolerated": "how many more members can fail; only the leader reports it",
     "peer_last_contact_seconds": "time since the peer answered; only the leader reports it",
     "peer_lag_entries": "log entries that the peer lacks; only the leader reports it",
+    "peer_round_trip_seconds": "smoothed time until the peer answers; only the leader reports it",
+    "peer_loss_ratio": "share of recent messages to the peer that were lost, or whose answers were",
     "last_backup_timestamp_seconds": "when a client last saved a backup from this process",
     "lives": "instances that this process has started",
     "wakeups": "event-loop iterations with work",

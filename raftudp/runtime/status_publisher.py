@@ -9,6 +9,7 @@ from typing import Final
 from raftudp.common.clock import time_of_day_us
 from raftudp.consensus.outputs import ServerStatus
 from raftudp.diagnosis.finding import Finding
+from raftudp.diagnosis.path_figures import path_figures
 from raftudp.diagnosis.stopped_machine import StoppedMachine
 from raftudp.network.udp import UdpSocket
 from raftudp.replica.replica import ROLE_NAMES, Replica
@@ -81,7 +82,7 @@ class StatusPublisher:
         self._telemetry.handle_commit_index(status, now_us)
         self._telemetry.handle_followers(status, now_us)
         self._report_state(state, found, now_us, is_removed=status.is_dismissed)
-        self._transport.figures = self._figures(now_us)
+        self._transport.figures = self._figures(now_us) | path_figures(status)
         self._telemetry.handle_data(replica.data_memory_bytes, service.writes.data_limit)
         what_to_do = self._explain_wait(shutdown, status, found.line, now_us) or found.line
         refused = self._transport.refused + service.refusals
@@ -189,6 +190,12 @@ class StatusPublisher:
         return {
             "peer_last_contact_seconds": {name: us / 1_000_000 for name, us in contact_us.items()},
             "peer_lag_entries": {each.name: each.lag_entries for each in status.followers},
+            "peer_round_trip_seconds": {
+                each.name: each.smoothed_rtt_us / 1_000_000
+                for each in status.followers
+                if each.smoothed_rtt_us
+            },
+            "peer_loss_ratio": {each.name: round(each.loss, 4) for each in status.followers},
         }
 
     def _explain_wait(

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.data_limit import UNLIMITED
+from raftudp.simulation.links import Link
 from raftudp.store.change_history import HistoryLimits
 
 FAULTS: Final = (
@@ -19,6 +20,7 @@ FAULTS: Final = (
     "disk-errors",
     "disk-rot",
     "disks",
+    "distance",
     "doubling",
     "full-stores",
     "holding",
@@ -48,6 +50,7 @@ FAULTS: Final = (
   or all at once. Data that was not synced is kept in part or not at all.
 - disk-errors: a write or a sync fails, or the disk is full, and the process ends.
 - disk-rot: a bit changes, a sector has the data of another one, or a file loses its end.
+- distance: each host has an uplink with a rate, a queue and a round trip of up to 150 ms.
 - doubling: messages arrive twice.
 - full-stores: the data limit is so low that leaders refuse writes. Not all servers have the same.
 - holding: messages are held back and delivered much later, even after their sender has ended.
@@ -63,7 +66,7 @@ FAULTS: Final = (
 - updates: some servers run version 0.1.0 or 0.2.0, and are updated and put back at any time.
 """
 
-RARE: Final = {"disaster": 0.3, "disks": 0.3, "full-stores": 0.2}
+RARE: Final = {"disaster": 0.3, "disks": 0.3, "distance": 0.2, "full-stores": 0.2}
 """The probability that a seed draws a fault, if all faults are allowed. The default is one half."""
 BODY_BYTES: Final = 944
 """The largest body of a datagram."""
@@ -124,12 +127,19 @@ class DrawnFaults(NamedTuple):
     wants_encryption: bool
     wants_search: bool
     wants_keyspace: bool
+    link: Link | None = None
 
 
 def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
     """Draw the faults of one seed."""
     rare = RARE if settings.faults == FAULTS else {}
-    faults = tuple(f for f in settings.faults if random.random() < rare.get(f, 0.5))
+    # The links have a generator of their own, so that a seed has the same other faults with them.
+    of_links = Random(f"links {seed}")
+    faults = tuple(
+        fault
+        for fault in settings.faults
+        if (of_links if fault == "distance" else random).random() < rare.get(fault, 0.5)
+    )
     if "disks" not in faults:
         faults = tuple(fault for fault in faults if not fault.startswith("disk-"))
     if "disaster" in faults or "disks" in faults:
@@ -164,4 +174,14 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
         wants_keyspace=is_keyspace_drawn
         if settings.uses_keyspace is None
         else settings.uses_keyspace,
+        link=_draw_link(of_links) if "distance" in faults else None,
+    )
+
+
+def _draw_link(random: Random) -> Link:
+    """The slowest link is so slow that a few large values fill its queue."""
+    return Link(
+        rtt_us=random.choice((2_000, 30_000, 150_000)),
+        bytes_per_second=random.choice((125_000, 1_250_000)),
+        queue_us=random.choice((20_000, 1_000_000)),
     )

@@ -199,6 +199,8 @@ class World:
         try:
             self.create_cluster()
             nemesis_random = Random(self._random.getrandbits(64))
+            if self.drawn_faults.link is not None:
+                self.set_links(self.drawn_faults.link)
             self._start_clients()
             nemesis = Nemesis(
                 schedule=self.schedule,

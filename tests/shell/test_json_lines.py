@@ -43,6 +43,7 @@ def test_status_has_one_object_for_each_server(capsys: Captured) -> None:
         "lag_entries": 0,
         "rtt_ms": 0.25,
         "last_heard_ms": 12.5,
+        "loss": None,
     }
 
 

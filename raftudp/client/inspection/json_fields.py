@@ -6,6 +6,7 @@ import base64
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from raftudp.client.inspection.data_use import DataUse, data_use
+from raftudp.diagnosis.path_figures import follower_losses
 from raftudp.wire.client_messages import DiagnosisAnswer, Follower, StatusAnswer
 
 if TYPE_CHECKING:
@@ -65,10 +66,10 @@ def status_fields(report: ServerReport, diagnosis: DiagnosisAnswer | None) -> Js
         return {"name": report.name, "error": report.error}
     use = data_use(diagnosis)
     data = dict.fromkeys(DataUse._fields) if use is None else use._asdict()
-    return {**_status(report.answer), **data}
+    return {**_status(report.answer, diagnosis), **data}
 
 
-def _status(answer: StatusAnswer) -> JsonObject:
+def _status(answer: StatusAnswer, diagnosis: DiagnosisAnswer | None) -> JsonObject:
     from raftudp.version import parse_reported_version
 
     cluster = answer.cluster
@@ -102,17 +103,19 @@ def _status(answer: StatusAnswer) -> JsonObject:
     if answer.is_dismissed:
         fields["removed"] = True  # it can't join before `member add`
     if answer.role == "leader":
-        fields["followers"] = [_follower(follower) for follower in answer.followers]
+        losses = follower_losses(diagnosis, len(answer.followers))
+        fields["followers"] = [*map(_follower, answer.followers, losses)]
     return fields
 
 
-def _follower(follower: Follower) -> JsonObject:
+def _follower(follower: Follower, loss: float | None) -> JsonObject:
     return {
         "name": follower.name,
         "match_index": follower.match_index,
         "lag_entries": follower.lag_entries,
         "rtt_ms": milliseconds(follower.rtt_us),
         "last_heard_ms": milliseconds(follower.last_heard_us),
+        "loss": loss,
     }
 
 

@@ -13,6 +13,7 @@ from raftudp.simulation.planted_bugs import (
     keyspace_bugs,
     lease_bugs,
     membership_bugs,
+    path_bugs,
     read_bugs,
     replication_bugs,
     schedule_bugs,
@@ -24,6 +25,7 @@ from raftudp.simulation.planted_bugs.planting import PlantedBug
 _MODULES: Final = (
     election_bugs,
     replication_bugs,
+    path_bugs,
     read_bugs,
     client_bugs,
     watch_bugs,

@@ -13,11 +13,12 @@ from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.judgement import judge
+from raftudp.diagnosis.path_figures import follower_losses
 from raftudp.diagnosis.reports import failure_report
 from raftudp.diagnosis.server_lines import hint_of
 from raftudp.errors import NotDone
 from raftudp.version import parse_reported_version
-from raftudp.wire.client_messages import StatusAnswer
+from raftudp.wire.client_messages import DiagnosisAnswer, StatusAnswer
 from raftudp_shell.arguments import WrongUsage
 from raftudp_shell.command_results import CommandResult, ExitStatus, FailedCommand, TextPart
 from raftudp_shell.commands.live import show_live
@@ -56,8 +57,7 @@ def run(context: CommandContext, letters: str | None = None, *, live: str = "") 
         if use is not None and (context.is_terminal or use.is_nearly_full):
             text += ["", _data_use(use)]
     elif first.answer is not None:
-        use = data_use(diagnoses.get(first.server))
-        text = _detail(first.server, first.answer, use, found)
+        text = _detail(first.server, first.answer, diagnoses.get(first.server), found)
     else:
         return CommandResult(None, objects, ExitStatus.FAILED, named_error(first))
     if found.is_urgent:
@@ -136,17 +136,17 @@ def _commit_and_applied(answer: StatusAnswer) -> tuple[str, str]:
 
 
 def _detail(
-    address: str, answer: StatusAnswer, use: DataUse | None, found: Finding
+    address: str, answer: StatusAnswer, diagnosis: DiagnosisAnswer | None, found: Finding
 ) -> list[TextPart]:
     """All details of one server."""
     grid = labelled(_facts(address, answer))
-    if use is not None:
+    if (use := data_use(diagnosis)) is not None:
         grid.add_row("data", _data_use(use))
     parts: list[TextPart] = [grid]
     if answer.membership.members:
         parts += ["", _membership(answer)]
     if answer.followers:
-        parts += ["", _followers(answer)]
+        parts += ["", _followers(answer, diagnosis)]
     hint = hint_of(answer, found)
     if hint is not None:
         parts += ["", Text(f"{visible(answer.name)} {hint}")]
@@ -186,17 +186,19 @@ def _membership(answer: StatusAnswer) -> Table:
     return table
 
 
-def _followers(answer: StatusAnswer) -> Table:
+def _followers(answer: StatusAnswer, diagnosis: DiagnosisAnswer | None) -> Table:
     table = new_table("FOLLOWER")
-    for column in ("MATCH", "LAG", "RTT", "HEARD"):
+    for column in ("MATCH", "LAG", "RTT", "HEARD", "LOSS"):
         table.add_column(column, justify="right", no_wrap=True)
-    for follower in answer.followers:
+    losses = follower_losses(diagnosis, len(answer.followers))
+    for follower, loss in zip(answer.followers, losses, strict=True):
         table.add_row(
             visible(follower.name),
             str(follower.match_index),
             str(follower.lag_entries),
             _shown_ms(follower.rtt_us),
             _shown_ms(follower.last_heard_us),
+            "-" if loss is None else f"{loss:.1%}",
         )
     return table
 

@@ -1,0 +1,56 @@
+"""Planted bugs in what a leader sends again, and in its count of what is in flight."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.congestion.flight import Flight
+from raftudp.consensus import replication
+from raftudp.consensus.entry_transfer import EntryTransfer
+from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse, acceptance
+from raftudp.consensus.snapshot_transfer import SnapshotTransfer
+from raftudp.consensus.state import State
+from raftudp.consensus.vocabulary import Index
+from raftudp.simulation.planted_bugs.planting import ASSERTION, SHORT, STUCK, bug, replaces
+
+_handle_append_entries = replication.handle_append_entries
+_LOSSY: Final = SHORT._replace(faults=("distance", "loss"))
+
+
+@bug("buffered-entries-acknowledged", ["commitment", "durability"], settings=_LOSSY)
+@replaces(replication, "handle_append_entries")
+def _acknowledge_buffered(state: State, message: AppendEntries) -> AppendEntriesResponse:
+    """A follower acknowledges a message that it has only buffered."""
+    answer = _handle_append_entries(state, message)
+    if answer.success or not state.reorder_buffer:
+        return answer
+    last = message.previous_log_index + len(message.entries)
+    return acceptance(answer.term, answer.round, last, state.configuration.machine, answer.level)
+
+
+@bug("lost-entries-not-sent-again", [STUCK], settings=_LOSSY)
+@replaces(EntryTransfer, "find_losses")
+def _find_no_lost_entries(transfer: EntryTransfer, now_us: int) -> None:
+    """A leader sends only new entries, because it takes a lost message for a late one."""
+    transfer.flight._arrived_serial = 0
+
+
+@bug("dropped-buffer-not-noticed", [STUCK], script="dropped_buffer")
+@replaces(EntryTransfer, "will_continue_after")
+def _trust_the_buffer(transfer: EntryTransfer, index: Index) -> bool:
+    """A leader never sends again what a follower had buffered before its restart."""
+    return bool(transfer.unacknowledged_bytes)
+
+
+@bug("lost-pieces-not-sent-again", [STUCK], script="lost_pieces")
+@replaces(SnapshotTransfer, "find_losses")
+def _forget_lost_pieces(transfer: SnapshotTransfer, now_us: int) -> None:
+    """A leader waits forever for the acknowledgement of a lost piece."""
+    transfer.flight._arrived_serial, transfer.flight._quiet_since_us = 0, now_us
+
+
+@bug("window-not-freed", [ASSERTION], script="lost_reports_of_pieces")
+@replaces(Flight, "clear")
+def _clear_without_the_path(flight: Flight) -> None:
+    """The datagrams of a transfer that has ended still count as in flight."""
+    flight._datagrams.clear()

@@ -1,0 +1,159 @@
+"""Replication on links with a rate, a queue and a delay. Simulated time is exact, so the goals are
+ordinary assertions. The limits are those of one TCP stream on the same link.
+"""
+
+from __future__ import annotations
+
+from random import Random
+from statistics import median, quantiles
+from typing import cast
+
+import pytest
+
+from raftudp.consensus.messages import AddressedMessage
+from raftudp.consensus.vocabulary import Role
+from raftudp.diagnosis.path_figures import ROUND_TRIP, follower_losses, path_figures
+from raftudp.replica.compaction import Compaction
+from raftudp.simulation.links import Link
+from raftudp.simulation.transport import PlainTransport
+from raftudp.store.commands import Put
+from raftudp.wire.client_messages import DiagnosisAnswer, Figure
+from tests.simulation.linked_cluster import MBIT, LinkedCluster
+
+SHORT_LOG = Compaction(entries=400, bytes=300_000)
+"""An empty replica needs a snapshot."""
+SMALL = Put(b"key", bytes(100))
+
+
+def catch_up(link: Link, megabytes: int, compaction: Compaction) -> tuple[float, float]:
+    """The seconds until an empty replica has the data, and the bytes sent for each byte of it."""
+    cluster = LinkedCluster(compaction)
+    cluster.fill(megabytes)
+    links = cluster.use(link)
+    leader = cluster.leader
+    name, index = cluster.wipe_follower(), leader.state.commit_index
+    before_bytes = links.sent_bytes[leader.name]
+    seconds = cluster.wait_until(lambda: cluster.has_applied(name, index))
+    assert cluster.checks.leaders == 1
+    return seconds, (links.sent_bytes[leader.name] - before_bytes) / megabytes / 1e6
+
+
+@pytest.mark.parametrize(
+    ("link", "megabytes", "limit_s", "sent_limit"),
+    [
+        (Link(30_000, 10 * MBIT), 3, 1.3 * 2.6, 1.22),
+        pytest.param(Link(30_000, 10 * MBIT), 10, 1.3 * 8.4, 1.22, marks=pytest.mark.thorough),
+        pytest.param(Link(150_000, 100 * MBIT), 40, 1.3 * 4.8, 1.2, marks=pytest.mark.thorough),
+        pytest.param(Link(150_000, 1_000 * MBIT), 20, 1.3 * 2, 1.2, marks=pytest.mark.thorough),
+        pytest.param(
+            Link(30_000, 100 * MBIT, loss=0.01), 20, 2 * 1.9, 1.3, marks=pytest.mark.thorough
+        ),
+    ],
+)
+def test_a_snapshot_fills_the_link_and_is_sent_once(
+    link: Link, megabytes: int, limit_s: float, sent_limit: float
+) -> None:
+    """Headers take 18%, and on a slow link the heartbeats 2%."""
+    seconds, sent = catch_up(link, megabytes, SHORT_LOG)
+    assert seconds < limit_s
+    assert sent < sent_limit
+
+
+@pytest.mark.parametrize("loss", [0.0, 0.05])
+def test_entries_fill_the_link_and_only_lost_ones_are_sent_again(loss: float) -> None:
+    """Headers take a quarter, because a datagram has room for one part of a command."""
+    seconds, sent = catch_up(Link(30_000, 20 * MBIT, loss=loss), 2, Compaction())
+    assert seconds < 1.3 * (1 + 6 * loss)
+    assert sent < 1.27 * (1 + 2.5 * loss)
+
+
+@pytest.mark.parametrize(
+    ("rtt_ms", "compaction"), [(30, SHORT_LOG), (30, Compaction()), (10, SHORT_LOG)]
+)
+def test_a_catch_up_at_most_doubles_the_time_of_a_small_write(
+    rtt_ms: int, compaction: Compaction
+) -> None:
+    """The link has a queue of one second. There is no election."""
+    cluster = LinkedCluster(compaction)
+    cluster.fill(2)
+    cluster.use(Link(rtt_ms * 1_000, 10 * MBIT, queue_us=1_000_000))
+    caller = cluster.caller()
+    caller.repeat(SMALL)
+    cluster.wait(0.5)
+    quiet_us = median(caller.took_us)
+    name, index = cluster.wipe_follower(), cluster.leader.state.commit_index
+    caller.took_us.clear()
+    cluster.wait_until(lambda: cluster.has_applied(name, index))
+    assert quantiles(caller.took_us, n=10)[-1] < 2 * quiet_us
+    assert cluster.checks.leaders == 1
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("rtt_ms", "value_bytes", "possible"),
+    [(30, 2_000, 1_067), (30, 20_000, 271), (150, 2_000, 213), (150, 20_000, 213)],
+)
+def test_writes_of_several_datagrams_reach_most_of_what_the_links_allow(
+    rtt_ms: int, value_bytes: int, possible: int
+) -> None:
+    """64 writes at a time, at 100 Mbit/s."""
+    cluster = LinkedCluster()
+    cluster.use(Link(rtt_ms * 1_000, 100 * MBIT))
+    caller = cluster.caller()
+    caller.repeat(Put(b"key", bytes(value_bytes)), at_a_time=64)
+    cluster.wait(rtt_ms / 60)
+    caller.took_us.clear()
+    cluster.wait(rtt_ms / 50)
+    assert len(caller.took_us) / (rtt_ms / 50) > 0.8 * possible
+
+
+@pytest.mark.parametrize(("clients", "loss"), [(1, 0.05), (16, 0.01), (16, 0.05)])
+def test_a_datagram_lost_between_replicas_hardly_delays_small_writes(
+    clients: int, loss: float
+) -> None:
+    """A write takes 60 ms without loss, and a repetition would take 35 ms more."""
+    cluster = LinkedCluster()
+    cluster.use(Link(30_000, 100 * MBIT))
+    send, random = cluster.network.send, Random(1)
+
+    def send_or_lose(source: str, destination: str, packet: object) -> None:
+        if not isinstance(packet, AddressedMessage) or random.random() >= loss:
+            send(source, destination, packet)
+
+    for process in cluster.pods.running():
+        cast("PlainTransport", process.transport)._send = send_or_lose
+    callers = [cluster.caller() for _ in range(clients)]
+    for caller in callers:
+        caller.repeat(SMALL)
+    cluster.wait(2)
+    for caller in callers:
+        caller.took_us.clear()
+    cluster.wait(24 / clients)
+    took_us = [us for caller in callers for us in caller.took_us]
+    assert quantiles(took_us, n=100)[-1] < 80_000
+
+
+def test_the_leader_tells_round_trip_and_loss() -> None:
+    """Also while nothing is written. A message or its answer is lost."""
+    cluster = LinkedCluster()
+    cluster.use(Link(40_000, 100 * MBIT, loss=0.05))
+    cluster.wait(30)
+    status = cluster.leader.replica.status(cluster.leader.now_us())
+    assert [each.smoothed_rtt_us for each in status.followers] == [pytest.approx(40_000, 0.02)] * 2
+    figures = path_figures(status)
+    told = DiagnosisAnswer(1, (), "", tuple(Figure(*figure) for figure in figures.items()))
+    assert follower_losses(told, 3) == [pytest.approx(0.09, abs=0.04)] * 2 + [None]
+    assert ROUND_TRIP not in figures
+
+
+@pytest.mark.parametrize(("rtt_ms", "has_leader"), [(250, True), (900, False)])
+def test_a_round_trip_that_is_too_long_for_elections_is_told(rtt_ms: int, has_leader: bool) -> None:
+    """By the leader, or by the servers that try to elect one."""
+    cluster = LinkedCluster()
+    cluster.use(Link(rtt_ms * 1_000, 100 * MBIT))
+    cluster.wait(8)
+    statuses = [one.replica.status(one.now_us()) for one in cluster.pods.running()]
+    assert any(status.role is Role.LEADER for status in statuses) == has_leader
+    told = [status.long_round_trip for status in statuses if status.long_round_trip]
+    expected = (pytest.approx(rtt_ms * 1_000, 0.02), 300_000)
+    assert told == [expected] * (1 if has_leader else 3)
