@@ -260,9 +260,11 @@ class Client(ClientBase):
         """Each key with its `lifetime`, faster than one call for each. For the shell."""
         remaining = iter(keys)
         while some := [*islice(remaining, LIFETIMES_AT_A_TIME)]:
-            outcomes = [self._begin(calls.lifetime(key), self._timeout_s) for key in some]
-            for key, outcome in zip(some, outcomes, strict=True):
-                left_us = calls.value_or_raise(outcome.get(), LifetimeAnswer).left_us
+            timeout_s = self._timeout_s
+            asked = [(one, self._begin(one, timeout_s)) for one in map(calls.lifetime, some)]
+            for key, (operation, outcome) in zip(some, asked, strict=True):
+                answer = self._thread.wait(operation, timeout_s, outcome)
+                left_us = calls.value_or_raise(answer, LifetimeAnswer).left_us
                 yield key, None if left_us is None else left_us / 1_000_000
 
     def transact(

@@ -464,8 +464,15 @@ def _wrong_arguments(
         return f"{missing.name} is missing. Usage: {command.usage}{looks_like_option}"
     if len(position.values) <= taken or (command.arguments and command.arguments[-1].repeated):
         return None
+    if not takes_value(command) and (short := [*filter(_is_short_option, position.values)]):
+        return f"'{short[0]}' is not an option here. Usage: {command.usage}"
     quoting = ". Put a value with spaces in quotes" if takes_value(command) else ""
     return f"unexpected argument '{position.values[taken]}'. Usage: {command.usage}{quoting}"
+
+
+def _is_short_option(text: str) -> bool:
+    """Such as `-r` in `del -r app/`. No command has one, so it was taken for the key."""
+    return text.startswith("-") and text[1:].isalpha()
 
 
 def _help_wanted(root: Node, words: Sequence[Word]) -> HelpWanted | None:

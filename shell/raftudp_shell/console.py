@@ -27,10 +27,19 @@ _END_OF_INPUT = "EOF"
 """`cmd.Cmd` passes this text for Ctrl-D."""
 
 
+def _input_without_history(prompt: str) -> str:
+    """For lines that are no commands. From the history, they would be run as commands."""
+    readline.set_auto_history(False)
+    try:
+        return input(prompt)
+    finally:
+        readline.set_auto_history(True)
+
+
 def typed(question: str) -> str:
     """Read the answer to a question. Empty after Ctrl-C or Ctrl-D."""
     try:
-        return input(question)
+        return _input_without_history(question)
     except (EOFError, KeyboardInterrupt):
         print()  # noqa: T201 (the line of the question ends here)
         return ""
@@ -112,21 +121,15 @@ class Console(cmd.Cmd):
         return False
 
     def _read_on(self) -> str | None:
-        """Read another line of a value in quotes. None after Ctrl-D.
-
-        These lines are not added to the history, from where they would be run as commands.
-        """
-        readline.set_auto_history(False)
+        """Read another line of a value in quotes. None after Ctrl-D."""
         try:
-            return input(CONTINUATION_PROMPT)
+            return _input_without_history(CONTINUATION_PROMPT)
         except EOFError:
             self._output.new_line()
             return None
         except KeyboardInterrupt:
             self._was_line_empty = False
             raise
-        finally:
-            readline.set_auto_history(True)
 
     def complete(self, text: str, state: int) -> str | None:  # type: ignore[override]  # typeshed's is narrower
         """The completer for the readline library: one candidate for each call, then None."""

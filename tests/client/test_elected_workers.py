@@ -109,6 +109,32 @@ def test_a_function_that_blocks_its_event_loop_is_not_repeated_for_ever(
     assert "the event loop was blocked" in caplog.text
 
 
+@pytest.mark.thorough
+def test_a_pause_after_a_long_run_does_not_end_the_worker(
+    servers: ScriptedServers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A suspended machine looks like a blocked loop, but the function is healthy."""
+    monkeypatch.setattr(leader_loop, "BLOCKED_RUNS_MAXIMUM", 1)
+    monkeypatch.setattr(leader_loop, "STEADY_RUN_US", 1)
+    has_paused = False
+
+    async def work(held: AsyncHeld) -> str:
+        nonlocal has_paused
+        first_end_us = held.progress.until_us
+        while not has_paused and held.progress.until_us == first_end_us:
+            await asyncio.sleep(0.05)
+        while not has_paused and held.left_s:
+            threading.Event().wait(0.05)
+        has_paused = True
+        return "done"
+
+    async def run() -> str | None:
+        async with AsyncClient(servers.addresses, key=KEY) as client:
+            return await client.run_as_leader("n", work, ttl=3)
+
+    assert asyncio.run(run()) == "done"
+
+
 def test_a_process_that_ends_keeps_the_key_of_its_successor(servers: ScriptedServers) -> None:
     """Both are present with the same key and value, as in a restart with overlap."""
     with Client(servers.addresses, key=KEY) as old, Client(servers.addresses, key=KEY) as new:

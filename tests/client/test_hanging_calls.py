@@ -159,6 +159,18 @@ def test_calls_end_while_the_thread_stands_still(
         assert client.get("a")
 
 
+def test_a_list_of_lifetimes_ends_while_the_thread_stands_still(
+    silent_server: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its questions are sent together, and not through the usual call."""
+    with (
+        Client(silent_server, timeout=0.01) as client,
+        thread_paused(monkeypatch),
+        pytest.raises(NoAnswer, match="thread does not run"),
+    ):
+        next(client.lifetimes([b"a", b"b"]))
+
+
 def all_errors() -> list[type[RaftudpError]]:
     kinds = vars(raftudp.errors).values()
     return [kind for kind in kinds if isinstance(kind, type) and issubclass(kind, RaftudpError)]

@@ -203,11 +203,14 @@ def test_ctrl_c_twice_on_an_empty_line_leaves(terminal: Terminal) -> None:
 def test_history_is_kept_across_runs_for_its_user_alone(tmp_path: Path) -> None:
     """The up arrow shows a line of the previous run. Other users cannot read the file."""
     first = Terminal(tmp_path)
+    first.press_until("stop ss-0 ss-1\r", "type yes to continue: ")
+    first.type("no\r")
     first.run("submit read remembered")
     first.type(CTRL_D)
     first.end()
     history = tmp_path / "raftudp" / "history"
     assert stat.S_IMODE(history.stat().st_mode) == 0o600
+    assert "no" not in history.read_text().splitlines()  # an answer is no command
     second = Terminal(tmp_path)
     second.press_until(UP, "submit read remembered")
     second.type("\r")

@@ -82,6 +82,10 @@ def test_short_and_full_names_can_be_mixed(capsys: Captured, lines: tuple[str, .
         ("sub li a |head", "|", "\nraftudp submit list a |head"),
         ("get a && get b", "&&", "a line of its own"),
         ("put a 1 > 2", ">", "put the value in quotes"),
+        ("ls|grep a", "|", "\nraftudp ls|grep a"),
+        ("sub li a|grep b", "|", "\nraftudp submit list a|grep b"),
+        ("export>k.json", ">", "export [PREFIX] --file FILE"),
+        ("put a 1; get a", ";", "a line of its own"),
     ],
 )
 def test_a_pipe_or_redirection_is_named(
@@ -92,6 +96,21 @@ def test_a_pipe_or_redirection_is_named(
     error = capsys.readouterr().err
     assert error.startswith(f"line 1: '{operator}' does not work here")
     assert error.endswith(f"{advice}\n")
+
+
+@pytest.mark.parametrize(
+    ("line", "error"),
+    [
+        ("del -r app/", "'-r' is not an option here. Usage: del KEY [--prefix]"),
+        ("ls -la app/", "'-la' is not an option here"),
+        ("put a x|y z", "unexpected argument 'z'"),
+        ("get 'a|b' z", "unexpected argument 'z'"),
+    ],
+)
+def test_the_wrong_word_is_named(capsys: Captured, line: str, error: str) -> None:
+    """A character in a value or in quotes is no operator."""
+    assert run(FakeCluster(), line) is ExitStatus.WRONG_USAGE
+    assert capsys.readouterr().err.startswith(f"line 1: {error}")
 
 
 def test_operators_stay_valid_as_keys_and_values(capsys: Captured) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from contextlib import suppress
 from pathlib import Path
 
@@ -199,10 +200,22 @@ def test_an_incomplete_file_of_etcd_is_reported(
 
 
 @pytest.mark.parametrize(("text", "status"), [("", 1), ("\ufeff \n", 1), ("{}", 0), ("# none", 0)])
-def test_empty_input_is_an_error(tmp_path: Path, text: str, status: int) -> None:
+def test_an_empty_pipe_is_an_error(text: str, status: int) -> None:
     """Otherwise `failed-command | raftudp import -` would succeed."""
-    (tmp_path / "f").write_text(text)
-    assert run(FakeCluster(), f"import '{tmp_path}/f' --yes") == status
+    reading, writing = os.pipe()
+    with os.fdopen(reading), os.fdopen(writing, "wb") as pipe:
+        pipe.write(text.encode())
+        pipe.close()
+        assert run(FakeCluster(), f"import /dev/fd/{reading} --yes") == status
+
+
+@pytest.mark.parametrize("name", FORMATS)
+def test_the_export_of_no_keys_can_be_imported(tmp_path: Path, capsys: Captured, name: str) -> None:
+    """A script that saves and loads keys works on an empty store too. An empty file is named."""
+    file = tmp_path / "f"
+    assert run(FakeCluster(), f"export --format {name} --file '{file}'") == 0
+    assert run(FakeCluster(), f"import '{file}' --yes") == 0
+    assert ("is empty" in capsys.readouterr().err) == (not file.read_bytes())
 
 
 def test_keys_without_values_from_etcd_empty_no_value(tmp_path: Path, capsys: Captured) -> None:
@@ -239,4 +252,6 @@ def test_export_without_the_prefix(capsys: Captured) -> None:
     assert out == "A=1\n" and err.startswith("Warning: 'app/': left out")
     assert run(cluster, "export app/ --format env") == 0
     assert "'app/', 'app/A': other programs skip or refuse" in capsys.readouterr().err
+    assert run(cluster, "export app --strip-prefix") == 0
+    assert "Warning: the names begin with /. To remove it too" in capsys.readouterr().err
     assert run(cluster, "export --strip-prefix") == 2

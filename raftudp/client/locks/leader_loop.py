@@ -28,6 +28,10 @@ BLOCKED_RUNS_MAXIMUM: Final = 3
 """How often in a row an asyncio function may lose the lock because the event loop stood still. Once
 can be a pause of the process. More often, the function blocks the loop, and would do so for ever.
 """
+STEADY_RUN_US: Final = 600_000_000
+"""After the lock was renewed for so long, the count begins again. Otherwise three pauses of a
+machine, weeks apart, would end a healthy worker.
+"""
 _LOST: Final = "the lock %r was lost; waiting for it again. The reason: %s"
 _NEEDS_ASYNC: Final = "an `async def` function needs `AsyncClient.run_as_leader`"
 _LOG: Final = logging.getLogger(__name__)
@@ -121,6 +125,7 @@ async def _lead(lock: AsyncLock, function: Callable[[AsyncHeld], Awaitable[T]]) 
         except ClientError as error:
             await asyncio.sleep(_pause_after(error, lock, _LOG.warning))
             continue
+        first_end_us = held.progress.until_us
         try:
             started = function(held)
             if not inspect.isawaitable(started):
@@ -139,7 +144,9 @@ async def _lead(lock: AsyncLock, function: Callable[[AsyncHeld], Awaitable[T]]) 
                 await lock.__aexit__(None, None)
         if lock.is_client_closed:
             break
-        blocked_runs = blocked_runs + 1 if held.progress.has_missed_renewal else 0
+        is_steady = held.progress.until_us - first_end_us >= STEADY_RUN_US
+        is_blocked = held.progress.has_missed_renewal and not is_steady
+        blocked_runs = blocked_runs + 1 if is_blocked else 0
         if blocked_runs == BLOCKED_RUNS_MAXIMUM:
             raise LockLost(
                 f"the lock {held.name!r} was lost {blocked_runs} times in a row, so the function is"

@@ -33,7 +33,6 @@ from raftudp.limits import KEY_BYTES_MAXIMUM, LEASE_MS_MINIMUM, OWNER_BYTES_MAXI
 from raftudp.limits import LOCK_PREFIX as LOCK_PREFIX  # noqa: PLC0414  # exported
 from raftudp.store.commands import Item, PutLeased, RenewLease, Transaction
 
-"""The keys of locks begin with this."""
 RENEWALS_PER_TTL: Final = 3
 RETRY_US: Final = 100_000
 """From a failed request to the next one."""

@@ -46,6 +46,8 @@ def run(
             if strip_prefix and item.key == start:
                 warnings.add("left out, because its name is empty without the prefix.", prefix)
                 continue
+            if strip_prefix and item.key.startswith(start + b"/") and not start.endswith(b"/"):
+                warnings.add("the names begin with /. To remove it too, end the prefix with /.")
             count += 1
             yield item._replace(key=item.key.removeprefix(start)) if strip_prefix else item
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from raftudp.administration.backup_file import FIRST_BYTES
@@ -121,8 +122,12 @@ def _text(context: CommandContext, file: str, encoding: str | None) -> str:
         text = decode(data, encoding)
     except TextError as error:
         raise ValueError(f"{error}; {ENCODING_ADVICE}") from None
-    if not text or text.isspace():  # in `export | import -`, this is the only sign of a failure
-        raise ValueError("it is empty. Check the command that wrote it")
+    if not text or text.isspace():
+        # In `export | import -`, this is the only sign that the first command has failed. A file
+        # may be the export of no keys, and a script has seen the exit status of its writer.
+        if file == STANDARD_INPUT or not Path(file).expanduser().is_file():
+            raise ValueError("it is empty. Check the command that wrote it")
+        context.say(f"Warning: {file} is empty. If you expect keys, check what wrote it.")
     return text
 
 
