@@ -205,6 +205,7 @@ def test_history_is_kept_across_runs_for_its_user_alone(tmp_path: Path) -> None:
     first = Terminal(tmp_path)
     first.press_until("stop ss-0 ss-1\r", "type yes to continue: ")
     first.type("no\r")
+    assert "nothing was changed" in first.shown()
     first.run("submit read remembered")
     first.type(CTRL_D)
     first.end()
