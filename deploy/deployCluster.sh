@@ -314,10 +314,11 @@ wait_for 'the gateway' kubectl_here rollout status deployment/raftudp-http "--ti
 wait_for 'the pod that writes the application key' kubectl_here rollout status deployment/raftudp-secrets "--timeout=${timeout}s"
 wait_for 'the client' wait_for_client
 wait_for 'the disruption budget' kubectl_here wait --for=condition=complete job/raftudp-budget "--timeout=${timeout}s"
-# The last two are of earlier versions. The Role raftudp-operator has these rights now.
-doing='removing the Jobs, whose work is done'
-kubectl_here delete --ignore-not-found job/raftudp-key job/raftudp-founding job/raftudp-budget \
-  rolebinding/raftudp-founding role/raftudp-founding >/dev/null
+doing='removing the pods of the Jobs, whose work is done'
+kubectl_here delete pods --ignore-not-found --wait=false --field-selector status.phase=Succeeded \
+  --selector 'app in (raftudp-key, raftudp-founding, raftudp-budget)' >/dev/null
+doing='removing a Role of earlier versions'
+kubectl_here delete --ignore-not-found rolebinding/raftudp-founding role/raftudp-founding >/dev/null
 
 say 'done; see it with: kubectl get pods'"$in_namespace"
 echo "next: kubectl exec$in_namespace c1 -ti -- raftudp-shell"

@@ -145,6 +145,7 @@ def test_a_deployment_builds_pushes_applies_and_waits(cluster: StandIns) -> None
         "kubectl --namespace raft wait --for=condition=complete job/raftudp-founding",
         "kubectl --namespace raft rollout status statefulset/ss",
         "kubectl --namespace raft wait --for=condition=Ready pod/c1",
+        "kubectl --namespace raft delete pods --ignore-not-found --wait=false --field-selector",
     ]
     places = [
         next(n for n, call in enumerate(cluster.calls) if call.startswith(beginning))
@@ -568,7 +569,6 @@ def test_a_cluster_on_volumes_starts_with_all_its_members(cluster: StandIns) -> 
     assert not cluster.called("kubectl apply")
     done = cluster.run(*options, "--replicas", "5")
     assert done.returncode == 0, done.stderr
-    assert "job/raftudp-founding" in cluster.calls[-1] and " delete " in cluster.calls[-1]
 
 
 @pytest.mark.parametrize(
