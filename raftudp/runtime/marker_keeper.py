@@ -116,5 +116,6 @@ def _is_obsolete(content: MarkerContent | None, status: ServerStatus) -> bool:
     return (
         content is None
         or content.cluster.cluster_id != status.cluster.cluster_id
-        or content.cluster.epoch < status.cluster.epoch
+        # A recovery on a machine with an outdated file can use the same number again.
+        or (content.cluster.epoch <= status.cluster.epoch and content.cluster != status.cluster)
     )

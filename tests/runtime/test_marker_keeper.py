@@ -67,7 +67,10 @@ def test_a_shared_file_is_changed_in_no_other_case(
     assert after(tmp_path, before, status) == before
 
 
-@pytest.mark.parametrize("before", [None, CREATED, CREATING])
+@pytest.mark.parametrize(
+    "before",
+    [None, CREATED, CREATING, CREATED._replace(cluster=RECOVERED._replace(epoch_id=b"x" * 16))],
+)
 def test_an_own_file_follows_the_cluster(tmp_path: Path, before: MarkerContent | None) -> None:
     """It is missing, or the cluster was recovered or replaced on another machine."""
     vacant = Membership((Member("ss-0", "ss-0:1", b"i" * 16), Member("ss-3", "ss-3:1", None)))
