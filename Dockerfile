@@ -8,7 +8,9 @@ FROM ${BASE} AS requirements
 COPY pyproject.toml ./
 RUN python3 -c 'import tomllib; told = tomllib.load(open("pyproject.toml", "rb")); \
         print(*told["build-system"]["requires"], sep="\n", file=open("/build.txt", "w")); \
-        print(*told["project"]["dependencies"], *told["project"]["optional-dependencies"]["http"], \
+        extras = told["project"]["optional-dependencies"]; \
+        names = told["project"]["dependencies"] + extras["http"] + extras["etcd"]; \
+        print(*(name for name in names if not name.startswith("raftudp")), \
             sep="\n", file=open("/run.txt", "w"))'
 
 # These packages. This layer is built again only if their names or versions change.

@@ -315,7 +315,7 @@ wait_for 'the pod that writes the application key' kubectl_here rollout status d
 wait_for 'the client' wait_for_client
 wait_for 'the disruption budget' kubectl_here wait --for=condition=complete job/raftudp-budget "--timeout=${timeout}s"
 doing='removing the pods of the Jobs, whose work is done'
-kubectl_here delete pods --ignore-not-found --wait=false --field-selector status.phase=Succeeded \
+kubectl_here delete --ignore-not-found pods --wait=false --field-selector status.phase=Succeeded \
   --selector 'app in (raftudp-key, raftudp-founding, raftudp-budget)' >/dev/null
 doing='removing a Role of earlier versions'
 kubectl_here delete --ignore-not-found rolebinding/raftudp-founding role/raftudp-founding >/dev/null

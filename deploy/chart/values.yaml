@@ -118,6 +118,34 @@ gateway:
     limits:
       memory: 512Mi
 
+# etcd's API, for programs such as Patroni: the Deployment and the Service NAME-etcd. It has the
+# tokens of the gateway, also the administrator's in gateway.existingSecret.
+etcd:
+  enabled: false
+  replicaCount: 2
+  # The name of a token. Callers without user and password get its rights. Default: they are refused.
+  anonymousToken: ""
+  # A Secret of the type kubernetes.io/tls. With it, the server uses TLS.
+  tlsSecret: ""
+  # Accept client certificates that were signed by ca.crt in that Secret. The common name names a token.
+  clientCertificates: false
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  podLabels: {}
+  podAnnotations: {}
+  serviceAccountName: ""
+  service:
+    type: ClusterIP
+    port: 2379
+    annotations: {}
+  resources:
+    requests:
+      cpu: 20m
+      memory: 96Mi
+    limits:
+      memory: 512Mi
+
 # The Secret NAME-application-key, for applications that use the Python client.
 applicationKey:
   # Other namespaces that get this Secret too. They must exist.

@@ -35,7 +35,7 @@ EVERYTHING = (
     "nodeSelector.disk=ssd,tolerations[0].operator=Exists,priorityClassName=high",
     "imagePullSecrets[0].name=registry,image.pullPolicy=Always,image.tag=20250101",
     "gateway.ingress.enabled=true,gateway.ingress.host=a.example,gateway.ingress.tlsSecret=host",
-    "prometheusRule.enabled=true,grafanaDashboard.enabled=true",
+    "prometheusRule.enabled=true,grafanaDashboard.enabled=true,etcd.enabled=true",
     "commonLabels.team=shop,commonLabels.year=2026,commonAnnotations.owner=me",
 )
 
@@ -91,7 +91,7 @@ def test_releases_share_no_name_and_no_label() -> None:
 def test_all_pods_use_the_private_registry() -> None:
     """Also those of Jobs. One image is enough."""
     pods = pod_specs(templated(*EVERYTHING, "image.repository=private/store"))
-    assert len(pods) == 5
+    assert len(pods) == 6
     for pod in pods.values():
         assert pod["imagePullSecrets"] == [{"name": "registry"}]
         assert pod["containers"][0]["image"] == "private/store:20250101"
@@ -157,6 +157,7 @@ def test_prometheus_reaches_replicas_and_gateways() -> None:
         ("persistence.storageClass=fast", "--set persistence.enabled=true"),
         ("machine.configMap=bank", "--set machine.class=MODULE:CLASS"),
         ("gateway.ingress.enabled=true", "gateway.ingress.host=HOST"),
+        ("etcd.enabled=true,etcd.clientCertificates=true", "etcd.tlsSecret=NAME"),
         ("serviceAccount.create=false", "serviceAccount.name=NAME"),
         ("prometheusRule.enabled=true", "--set serviceMonitor.enabled=true"),
         ("fullnameOverride=a.b", "lower-case letters"),
@@ -286,4 +287,21 @@ def test_the_values_of_the_released_chart_are_enough(tmp_path: Path) -> None:
     shutil.copytree(CHART, tmp_path, dirs_exist_ok=True)
     shutil.copy(Path(__file__).with_name("values-0.4.0.yaml"), tmp_path / "values.yaml")
     values = "backup.enabled=true,serviceMonitor.enabled=true,prometheusRule.enabled=true"
+    values += ",etcd.enabled=true"
     assert templated(values, chart=tmp_path) == templated(values)
+
+
+def test_etcd_is_two_pods_and_a_service() -> None:
+    """They get the administrator's token also without the gateway. Callers need a token."""
+    found = templated("etcd.enabled=true,gateway.enabled=false")
+    assert find(found, "Deployment", "a-raftudp-etcd")["spec"]["replicas"] == 2
+    assert find(found, "Service", "a-raftudp-etcd")["spec"]["ports"][0]["port"] == 2379
+    pods = pod_specs(found)
+    assert pods["a-raftudp-etcd"]["containers"][0]["args"] == ["etcd", "--listen", "[::]:2379"]
+    assert "RAFTUDP_ANONYMOUS_TOKEN" not in environment_of(pods["a-raftudp-etcd"])
+    assert pod_labels(found)["a-raftudp-etcd"]["raftudp-client"] == "true"
+    assert pods["a-raftudp-shell"]["containers"][1]["args"][-1].endswith("a-raftudp-admin-token")
+    options = "etcd.anonymousToken=dns,etcd.tlsSecret=tls,etcd.clientCertificates=true"
+    settings = environment_of(pod_specs(templated("etcd.enabled=true", options))["a-raftudp-etcd"])
+    assert settings["RAFTUDP_ANONYMOUS_TOKEN"] == "dns"
+    assert settings["RAFTUDP_TLS_CLIENT_CA_FILE"] == "/etc/raftudp/tls/ca.crt"

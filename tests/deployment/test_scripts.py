@@ -145,7 +145,7 @@ def test_a_deployment_builds_pushes_applies_and_waits(cluster: StandIns) -> None
         "kubectl --namespace raft wait --for=condition=complete job/raftudp-founding",
         "kubectl --namespace raft rollout status statefulset/ss",
         "kubectl --namespace raft wait --for=condition=Ready pod/c1",
-        "kubectl --namespace raft delete pods --ignore-not-found --wait=false --field-selector",
+        "kubectl --namespace raft delete --ignore-not-found pods --wait=false --field-selector",
     ]
     places = [
         next(n for n, call in enumerate(cluster.calls) if call.startswith(beginning))

@@ -36,12 +36,13 @@ def applications() -> Iterator[Cluster]:
 
 @pytest.fixture(scope="module")
 def orders(images: None, applications: Cluster) -> Iterator[Release]:
-    """A release with the default values, under the strictest Pod Security Standard."""
+    """A release with etcd's API, under the strictest Pod Security Standard."""
     with namespace(made=True) as shared:
         standard = "pod-security.kubernetes.io/enforce=restricted"
         run("kubectl", "label", "namespace", shared.namespace, standard)
         release = Release(shared.namespace, "orders")
-        release.install("--set", f"applicationKey.namespaces={{{applications.namespace}}}", *WAIT)
+        values = f"etcd.enabled=true,applicationKey.namespaces={{{applications.namespace}}}"
+        release.install("--set", values, *WAIT)
         yield release
 
 
@@ -73,6 +74,28 @@ def test_the_notes_can_be_copied(orders: Release) -> None:
     assert done.returncode == 0, done.stderr
     assert orders.shell("get colour")[0]["value"] == "red"
     assert "my-app" in orders.in_client("raftudp", "access", "list")
+
+
+_ETCD_CALLS = """
+import json, sys, urllib.request
+def call(path, body, token=""):
+    request = urllib.request.Request(sys.argv[1] + path, json.dumps(body).encode())
+    if token:
+        request.add_header("Authorization", token)
+    return json.load(urllib.request.urlopen(request))
+token = call("/v3/auth/authenticate", {"name": "for-etcd", "password": sys.argv[2]})["token"]
+call("/v3/kv/put", {"key": "ZXRjZC9h", "value": "MQ=="}, token)  # etcd/a = 1
+"""
+
+
+def test_a_program_for_etcd_writes_through_the_service(orders: Release) -> None:
+    """It signs in with a token, and `raftudp get` reads what it wrote."""
+    in_pod = ("exec", orders.client, "--")
+    token = orders.kubectl(*in_pod, "raftudp", "access", "add", "for-etcd", "--write", "etcd/")
+    words = ("python", "-c", _ETCD_CALLS, f"http://{orders.name}-etcd:2379", token.strip())
+    # The servers learn of a new token a moment later.
+    orders.wait_for("a write", lambda: orders.in_client(*words), lambda errors: not errors)
+    assert orders.shell("get etcd/a")[0]["value"] == "1"
 
 
 def test_two_clusters_share_a_namespace(orders: Release, bank: Release) -> None:

@@ -22,7 +22,7 @@ spec:
     matchExpressions:
       - key: app
         operator: In
-        values: [{{ $name }}, {{ $names.prefix }}-http]
+        values: [{{ $name }}, {{ $names.prefix }}-http{{ if (.Values.etcd).enabled }}, {{ $names.prefix }}-etcd{{ end }}]
   endpoints:
     - port: http
       interval: {{ .Values.serviceMonitor.interval }}
@@ -33,5 +33,14 @@ spec:
       # Prometheus connects to the address of a pod, which is not in the certificate.
       tlsConfig:
         insecureSkipVerify: true
+    {{- end }}
+    {{- if (.Values.etcd).enabled }}
+    - port: client
+      interval: {{ .Values.serviceMonitor.interval }}
+      {{- if .Values.etcd.tlsSecret }}
+      scheme: https
+      tlsConfig:
+        insecureSkipVerify: true
+      {{- end }}
     {{- end }}
 {{- end }}

@@ -1,0 +1,17 @@
+{{- if (.Values.etcd).enabled -}}
+{{- $names := include "raftudp.names" . | fromYaml -}}
+{{- /* The same as in values.yaml, for `helm upgrade --reuse-values` of a chart that had none. */ -}}
+{{- $defaults := dict "replicaCount" 2 "service" (dict "type" "ClusterIP" "port" 2379) "extraEnv" list -}}
+{{- $etcd := mergeOverwrite $defaults (deepCopy .Values.etcd) -}}
+{{- $_ := set $etcd "resources" ($etcd.resources | default .Values.gateway.resources) -}}
+{{- $settings := dict -}}
+{{- with $etcd.anonymousToken }}{{ $_ := set $settings "RAFTUDP_ANONYMOUS_TOKEN" . }}{{ end -}}
+{{- if and $etcd.clientCertificates (not $etcd.tlsSecret) -}}
+{{- fail "etcd.clientCertificates needs TLS. Add --set etcd.tlsSecret=NAME, a Secret that also has the field ca.crt." -}}
+{{- else if $etcd.clientCertificates -}}
+{{- $_ := set $settings "RAFTUDP_TLS_CLIENT_CA_FILE" "/etc/raftudp/tls/ca.crt" -}}
+{{- end -}}
+# etcd's API at {{ $names.prefix }}-etcd:{{ $etcd.service.port }}. The port has gRPC and JSON, so its name is not `http`: a service mesh
+# would take that for HTTP/1.1 only.
+{{ include "raftudp.server" (list . $etcd (dict "component" "etcd" "command" "etcd" "port" 2379 "portName" "client" "settings" $settings)) }}
+{{- end }}
