@@ -129,11 +129,12 @@ class Progress:
         self.next_index = max(self.next_index, index + 1)
         return True
 
-    def begin_snapshot(self, base_index: Index) -> None:
-        """Switch to snapshot mode: the follower needs entries below `base_index`, which were
-        compacted.
-        """
-        self._continue_at(Mode.SNAPSHOT, base_index + 1)
+    def compacted(self, base_index: Index) -> None:
+        """The next message can't be sent, because the log begins after `base_index` now."""
+        if self.match_index < base_index:
+            self._continue_at(Mode.SNAPSHOT, base_index + 1)
+        else:  # a lost message, of which the follower has acknowledged the beginning
+            self._continue_at(Mode.REPLICATE, self.match_index + 1)
 
     def rejected(
         self, rejected_index: Index, resume_after: Index, agreed: bool, round_: int, now_us: int

@@ -264,7 +264,7 @@ def flush(
             state.send_deadline_us = min(state.send_deadline_us, due_us)
         needed_index = min(transfer.lost) + 1 if transfer.lost else progress.next_index
         if needed_index <= state.log.base.index:
-            progress.begin_snapshot(state.log.base.index)
+            progress.compacted(state.log.base.index)
         messages: list[AppendEntries] = []
         if not level or progress.can_read(level):
             messages = _entries_for(state, progress, built, now_us)

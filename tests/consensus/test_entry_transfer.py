@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.consensus.inputs import LogCompacted
 from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
 from raftudp.feature_level import LARGE_WINDOWS
 from raftudp.limits import BODY_BYTES_MINIMUM, REORDER_BYTES_OLD
-from tests.consensus.leading import Leading
+from tests.consensus.leading import HEARTBEAT_MS, Leading
 from tests.consensus.one_server import OneServer, command, identity
 
 
@@ -109,3 +110,17 @@ def test_a_burst_gets_one_answer_for_each_round() -> None:
     one.receive("b", *burst)
     answers = one.sent(AppendEntriesResponse)
     assert [(answer.round, answer.match_index) for answer in answers] == [(1, 5), (2, 8)]
+
+
+def test_a_lost_message_whose_beginning_was_compacted_needs_no_snapshot() -> None:
+    """The transport split it, and the follower has acknowledged the first half."""
+    one = Leading()
+    one.propose(*[b"x"] * 10)
+    (message,) = one.sent(AppendEntries, "b")
+    first = message.previous_log_index
+    one.replicate(["c"])
+    one.acknowledge("b", match_index=first + 5)
+    one.give(LogCompacted(first + 3))
+    one.wait(HEARTBEAT_MS)
+    (again,) = buffers(one, one.sent(AppendEntries, "b")[0])
+    assert (again.previous_log_index, again.entries) == (first + 5, message.entries[5:])
