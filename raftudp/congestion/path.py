@@ -269,6 +269,8 @@ class Path:
         if measures_base or rtt_us < self._base_rtt_us or not self._base_rtt_us:
             self._base_rtt_us = rtt_us
             self._lowest_rtt_us = min(self._lowest_rtt_us, rtt_us)
+            # The previous base may have included an outage, and so has set a far too slow pace.
+            self._paced_us = min(self._paced_us, now_us + rtt_us)
         # Late acknowledgements of older datagrams must not count as a higher rate.
         delivered_bytes = min(self.delivered_bytes - delivered_before_bytes, in_flight_bytes)
         pipe_bytes = delivered_bytes * (self._base_rtt_us + QUEUE_US_MINIMUM) // rtt_us

@@ -72,3 +72,13 @@ def test_a_transfer_that_ends_early_frees_the_window() -> None:
     flight.arrived([1], RTT_US)
     path = flight.path
     assert (path.in_flight_bytes, path.delivered_bytes, path.loss) == (0, 0, 0)
+
+
+def test_an_acknowledgement_after_an_outage_does_not_slow_the_pace_for_long() -> None:
+    """It measures a round trip of an hour. The next measurement corrects the pace too."""
+    flight, now_us = flight_of(1), 3_600_000_000
+    flight.arrived([0], now_us)
+    while flight.path.may_send(now_us):
+        flight.sent(len(flight), 1_000, now_us)
+    flight.arrived(list(flight), now_us + RTT_US)
+    assert flight.path.may_send(now_us + 2 * RTT_US)
