@@ -114,20 +114,24 @@ def four_mb() -> LinkedCluster:
         (150, 100, 2_000),
         (30, 100, 20_000),
         (150, 100, 20_000),
+        (30, 5, 20_000),
     ],
 )
 def test_many_large_writes_reach_what_the_links_allow(
     rtt_ms: int, mbit: int, value_bytes: int
 ) -> None:
-    """A write takes two round trips, and the leader's uplink carries it twice."""
+    """A write takes two round trips, and the leader's uplink carries it twice. A write that waits
+    at the leader is not sent again.
+    """
     cluster = LinkedCluster()
-    cluster.use(Link(rtt_ms * 1_000, mbit * MBIT))
+    links = cluster.use(Link(rtt_ms * 1_000, mbit * MBIT))
     caller = cluster.caller()
     caller.repeat(Put(b"key", bytes(value_bytes)), 64)
     cluster.wait_until(lambda: len(caller.took_us) >= 5 * 64)
     rate = 64 / (statistics.mean(caller.took_us[-2 * 64 :]) / 1e6)
     limit = min(64 / (2 * rtt_ms / 1e3), mbit * MBIT / (2 * value_bytes * 1.15))
     assert rate >= 0.8 * limit
+    assert links.sent_bytes[caller.name] <= 1.5 * value_bytes * (len(caller.took_us) + 64)
 
 
 @pytest.mark.parametrize(("rtt_ms", "mbit"), [(150, 100), (300, 1_000), (1, 5)])

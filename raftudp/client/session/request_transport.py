@@ -53,7 +53,7 @@ class Delivery:
 
     @property
     def duration_us(self) -> int:
-        """How long its parts have taken so far."""
+        """How long its parts took. 0 unless it has parts, and all were acknowledged."""
         return 0
 
     @property

@@ -31,6 +31,7 @@ class ResponseTimer:
         "_shared",
         "_timer",
         "_wait_us",
+        "checked_us",
         "delivery",
         "server",
         "unanswered",
@@ -52,6 +53,8 @@ class ResponseTimer:
         self.delivery = delivery
         self.unanswered = 1
         """How many answers are missing."""
+        self.checked_us = 0
+        """When it timed out."""
         self._wait_us = wait_us
         self._on_timeout = on_timeout
         self._timer: Timer | None = None
@@ -84,7 +87,7 @@ class ResponseTimer:
         if delivery.is_under_way or now_us < due_us + 2 * delivery.duration_us:
             self.wait_until(now_us + wait_us)
         else:
-            on_timeout = self._on_timeout
+            on_timeout, self.checked_us = self._on_timeout, now_us
             self._end()
             on_timeout()
 

@@ -247,6 +247,10 @@ class Writes:
         """Writes that must be sent, for the first time or again."""
         self._attempts: dict[int, Attempt] = {}
         self._attempt_numbers: Iterator[int] = count(1)
+        self._answered_up_to_us = 0
+        """The latest `progress_us` of an attempt that has got a result."""
+        self._quiet_since_us = 0
+        """When the latest result arrived, or a message in parts was repeated for lack of one."""
 
     def _unfinished(self) -> list[PendingWrite]:
         return [one for one in self._requests.by_handle.values() if isinstance(one, PendingWrite)]
@@ -408,7 +412,7 @@ class Writes:
 
     def _start_timer(self, leader: KnownServer, attempt: Attempt, now_us: int) -> None:
         """Wait for the answer to an attempt that was sent."""
-        number, writes, delivery = attempt.number, attempt.writes, attempt.delivery
+        number, writes = attempt.number, attempt.writes
         self._attempts[number] = attempt
         tries = 1
         for write in writes.values():
@@ -417,9 +421,33 @@ class Writes:
             write.latest = attempt
             tries = max(tries, len(write.attempts))
         # Two losses in a row are common on a lossy link, so the wait grows only after them.
-        attempt.response_timer = self._response_timers.expect(
-            leader, delivery, max(0, tries - 2), lambda: self._send_anew(attempt), now_us
-        )
+        self._expect(leader, attempt, max(0, tries - 2), now_us)
+
+    def _expect(self, leader: KnownServer, attempt: Attempt, tries: int, now_us: int) -> None:
+        def timed_out() -> None:
+            assert attempt.response_timer is not None
+            checked_us = attempt.response_timer.checked_us
+            if self._may_wait_in_line(attempt, checked_us):
+                self._expect(leader, attempt, tries, checked_us)
+            else:
+                self._send_anew(attempt)
+
+        expect = self._response_timers.expect
+        attempt.response_timer = expect(leader, attempt.delivery, tries, timed_out, now_us)
+
+    def _may_wait_in_line(self, attempt: Attempt, now_us: int) -> bool:
+        """Whether a late attempt in parts is probably waiting behind others at the leader.
+
+        The leader has acknowledged it, and answers in the order of arrival. On a slow link that can
+        take seconds, and repeating all such attempts would take more of the link than they did.
+        """
+        delivery = attempt.delivery
+        if not delivery.duration_us or delivery.progress_us < self._answered_up_to_us:
+            return False
+        if now_us - self._quiet_since_us < self._response_timers.soonest_us:
+            return True
+        self._quiet_since_us = now_us
+        return False
 
     def _send_anew(self, attempt: Attempt) -> None:
         """Send the attempt's writes again, except those that are already in a newer attempt."""
@@ -471,6 +499,8 @@ class Writes:
             return
         if len(attempts) == 1 or all(attempt.process == server.process for attempt in attempts):
             self._response_timers.answered(server, first.delivery.progress_us)
+            self._answered_up_to_us = max(self._answered_up_to_us, first.delivery.progress_us)
+            self._quiet_since_us = server.answered_us or 0
 
     def receive_call(self, source: Source, answer: Called) -> None:
         """Process the answer of the user's own state machine, which takes the place of a result."""
