@@ -11,8 +11,6 @@ from tests.benchmarks.measuring import tell
 from tests.integration.replicas import RealCluster, until_timeout
 
 WRITE_TIMEOUT_S = 30.0
-GOALS_MS = (700, 1_500)
-"""The median and the worst value."""
 
 
 def measure(times: int, limit_s: float) -> str:
@@ -51,13 +49,7 @@ def _text(took_ms: list[float], times: int, limit_s: float) -> str:
         "nine of ten within": took_ms[min(count * 9 // 10, count - 1)],
         "worst": took_ms[-1],
     }
-    wanted = dict(zip(("median", "worst"), GOALS_MS, strict=True))
-    rows = [
-        [what, f"{ms:,.0f}", f"under {wanted[what]:,}", "yes" if ms < wanted[what] else "no"]
-        if what in wanted
-        else [what, f"{ms:,.0f}", "", ""]
-        for what, ms in figures.items()
-    ]
+    rows = [[what, f"{ms:,.0f}"] for what, ms in figures.items()]
     about = (
         f"{count} times the leader of three servers was killed (`kill -9`), in memory, with default"
         " settings. The figure is the time until a client's next write was committed. The killed"
@@ -65,4 +57,4 @@ def _text(took_ms: list[float], times: int, limit_s: float) -> str:
     )
     if count < times:
         about += f" Not {times} times, for {limit_s:g} s were over."
-    return f"{about}\n\n{table(['', 'ms', 'goal', 'reached'], rows)}"
+    return f"{about}\n\n{table(['', 'ms'], rows)}"

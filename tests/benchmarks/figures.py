@@ -5,8 +5,10 @@ from __future__ import annotations
 import os
 import platform
 import re
+import shlex
 import statistics
 import subprocess
+import sys
 import sysconfig
 from collections.abc import Sequence
 from importlib.metadata import version
@@ -106,15 +108,21 @@ class ResultsFile:
 
         `load_before` is the load average before the measurement.
         """
-        self._sections[title] = f"{circumstances(load_before)}\n\n{body.strip()}"
+        self._sections[title] = f"`{_command()}`\n\n{circumstances(load_before)}\n\n{body.strip()}"
         text = "".join(f"\n## {title}\n\n{body}\n" for title, body in self._sections.items())
         self._path.write_text(f"{HEAD}{text}")
+
+
+def _command() -> str:
+    """The command of this run, as it is typed in a clone."""
+    module = getattr(sys.modules["__main__"].__spec__, "name", "").removesuffix(".__main__")
+    return shlex.join(["python", "-m", module, *sys.argv[1:]])
 
 
 HEAD = """\
 # Benchmark results
 
-`tox -e benchmarks` measures these figures and writes this page. [About the
+Each section names the command that measured and wrote it. [About the
 benchmarks](../../raftudp/docs/benchmark.md).
 
 - If nothing else is said: three servers and the load generator on one machine, keys of 16 bytes,

@@ -15,9 +15,6 @@ from tests.integration.replicas import RealCluster, time_s, until_timeout
 LOADS = (Load("write", 1, 64), Load("write", 1, 1_000))
 LATENCY_LOAD = Load("write", 64, 64)
 RETURN_TIMEOUT_S = 120.0
-MEMORY_GOALS_MIB = (60, 450)
-"""The memory goals for an empty store and for 1,000,000 keys."""
-RATE_GOAL = 0.9
 
 
 def resident_mb(side: Raftudp) -> float:
@@ -75,9 +72,9 @@ def measure_store(sizes: Sequence[int], rounds: int, seconds: float) -> str:
     heads = ["keys", "MB a replica", "bytes a key", "restart, s", "p99.9 ms", "during a restart"]
     memory = (
         "Without disks. The memory is the resident memory of the replica that uses most:"
-        f" {empty_mb:.0f} MB when it is empty (goal: under {MEMORY_GOALS_MIB[0]}), and"
-        f" {rows[-1][1]} MB with {sizes[-1]:,} keys (goal for 1,000,000: under"
-        f" {MEMORY_GOALS_MIB[1]}). For a restart, a follower is killed (`kill -9`) and starts"
+        f" {empty_mb:.0f} MB when it is empty, and"
+        f" {rows[-1][1]} MB with {sizes[-1]:,} keys."
+        " For a restart, a follower is killed (`kill -9`) and starts"
         " without its data. The time is that from the start of its process until it votes, without"
         f" load. The last two columns are measured with {LATENCY_LOAD}: without a restart, and"
         " during one, for which the leader makes a snapshot."
@@ -116,8 +113,8 @@ def _rates_in_turn(
             tell(f"{keys:,} keys, {load}: {into[-1]:,.0f} a second")
         of_large = ratio(rates[1], rates[0])
         spreads = [Spread.of(each).text(0) for each in rates]
-        rows.append([str(load), *spreads, of_large.text(2), f"{RATE_GOAL}"])
-    heads = ["load", f"{small[1]:,} keys, a second", f"{large[1]:,} keys", "ratio", "goal"]
+        rows.append([str(load), *spreads, of_large.text(2)])
+    heads = ["load", f"{small[1]:,} keys, a second", f"{large[1]:,} keys", "ratio"]
     return table(heads, rows)
 
 

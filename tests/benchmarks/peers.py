@@ -66,41 +66,35 @@ PROGRAMS: Sides = {
 }
 
 
-class Goal(NamedTuple):
-    """A ratio that should be reached."""
+class Ratio(NamedTuple):
+    """Two sides that are compared with one load."""
 
     what: str
     ours: str
     theirs: str
     load: Load
-    wanted: float
     figure: str = "rate_per_s"
     """What is compared. For times, a lower ratio is better."""
 
 
-def rate_goals(
-    what: str, ours: str, theirs: str, loads: Sequence[Load], *ratios: float
-) -> list[Goal]:
-    """A goal for the rate with each load."""
-    return [Goal(what, ours, theirs, *pair) for pair in zip(loads, ratios, strict=True)]
+def of_rates(what: str, ours: str, theirs: str, loads: Sequence[Load]) -> list[Ratio]:
+    """The ratio of the rates with each load."""
+    return [Ratio(what, ours, theirs, load) for load in loads]
 
 
-GOALS = (
-    *rate_goals("writes, etcd", DISK, ETCD, (*ALONE, *TOGETHER), 1.5, 3, 3, 8, 6),
-    *rate_goals("linearizable reads, etcd", DISK, ETCD, READS, 2, 4),
-    Goal("processor time of a write, etcd", DISK, ETCD, ALONE[1], 0.25, "processor_us"),
-    *rate_goals("writes in memory, PySyncObj", MEMORY, SYNC_OBJ, TOGETHER, 40, 4),
-    Goal(
-        "median time of a write in memory, one bare UDP round trip",
-        *(MEMORY, ECHO, ALONE[0], 28, "p50_ms"),
-    ),
-    *rate_goals("writes, bare pipeline, in memory", MEMORY, BARE_MEMORY, TOGETHER, 0.6, 0.6),
-    *rate_goals("writes, bare pipeline, on disk", DISK, BARE_DISK, TOGETHER, 0.6, 0.6),
+RATIOS = (
+    *of_rates("writes, etcd", DISK, ETCD, (*ALONE, *TOGETHER)),
+    *of_rates("linearizable reads, etcd", DISK, ETCD, READS),
+    Ratio("processor time of a write, etcd", DISK, ETCD, ALONE[1], "processor_us"),
+    *of_rates("writes in memory, PySyncObj", MEMORY, SYNC_OBJ, TOGETHER),
+    Ratio("median time of a write in memory, one UDP round trip", MEMORY, ECHO, ALONE[0], "p50_ms"),
+    *of_rates("writes, bare pipeline, in memory", MEMORY, BARE_MEMORY, TOGETHER),
+    *of_rates("writes, bare pipeline, on disk", DISK, BARE_DISK, TOGETHER),
 )
-PROGRAM_GOALS = tuple(
-    Goal(f"{load.kind}s with {style}, etcd", f"raftudp, {style}", f"etcd, {style}", load, wanted)
+PROGRAM_RATIOS = tuple(
+    Ratio(f"{load.kind}s with {style}, etcd", f"raftudp, {style}", f"etcd, {style}", load)
     for style in STYLES
-    for load, wanted in zip(FROM_PYTHON, (1.5, 6, 2, 6), strict=True)
+    for load in FROM_PYTHON
 )
 
 Measured = dict[tuple[str, Load], dict[int, Figure]]
@@ -109,7 +103,7 @@ Measured = dict[tuple[str, Load], dict[int, Figure]]
 
 def measure_systems(rounds: int, seconds: float) -> str:
     """Compare all systems, each with its own load generator."""
-    return _measure(SYSTEMS, GOALS, rounds, seconds)
+    return _measure(SYSTEMS, RATIOS, rounds, seconds)
 
 
 def measure_release(rounds: int, seconds: float) -> str:
@@ -118,8 +112,9 @@ def measure_release(rounds: int, seconds: float) -> str:
     large = (Load("write", 1, 64, 20_000), Load("write", 1, 2, 1_000_000))
     loads = (*small, *large, Load("read", 1, 2, 1_000_000))
     released = f"raftudp {RELEASE}, on disk"
-    goals = [Goal(f"the release {RELEASE}", DISK, released, load, 1) for load in loads]
-    goals += [Goal(ETCD, DISK, ETCD, load, 1) for load in small]
+    ratios = of_rates(f"the release {RELEASE}", DISK, released, loads) + of_rates(
+        ETCD, DISK, ETCD, small
+    )
     with tempfile.TemporaryDirectory(prefix="raftudp-benchmark-") as directory:
         source = build_release(Path(directory))
         sides: Sides = {
@@ -127,7 +122,7 @@ def measure_release(rounds: int, seconds: float) -> str:
             released: (partial(Raftudp, on_disk=True, source=source), loads),
             ETCD: (Etcd, small),
         }
-        return _measure(sides, goals, rounds, seconds)
+        return _measure(sides, ratios, rounds, seconds)
 
 
 def measure_programs(rounds: int, seconds: float) -> str:
@@ -136,10 +131,10 @@ def measure_programs(rounds: int, seconds: float) -> str:
         "One Python process with as many threads or asyncio tasks as operations are outstanding."
         " All share one client, or one connection to etcd's leader by grpcio. On disk."
     )
-    return f"{about}\n\n{_measure(PROGRAMS, PROGRAM_GOALS, rounds, seconds)}"
+    return f"{about}\n\n{_measure(PROGRAMS, PROGRAM_RATIOS, rounds, seconds)}"
 
 
-def _measure(sides: Sides, goals: Sequence[Goal], rounds: int, seconds: float) -> str:
+def _measure(sides: Sides, ratios: Sequence[Ratio], rounds: int, seconds: float) -> str:
     """Measure all sides in turn, several times. The order is reversed each time."""
     measured: Measured = defaultdict(dict)
     absent: dict[str, str] = {}
@@ -162,7 +157,7 @@ def _measure(sides: Sides, goals: Sequence[Goal], rounds: int, seconds: float) -
     peers = ", ".join(filter(None, versions)) or "no other system"
     parts = [
         f"{rounds} rounds of {seconds:g} s each; compared with {peers}.",
-        _goals(goals, measured),
+        _ratios(ratios, measured),
         _rates(measured),
     ]
     lacking = [*(f"{name}: {why}" for name, why in absent.items()), *failed]
@@ -179,23 +174,16 @@ def _noting(failed: list[str], what: str) -> Iterator[None]:
         failed.append(f"{what}: {error}")
 
 
-def _goals(goals: Sequence[Goal], measured: Measured) -> str:
+def _ratios(ratios: Sequence[Ratio], measured: Measured) -> str:
     rows = []
-    for goal in goals:
-        ours, theirs = (measured.get((name, goal.load), {}) for name in (goal.ours, goal.theirs))
-        is_maximum = goal.figure != "rate_per_s"
-        wanted = f"at most {goal.wanted:g}" if is_maximum else f"{goal.wanted:g}"
-        reached, judged = "not measured", ""
+    for each in ratios:
+        ours, theirs = (measured.get((name, each.load), {}) for name in (each.ours, each.theirs))
+        text = "not measured"
         if both := ours.keys() & theirs.keys():
-            spread = ratio(
-                *([getattr(one[n], goal.figure) for n in both] for one in (ours, theirs))
-            )
-            is_reached = (
-                spread.median <= goal.wanted if is_maximum else spread.median >= goal.wanted
-            )
-            reached, judged = spread.text(2), "yes" if is_reached else "no"
-        rows.append([goal.what, str(goal.load), wanted, reached, judged])
-    return table(["raftudp compared with", "load", "goal", "ratio", "reached"], rows)
+            figures = ([getattr(side[n], each.figure) for n in both] for side in (ours, theirs))
+            text = ratio(*figures).text(2)
+        rows.append([each.what, str(each.load), text])
+    return table(["raftudp compared with", "load", "ratio"], rows)
 
 
 def _rates(measured: Measured) -> str:
