@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.client.inspection.data_use import DataUse, data_use
+from raftudp.client.inspection.data_use import data_use
+from raftudp.diagnosis.advice import STORE_FULL
 from raftudp.etcd.etcd_caller import MEMBER_ID, EtcdCaller
 from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.messages import Proto, pb
 from raftudp.gateway.access.rights import Right
-from raftudp.wire.client_messages import StatusAnswer
 
 VERSION: Final = "3.5.16"
 """The tests compare raftudp with this etcd. Clients choose their features by this number."""
@@ -31,12 +31,16 @@ async def status(caller: EtcdCaller, _request: Proto) -> Proto:
     """Maintenance.Status. The figures of the cluster need the right `status`."""
     response = caller.response(pb.StatusResponse, await caller.space.revision(stale=True))
     response.version = VERSION
-    leader, use = await _ask_leader(caller)
-    if leader is None:
+    client = caller.gateway.client
+    answers = {report.server: report.answer for report in await client.status() if report.answer}
+    address = next((each for each, answer in answers.items() if answer.role == "leader"), None)
+    if address is None:
         response.errors.append("etcdserver: no leader")
         return response
     response.leader = MEMBER_ID
     if Right.STATUS in caller.token.rights.others:
+        leader = answers[address]
+        use = data_use((await client.ask_diagnosis([address])).get(address))
         response.raftTerm, response.raftIndex = leader.term, leader.commit_index
         response.raftAppliedIndex = leader.last_applied
         response.dbSize = response.dbSizeInUse = use.data_memory_bytes if use else 0
@@ -49,16 +53,6 @@ async def alarm(caller: EtcdCaller, request: Proto) -> Proto:
         raise EtcdError(Code.UNIMPLEMENTED, "raftudp: alarms begin and end by themselves")
     response = caller.response(pb.AlarmResponse, await caller.space.revision())
     if request.action == pb.AlarmAction.GET:
-        _, use = await _ask_leader(caller)
-        if use and use.data_memory_bytes >= use.data_bytes_maximum:
+        if (await caller.gateway.client.explain()).cause == STORE_FULL.cause:
             response.alarms.add(memberID=MEMBER_ID, alarm=pb.AlarmType.NOSPACE)
     return response
-
-
-async def _ask_leader(caller: EtcdCaller) -> tuple[StatusAnswer | None, DataUse | None]:
-    client = caller.gateway.client
-    for report in await client.status():
-        if report.answer and report.answer.role == "leader":
-            diagnoses = await client.ask_diagnosis([report.server])
-            return report.answer, data_use(diagnoses.get(report.server))
-    return None, None

@@ -14,6 +14,7 @@ from jh2 import events
 from jh2.config import H2Configuration
 from jh2.connection import H2Connection
 from jh2.exceptions import H2Error
+from jh2.hyperframe.frame import GoAwayFrame
 from jh2.settings import SettingCodes, Settings
 
 from raftudp.etcd.failures import TIMED_OUT, Code, EtcdError
@@ -289,9 +290,15 @@ class GrpcConnection:
             self._room.set()
 
     def stop(self) -> None:
-        """Close the connection as soon as no call is running."""
-        self._is_stopping = True
-        if self.is_idle and not self._transport.is_closing():
+        """Send the caller's next calls elsewhere. Close the connection when none is running."""
+        if self._transport.is_closing():
+            return
+        if not self._is_stopping:
+            self._is_stopping = True
+            self.flush()
+            # After `close_connection`, the library would not let the running calls answer.
+            self._transport.write(GoAwayFrame(last_stream_id=2**31 - 1).serialize())
+        if self.is_idle:
             # This frame tells the caller which calls were not started, so it can repeat them.
             self.http2.close_connection()
             self._close()
