@@ -7,6 +7,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import MutableMapping
+from contextlib import suppress
 from typing import Any, Final
 
 from starlette.exceptions import HTTPException
@@ -37,7 +38,7 @@ from raftudp.gateway.routing import WithoutToken, address_of, route
 from raftudp.gateway.shared_state import Gateway
 
 HEALTH_TIMEOUT_S: Final = 2.0
-ENABLE_INTERVAL_S: Final = 1.0
+INTERVAL_S: Final = 1.0
 
 
 class EtcdApi(Application):
@@ -160,9 +161,17 @@ class EtcdApi(Application):
                     message = "The cluster does not serve etcd's API yet."
                     self.gateway.log.warning("etcd_waiting", message=message, error=str(error))
                 told = str(error)
-                await asyncio.sleep(ENABLE_INTERVAL_S)
+                await asyncio.sleep(INTERVAL_S)
             else:
                 return
+
+    async def follow_leader(self) -> None:
+        """Watches get their events sooner from the leader. Only reads and writes search for it."""
+        while True:
+            await asyncio.sleep(INTERVAL_S)
+            if self.gateway.watch_quota.used:
+                with suppress(ClientError):
+                    await self._space.revision()
 
 
 class _JsonEndpoint:

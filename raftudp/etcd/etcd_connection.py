@@ -33,6 +33,7 @@ class EtcdConnections(Connections):
         self.api = EtcdApi(gateway, settings)
         super().__init__(self.api)
         gateway.start_task(self.api.enable())
+        gateway.start_task(self.api.follow_leader())
 
     def new(self) -> Connection:
         """The protocol for a new connection."""

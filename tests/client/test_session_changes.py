@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.client.keyspace.watches import EventProgress
 from raftudp.client.requests import ReadChanges
 from raftudp.client.results import Changes, Listing, Written
 from raftudp.client.watches.watch_progress import WatchProgress
@@ -14,6 +15,7 @@ from raftudp.store.commands import Delete, Put
 from raftudp.wire.client_messages import (
     WAITS_FOR_LOCK,
     Answer,
+    EventsRequest,
     LockTurn,
     RefusalReason,
     Request,
@@ -75,6 +77,25 @@ def test_a_client_that_wants_a_lock_asks_the_leader() -> None:
     asked = world.received(WatchRequest)
     assert asked == [WatchRequest(asked[0].request, b"a", 3, 1_000)]
     assert asked[0].request >= WAITS_FOR_LOCK
+
+
+def test_the_watches_of_etcd_s_api_ask_the_leader() -> None:
+    """Also if another replica has answered before. The leader knows first of a commit."""
+    world = changed()
+    world.session._search.leader, leader = None, world.session._search.leader
+    while world.ask(read()) and world.session._watched.current is leader:
+        world.session._watched.current = None
+    world.session._search.leader = leader
+    request = EventProgress(b"a", b"", 3, with_previous=False).next_request(CLUSTER, 1_000)
+    for replica in world.replicas.values():
+        replica.script = ignores(EventsRequest)
+    world.ask(request, SECOND // 100)
+    asked = {
+        name
+        for name, replica in world.replicas.items()
+        if any(isinstance(each, EventsRequest) for each in replica.received)
+    }
+    assert asked == {"ss-0"}
 
 
 def test_without_a_leader_it_watches_the_key() -> None:

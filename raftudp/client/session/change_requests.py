@@ -5,7 +5,8 @@ clients are spread over all replicas. If a replica is silent, behind or does not
 the next one is asked.
 
 A client that waits for a lock asks the leader, which knows whose turn it is. Without a leader, it
-watches the key of the lock like any other.
+watches the key of the lock like any other. The watches of etcd's API prefer the leader too, because
+a follower learns of a commit up to one heartbeat later.
 """
 
 from __future__ import annotations
@@ -152,12 +153,14 @@ class PendingChanges(PendingRequest):
 
     def _choose(self) -> KnownServer | None:
         """The server that answered last, or a random one that was not asked in this round. For a
-        lock, the leader.
+        lock or for etcd's API, the leader.
         """
         roster, current = self.requests.roster, self._watched.current
-        useless = self.avoided | self.without_changes
+        useless, leader = self.avoided | self.without_changes, self.requests.search.serving
         if self.wanted.is_for_lock:
-            current = self.requests.search.serving or current
+            current = leader or current
+        elif self.wanted.events is not None and leader is not None and not leader.unanswered_count:
+            current = leader
         if current is not None and current.address not in useless:
             return current
         possible = [s for s in roster.servers.values() if s.address not in useless]
