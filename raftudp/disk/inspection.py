@@ -15,8 +15,9 @@ from raftudp.disk.recovery import LogContent, read_covered, read_log, unannounce
 from raftudp.disk.snapshot_file import load_snapshot, read_snapshot, snapshot_index, snapshot_name
 from raftudp.encoding.records import decode_command
 from raftudp.errors import DamageError, DecodeError
+from raftudp.feature_level import MACHINES
 from raftudp.limits import LIST_ITEMS_MAXIMUM
-from raftudp.store.commands import Item
+from raftudp.store.commands import Command, Item, level_of
 from raftudp.store.slices import RecordsSlice, Slice
 from raftudp.store.state_machine import ReplicatedState
 
@@ -125,7 +126,7 @@ def read_items(files: Files, found: Inspection) -> Iterator[Item]:
     """The keys and values, in order, with all entries of the log: it is not known which of the last
     ones were committed. Raises DamageError if the directory can't be read.
     """
-    state_machine = ReplicatedState(decode_command)
+    state_machine = ReplicatedState(_decode_for_keys)
     if found.base_index:
         _, state_machine = load_snapshot(files, found.base_index, lambda: state_machine)
     if found.log is None and found.damage is not None:
@@ -136,6 +137,8 @@ def read_items(files: Files, found: Inspection) -> Iterator[Item]:
             state_machine.apply_command(index, term, data)
         elif kind is EntryKind.COMMAND_PART and isinstance(data, bytes):
             state_machine.apply_part(index, term, data)
+        elif kind is EntryKind.LEVEL and isinstance(data, int):
+            state_machine.apply_level(index, data)
         else:
             state_machine.apply_other(index, term)
     after, has_more = None, True
@@ -143,6 +146,14 @@ def read_items(files: Files, found: Inspection) -> Iterator[Item]:
         items, has_more = state_machine.list(b"", after, LIST_ITEMS_MAXIMUM)
         yield from items
         after = items[-1].key if items else None
+
+
+def _decode_for_keys(data: bytes) -> Command:
+    """Leave out the commands of a user's own state machine, whose class is not loaded here."""
+    command = decode_command(data)
+    if level_of(command.operation) == MACHINES:
+        raise DecodeError("not a command for keys")
+    return command
 
 
 def _inspect_segments(files: Files, numbers: list[int]) -> list[SegmentFacts]:

@@ -201,7 +201,7 @@ class ClientService:
                 is_served = cluster is not None and cluster == served
                 if is_served and type(request) is Write:
                     self.writes.receive(origin, request, now_us)
-                elif is_served and type(request) is Read:
+                elif is_served and (type(request) is Read or type(request) is wire.RangeRequest):
                     self.reads.receive(origin, request, False, now_us)
                 elif request is not None:
                     inputs += self._dispatch(origin, request, cluster, now_us)
@@ -425,6 +425,8 @@ class ClientService:
         if isinstance(answer, ReadAnswer):
             value = answer.results[0].value
             return value is not None and len(value) > self._body_bytes // 2
+        if isinstance(answer, wire.RangeAnswer) and len(answer.page.keys) <= 1:
+            return sum(map(len, answer.page.keys + answer.page.records)) > self._body_bytes // 2
         return isinstance(answer, LARGE)
 
 

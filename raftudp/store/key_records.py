@@ -20,8 +20,8 @@ LONG_FLAG: Final = 0x40
 """In the first byte. The history of changes uses the bit above it."""
 _LONG_HEAD: Final = struct.Struct(">QQQQq")
 LONG_HEAD_BYTES: Final = _LONG_HEAD.size
-_FLAG_SHIFT: Final = 8 * (REVISION_BYTES - 1)
-_INDEX_MASK: Final = (LONG_FLAG << _FLAG_SHIFT) - 1
+_LONG_BIT: Final = LONG_FLAG << 8 * (REVISION_BYTES - 1)
+_INDEX_MASK: Final = _LONG_BIT - 1
 
 
 class KeyValue(NamedTuple):
@@ -43,8 +43,20 @@ def record_of(index: int, item: KeyValue) -> bytes:
     _, value, create_revision, mod_revision, version, lease = item
     if index == create_revision == mod_revision and version == 1 and not lease:
         return index.to_bytes(REVISION_BYTES) + value
-    flagged = index | LONG_FLAG << _FLAG_SHIFT
-    return _LONG_HEAD.pack(flagged, mod_revision, create_revision, version, lease) + value
+    return _LONG_HEAD.pack(index | _LONG_BIT, mod_revision, create_revision, version, lease) + value
+
+
+def next_record(previous: bytes | None, value: bytes, index: int, offset: int, lease: int) -> bytes:
+    """The record of a key after a write. `offset` makes a log index into a revision."""
+    if previous is None:
+        if not offset and not lease:
+            return index.to_bytes(REVISION_BYTES) + value
+        created, version = index + offset, 0
+    elif previous[0] & LONG_FLAG:
+        _, _, created, version, _ = _LONG_HEAD.unpack_from(previous)
+    else:
+        created, version = int.from_bytes(previous[:REVISION_BYTES]), 1
+    return _LONG_HEAD.pack(index | _LONG_BIT, index + offset, created, version + 1, lease) + value
 
 
 def key_value_of(key: bytes, record: bytes) -> KeyValue:

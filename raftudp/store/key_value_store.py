@@ -17,11 +17,12 @@ from raftudp.store.deleted_ranges import DeletedRange, Leftovers
 from raftudp.store.frozen_keys import FrozenKeys
 from raftudp.store.key_records import (
     LONG_FLAG,
+    LONG_HEAD_BYTES,
     KeyValue,
     head_bytes,
     index_of,
-    key_value_of,
     lease_of,
+    next_record,
     record_of,
 )
 from raftudp.store.leases import Leases
@@ -93,38 +94,38 @@ class KeyValueStore:
 
     def put(self, key: bytes, value: bytes, index: int, lease: int = 0) -> None:
         """Set the value of `key`. `index` is the log index of the change."""
-        if not self.counts_versions:
-            self._replace(key, index.to_bytes(REVISION_BYTES) + value, index)
-            return
-        revision = created = index + self.revisions.offset
-        version = 0
-        if record := self.records.get(key):
-            _, _, created, _, version, _ = key_value_of(key, record)
-        self.write(new_tuple(KeyValue, (key, value, created, revision, version + 1, lease)), index)
+        if self.counts_versions:
+            record = next_record(self.records.get(key), value, index, self.revisions.offset, lease)
+            self._replace(key, record, index, lease)
+        else:
+            self._replace(key, index.to_bytes(REVISION_BYTES) + value, index, 0)
 
     def write(self, item: KeyValue, index: int) -> None:
         """Set the value of a key and all its numbers."""
-        record = record_of(index, item)
-        self._replace(item.key, record, index)
-        self._count(item.key, record)
+        self._replace(item.key, record_of(index, item), index, item.lease)
 
-    def _replace(self, key: bytes, record: bytes, index: int) -> None:
+    def _replace(self, key: bytes, record: bytes, index: int, lease: int) -> None:
         if self._frozen is not None:
             self._frozen.save_before_change(key)
         previous = self.records.put(key, record) or b""
         self.history.add(key, record, previous)
-        self.leases.end(key)
+        if self.leases.records.size_bytes:  # saves two calls in most stores
+            self.leases.end(key)
         self.changed_at = index
         if previous and previous[0] & LONG_FLAG:
             self._uncount(key, previous)
+        if record[0] & LONG_FLAG:
+            self._count(key, lease)
 
-    def _count(self, key: bytes, record: bytes) -> None:
-        self.long_heads_bytes += head_bytes(record) - REVISION_BYTES
-        if lease := lease_of(record):
+    def _count(self, key: bytes, lease: int) -> None:
+        """The key has got a long record."""
+        self.long_heads_bytes += LONG_HEAD_BYTES - REVISION_BYTES
+        if lease:
             self.shared_leases.attach(lease, key)
 
     def _uncount(self, key: bytes, record: bytes) -> None:
-        self.long_heads_bytes -= head_bytes(record) - REVISION_BYTES
+        """The key has lost this long record."""
+        self.long_heads_bytes -= LONG_HEAD_BYTES - REVISION_BYTES
         if lease := lease_of(record):
             self.shared_leases.detach(lease, key)
 
@@ -141,7 +142,8 @@ class KeyValueStore:
         self.history.add_deletion(key, index, previous)
         self.leases.end(key)
         self.changed_at = index
-        self._uncount(key, previous)
+        if previous[0] & LONG_FLAG:
+            self._uncount(key, previous)
         return True
 
     def delete_interval(self, start: bytes, end: bytes, index: int) -> int:
@@ -247,7 +249,7 @@ class KeyValueStore:
         self.records.append(loaded.keys, loaded.records)
         for key, record in zip(loaded.keys, loaded.records, strict=True):
             if record[0] & LONG_FLAG:
-                self._count(key, record)
+                self._count(key, lease_of(record))
 
     def finish_loading(self, revision: int) -> None:
         """All keys are loaded, as they were at `revision`. Earlier changes are not known."""

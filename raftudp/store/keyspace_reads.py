@@ -10,7 +10,7 @@ from heapq import merge
 from itertools import filterfalse, islice
 from typing import Final
 
-from raftudp.limits import LIST_ITEMS_MAXIMUM
+from raftudp.limits import LIST_ITEMS_MAXIMUM, RESERVED_PREFIX
 from raftudp.store.change_history import ChangesMissing, Place, is_deletion
 from raftudp.store.key_intervals import visible_intervals
 from raftudp.store.key_records import head_bytes, index_of
@@ -27,6 +27,13 @@ def read_page(store: KeyValueStore, fetch: Fetch, place: Place, bytes_maximum: i
     The page has no keys if the first one is larger than `bytes_maximum`.
     """
     limit = LIST_ITEMS_MAXIMUM if fetch.limit is None else min(fetch.limit, LIST_ITEMS_MAXIMUM)
+    if not fetch.end and place.after >= store.changed_at:  # the most frequent read
+        found = None if fetch.key.startswith(RESERVED_PREFIX) else store.records.get(fetch.key)
+        if found is None:
+            return Page(0, (), ())
+        size_bytes = len(fetch.key) + len(found) + ITEM_OVERHEAD_BYTES
+        if limit and not fetch.keys_only and size_bytes <= bytes_maximum:
+            return Page(1, (fetch.key,), (found,))
     total = 0
     keys: list[bytes] = []
     records: list[bytes] = []

@@ -492,12 +492,11 @@ class ReplicatedState:
 
     def _execute(self, operation: Operation, index: int) -> Outcome:
         store = self._store
-        if is_keyspace_operation(operation):
-            self.keyspace.execute(operation, index)
-            return Outcome.DONE  # the receipt says more
         match operation:
             case Put():
                 store.put(operation.key, operation.value, index)
+            case _ if is_keyspace_operation(operation):
+                self.keyspace.execute(operation, index)  # the receipt has its outcome
             case Delete():
                 if not store.delete(operation.key, index):
                     return Outcome.ABSENT

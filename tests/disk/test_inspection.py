@@ -10,9 +10,12 @@ from click.testing import Result
 
 from raftudp.cli.inspect import inspect_command
 from raftudp.consensus.outputs import Outputs
+from raftudp.consensus.vocabulary import Entry, EntryKind
 from raftudp.disk.files import RealFiles
 from raftudp.encoding.records import encode_command
-from raftudp.store.commands import Command, OpenSession, Put
+from raftudp.feature_level import KEYSPACE
+from raftudp.store.commands import Command, OpenSession, Put, Transaction, UseMachine
+from raftudp.store.keyspace_commands import DeletePrefix
 from tests.administration.test_backup import Source, backed_up
 from tests.command_runner import CommandRunner
 from tests.disk.written_instance import ME, adopt, command, created, creation, started, write
@@ -202,3 +205,20 @@ def test_keys_of_a_damaged_directory(directory: Path) -> None:
     done = inspect(directory, "--keys")
     assert done.exit_code == 1
     assert "the keys can't be read: the manifest is missing" in done.stderr
+
+
+def test_the_keys_include_commands_behind_a_feature_level(tmp_path: Path) -> None:
+    """The level is in the log, and in no snapshot. The class of a state machine is not needed."""
+    client = bytes(16)
+    commands = [
+        Command(client, 0, 0, 0, OpenSession()),
+        Command(client, 0, 0, 0, UseMachine("Bank", 1)),
+        Command(client, 3, 1, 1, Transaction((), ((b"kept", b""), (b"gone", b"")), ())),
+        Command(client, 3, 2, 2, DeletePrefix(b"g")),
+    ]
+    entries = [Entry(1, EntryKind.LEVEL, KEYSPACE)]
+    entries += [Entry(1, EntryKind.COMMAND, encode_command(each)) for each in commands]
+    with created(tmp_path) as log:
+        write(log, Outputs(first_index=2, entries=entries))
+    output = inspect(tmp_path, "--keys").output
+    assert "kept" in output and "gone" not in output
