@@ -46,6 +46,10 @@ FIRST_TIMEOUT_US: Final = 400_000
 """The timeout while no round trip was measured."""
 TIMEOUT_US_MINIMUM: Final = 10_000
 BACKOFF_US_MAXIMUM: Final = 1_000_000
+RTT_US_MAXIMUM: Final = 3_000_000
+"""Also the limit of a timeout. After lost acknowledgements a round trip seems as long as the
+timeouts were, and both would grow without end.
+"""
 
 Sent: TypeAlias = tuple[int, int, int, int, bool]
 """A datagram in flight: its size, the time when it was sent, `delivered_bytes` and
@@ -150,7 +154,7 @@ class Path:
         timeout_us = FIRST_TIMEOUT_US
         if self.rtt_us:
             margin_us = max(4 * self._variation_us, self.rtt_us // 4)
-            timeout_us = max(self.rtt_us + margin_us, TIMEOUT_US_MINIMUM)
+            timeout_us = min(max(self.rtt_us + margin_us, TIMEOUT_US_MINIMUM), RTT_US_MAXIMUM)
         return max(timeout_us, min(timeout_us << min(self._timeouts, 8), BACKOFF_US_MAXIMUM))
 
     @property
@@ -174,7 +178,7 @@ class Path:
 
     def note_round_trip(self, rtt_us: int) -> None:
         """Record a round trip. Also for small messages that are in no `Flight`."""
-        rtt_us = rtt_us or 1
+        rtt_us = min(rtt_us, RTT_US_MAXIMUM) or 1
         smoothed_us = self.rtt_us
         if not smoothed_us:
             self.rtt_us, self._variation_us = rtt_us, rtt_us // 2
@@ -263,7 +267,7 @@ class Path:
 
     def _measure(self, timed: Sent, now_us: int) -> None:
         _, sent_us, delivered_before_bytes, in_flight_bytes, measures_base = timed
-        rtt_us = now_us - sent_us or 1
+        rtt_us = min(now_us - sent_us, RTT_US_MAXIMUM) or 1
         self.note_round_trip(rtt_us)
         # The base also rises: after a change of the route, or beside a stream that keeps a queue.
         if measures_base or rtt_us < self._base_rtt_us or not self._base_rtt_us:

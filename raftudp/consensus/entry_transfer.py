@@ -16,7 +16,7 @@ from typing import Final
 from raftudp.congestion.flight import Flight
 from raftudp.congestion.path import Path
 from raftudp.consensus.vocabulary import Index
-from raftudp.limits import ENVELOPE_BYTES_MAXIMUM
+from raftudp.limits import DATAGRAM_BYTES_MINIMUM, ENVELOPE_BYTES_MAXIMUM
 
 WATCHED_ROUNDS_MAXIMUM: Final = 64
 
@@ -26,7 +26,7 @@ class EntryTransfer:
     buffered by the follower, until it is acknowledged.
     """
 
-    __slots__ = ("_messages", "_watched", "flight", "lost", "unacknowledged_bytes")
+    __slots__ = ("_lone", "_messages", "_watched", "flight", "lost", "unacknowledged_bytes")
 
     def __init__(self, path: Path) -> None:
         self.flight = Flight(path)
@@ -42,11 +42,27 @@ class EntryTransfer:
         """Rounds with a heartbeat or a copy, and how many answers each still needs. They measure
         the path. A heartbeat also shows that the messages before it were lost.
         """
+        self._lone: tuple[Index, Index, int, int, int] | None = None
+        """The arguments of `sent` for a small message that is the only one under way. It is
+        recorded only if another one follows before its answer. That saves much of the leader's
+        time for a client that writes one key after the other.
+        """
 
     # ---- sending
 
     def sent(self, previous: Index, last: Index, size_bytes: int, round_: int, now_us: int) -> None:
         """Record a message with the entries after `previous` up to `last`, new or lost."""
+        if self._lone is not None:
+            self._record(*self._lone)
+        elif not self._messages and size_bytes <= DATAGRAM_BYTES_MINIMUM:
+            self._lone = (previous, last, size_bytes, round_, now_us)
+            return
+        self._record(previous, last, size_bytes, round_, now_us)
+
+    def _record(
+        self, previous: Index, last: Index, size_bytes: int, round_: int, now_us: int
+    ) -> None:
+        self._lone = None
         is_repeated = previous in self._messages
         if is_repeated:
             self.lost.remove(previous)
@@ -63,6 +79,8 @@ class EntryTransfer:
 
     def watch(self, round_: int, answers: int, now_us: int) -> None:
         """Expect so many answers to this round. If one is missing, a datagram was lost."""
+        if self._lone is not None:
+            self._record(*self._lone)
         if len(self._watched) == WATCHED_ROUNDS_MAXIMUM:
             oldest = next(iter(self._watched))
             del self._watched[oldest]
@@ -84,6 +102,11 @@ class EntryTransfer:
 
     def accepted(self, index: Index, now_us: int) -> None:
         """Record that the follower has all entries up to `index`."""
+        if self._lone is not None:
+            if self._lone[1] <= index:
+                self._lone = None
+                self.flight.path.note_outcome(1, 0)
+            return
         messages, arrived = self._messages, []
         for previous, (last, size_bytes, _) in messages.items():
             if last > index:
@@ -94,7 +117,8 @@ class EntryTransfer:
             del messages[previous]
         if self.lost:
             self.lost.difference_update(arrived)
-        self.flight.arrived(arrived, now_us)
+        if arrived:
+            self.flight.arrived(arrived, now_us)
 
     def will_continue_after(self, index: Index) -> bool:
         """Whether the entry after `index` is in a message that is in flight or will be sent again.
@@ -130,4 +154,5 @@ class EntryTransfer:
             self.flight.forget(previous)
         self._messages.clear()
         self.lost.clear()
+        self._lone = None
         self.unacknowledged_bytes = 0

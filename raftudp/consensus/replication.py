@@ -250,7 +250,7 @@ def flush(
     entries.
     """
     round_ = state.round + 1
-    level = state.log.level
+    level, last_index = state.log.level, state.log.last_index
     built: _Built = {}
     sent: list[tuple[ServerId, AppendEntries]] = []
     state.send_deadline_us = NEVER
@@ -266,7 +266,7 @@ def flush(
         if needed_index <= state.log.base.index:
             progress.compacted(state.log.base.index)
         messages: list[AppendEntries] = []
-        if not level or progress.can_read(level):
+        if needed_index <= last_index and (not level or progress.can_read(level)):
             messages = _entries_for(state, progress, built, now_us)
         if not messages and (
             heartbeat or (asked and follower in asked) or _is_notice_due(state, progress, now_us)
@@ -279,7 +279,7 @@ def flush(
             messages *= 2
             transfer.watch(round_, 2, now_us)
         for message in messages:
-            sent.append((follower, message))  # faster for one message
+            sent.append((follower, message))
             progress.sent_commit_index, progress.notice_us = message.leader_commit, None
     if sent or asked is not None:
         state.round = round_

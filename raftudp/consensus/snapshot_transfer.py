@@ -107,6 +107,10 @@ class SnapshotTransfer:
         for number in self.flight.take_lost(now_us):
             self._lost.add(number)
             heappush(self._lost_in_order, number)
+            if self.flight.path.may_probe:
+                # Read the next report in full. A late report from before the follower dropped its
+                # pieces may have had the same runs, and the probe would never count as arrived.
+                self._reported.clear()
 
     def acknowledged(self, message: PiecesReceived, now_us: int) -> None:
         """Process a follower's report of its pieces."""

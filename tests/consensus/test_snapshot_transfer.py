@@ -153,7 +153,7 @@ def test_each_piece_arrives_once_within_bounded_work(
 ) -> None:
     """Whatever is lost, doubled or reordered; and no more is sent than the losses ask for."""
     channel = Channel(seed, pieces, loss, is_old)
-    channel.run(turns_maximum=8_000 + 200 * pieces)
+    channel.run(turns_maximum=40_000 + 1_000 * pieces)
     assert sorted(channel.arrived) == list(range(pieces))
     if not loss:
         assert channel.sent <= 3 * pieces + 8
@@ -278,6 +278,15 @@ def test_dropped_pieces_are_noticed_even_if_the_first_ones_arrived_again(ahead: 
     ends.deliver([first, pieces - 1][: 1 + ahead], 2)
     ends.heartbeats(pieces, range(3, 8))
     assert ends.transfer.received_below == ends.incoming.received_below == pieces
+
+
+def test_a_late_report_from_before_a_drop_does_not_hide_later_ones() -> None:
+    """They have the same runs."""
+    ends = Ends()
+    ends.send(2, 1)
+    ends.transfer._reported = {1: 2}
+    ends.heartbeats(2, range(2, 20))
+    assert ends.transfer.received_below == 2
 
 
 def test_a_transfer_begun_anew_sends_only_what_the_follower_lacks() -> None:

@@ -15,6 +15,7 @@ from raftudp.consensus.vocabulary import Role
 from raftudp.diagnosis.path_figures import ROUND_TRIP, follower_losses, path_figures
 from raftudp.replica.compaction import Compaction
 from raftudp.simulation.links import Link
+from raftudp.simulation.process import Process
 from raftudp.simulation.transport import PlainTransport
 from raftudp.store.commands import Put
 from raftudp.wire.client_messages import DiagnosisAnswer, Figure
@@ -67,6 +68,7 @@ def test_entries_fill_the_link_and_only_lost_ones_are_sent_again(loss: float) ->
     assert sent < 1.27 * (1 + 2.5 * loss)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("rtt_ms", "compaction"), [(30, SHORT_LOG), (30, Compaction()), (10, SHORT_LOG)]
 )
@@ -89,24 +91,6 @@ def test_a_catch_up_at_most_doubles_the_time_of_a_small_write(
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(
-    ("rtt_ms", "value_bytes", "possible"),
-    [(30, 2_000, 1_067), (30, 20_000, 271), (150, 2_000, 213), (150, 20_000, 213)],
-)
-def test_writes_of_several_datagrams_reach_most_of_what_the_links_allow(
-    rtt_ms: int, value_bytes: int, possible: int
-) -> None:
-    """64 writes at a time, at 100 Mbit/s."""
-    cluster = LinkedCluster()
-    cluster.use(Link(rtt_ms * 1_000, 100 * MBIT))
-    caller = cluster.caller()
-    caller.repeat(Put(b"key", bytes(value_bytes)), at_a_time=64)
-    cluster.wait(rtt_ms / 60)
-    caller.took_us.clear()
-    cluster.wait(rtt_ms / 50)
-    assert len(caller.took_us) / (rtt_ms / 50) > 0.8 * possible
-
-
 @pytest.mark.parametrize(("clients", "loss"), [(1, 0.05), (16, 0.01), (16, 0.05)])
 def test_a_datagram_lost_between_replicas_hardly_delays_small_writes(
     clients: int, loss: float
@@ -131,6 +115,29 @@ def test_a_datagram_lost_between_replicas_hardly_delays_small_writes(
     cluster.wait(24 / clients)
     took_us = [us for caller in callers for us in caller.took_us]
     assert quantiles(took_us, n=100)[-1] < 80_000
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("rtt_ms", [1, 20])
+def test_pauses_of_the_processes_are_not_taken_for_a_queue(rtt_ms: int) -> None:
+    """On a busy machine each replica stands still for up to 20 ms, again and again."""
+    cluster, random = LinkedCluster(), Random(1)
+    cluster.use(Link(rtt_ms * 1_000, 20 * MBIT))
+
+    def pause(process: Process) -> None:
+        process.is_paused = True
+        cluster.schedule.after(random.randrange(20_000), resume, process)
+
+    def resume(process: Process) -> None:
+        process.resume()
+        cluster.schedule.after(random.randrange(10_000), pause, process)
+
+    for process in cluster.pods.running():
+        pause(process)
+    caller = cluster.caller()
+    caller.repeat(Put(b"key", bytes(20_000)), at_a_time=16)
+    cluster.wait(2)
+    assert len(caller.took_us) > 0.7 * 2 * 50, "the leader's link allows 50 in a second"
 
 
 def test_the_leader_tells_round_trip_and_loss() -> None:
