@@ -26,9 +26,9 @@ SHORT_BYTES: Final = 64 * KIB
 """Messages up to this size take turns with longer ones, so that they don't wait for a backup."""
 LOOPBACK_PART_BYTES: Final = 16 * KIB
 """No network carries larger parts."""
-LOOPBACK_IN_FLIGHT_BYTES: Final = 160 * KIB
+LOOPBACK_IN_FLIGHT_BYTES: Final = 120 * KIB
 """On loopback the only queue is the receiver's socket buffer, usually of 212,992 bytes. It
-overflows before it causes a delay that the path could measure.
+overflows before it causes a delay that the path could measure. One more part may leave below this.
 """
 _NUMBER_BITS: Final = PARTS_MAXIMUM.bit_length()
 """The key of a part in the `Flight` is its transfer, followed by its number in so many bits."""
