@@ -275,6 +275,14 @@ which takes about 15 ms.
 """
 TRANSACTION_DEPTH_MAXIMUM = 32
 """etcd's transactions can be nested."""
+COMPARED_KEYS_MAXIMUM = 65_536
+"""All comparisons of one of etcd's transactions together may look at so many keys. Each replica
+does that in one event-loop iteration.
+"""
+COMPARED_KEY_BYTES = 16 * KIB
+"""A large value counts as one more key for each of these."""
+KEPT_VALUES_BYTES_MAXIMUM = 16 * MIB
+"""The values that the writes of such a transaction may keep (`ignore_value`). Each is copied."""
 SINGLY_DELETED_KEYS_MAXIMUM = 1_024
 """A range with more keys is deleted by whole blocks."""
 RECEIPT_NUMBERS_KEPT = 65_536

@@ -102,7 +102,7 @@ _FIELDS: Final[dict[type[Any], _Checks]] = {
     commands.KeepLease: (signed,),
     commands.RevokeLease: (signed,),
     commands.ExpireSharedLease: (_lease, integer),
-    commands.Compact: (signed,),
+    commands.Compact: (integer,),
     commands.AdvanceRevision: (_revision,),
     commands.AdvanceEpoch: (_revision, integer),
     commands.RestoreKey: (

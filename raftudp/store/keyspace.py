@@ -10,7 +10,14 @@ import operator
 from collections.abc import Iterator
 from typing import Any, Final, assert_never
 
-from raftudp.limits import KEY_MEMORY_BYTES, RECEIPT_NUMBERS_KEPT, RESERVED_PREFIX
+from raftudp.limits import (
+    COMPARED_KEY_BYTES,
+    COMPARED_KEYS_MAXIMUM,
+    KEPT_VALUES_BYTES_MAXIMUM,
+    KEY_MEMORY_BYTES,
+    RECEIPT_NUMBERS_KEPT,
+    RESERVED_PREFIX,
+)
 from raftudp.store.key_intervals import Interval, deletable_intervals, visible_intervals
 from raftudp.store.key_records import KeyValue, key_value_of
 from raftudp.store.key_value_store import KeyValueStore
@@ -111,23 +118,30 @@ class KeyspaceExecutor:
         return Receipt(failure, before, store.revision, succeeded, tuple(changes), tuple(numbers))
 
     def _choose_steps(self, branches: Branches) -> tuple[list[Step], tuple[bool, ...]]:
+        """The only step is a refusal if the comparisons must look at too many keys."""
         succeeded: list[bool] = []
+        compared = 0
+
+        def holds(compare: Compare) -> bool:
+            nonlocal compared
+            key, end, target, relation, operand = compare
+            relates, field = _RELATIONS[relation], FIELDS[target]
+            is_empty = True
+            for item in self._items(key, end):
+                compared += 1 + len(item.value) // COMPARED_KEY_BYTES
+                if compared > COMPARED_KEYS_MAXIMUM or not relates(item[field], operand):
+                    return False
+                is_empty = False
+            return not is_empty or (target is not Target.VALUE and relates(0, operand))
 
         def succeeds(nested: Branches) -> bool:
-            succeeded.append(all(map(self._holds, nested.compares)))
+            succeeded.append(all(map(holds, nested.compares)))
             return succeeded[-1]
 
-        return list(branches.steps(succeeds)), tuple(succeeded)
-
-    def _holds(self, compare: Compare) -> bool:
-        key, end, target, relation, operand = compare
-        relates, field = _RELATIONS[relation], FIELDS[target]
-        is_empty = True
-        for item in self._items(key, end):
-            if not relates(item[field], operand):
-                return False
-            is_empty = False
-        return not is_empty or (target is not Target.VALUE and relates(0, operand))
+        steps = list(branches.steps(succeeds))
+        if compared > COMPARED_KEYS_MAXIMUM:
+            return [Refuse(Failure.TOO_LARGE)], ()
+        return steps, tuple(succeeded)
 
     def _items(self, key: bytes, end: bytes) -> Iterator[KeyValue]:
         records = self.store.records
@@ -146,6 +160,19 @@ class KeyspaceExecutor:
                 if step.lease and self.store.shared_leases.get(step.lease) is None:
                     yield Failure.LEASE_NOT_FOUND
         yield from (step.failure for step in steps if isinstance(step, Refuse))
+        if self._kept_bytes(steps) > KEPT_VALUES_BYTES_MAXIMUM:
+            yield Failure.TOO_LARGE
+
+    def _kept_bytes(self, steps: list[Step]) -> int:
+        """The size of the values that the writes keep, or of their records."""
+        written: dict[bytes, bytes] = {}
+        size_bytes = 0
+        for step in steps:
+            if isinstance(step, Assign) and step.keeps_value:
+                size_bytes += len(written.get(step.key, self.store.records.get(step.key) or b""))
+            elif isinstance(step, Assign):
+                written[step.key] = step.value
+        return size_bytes
 
     def _assign(self, step: Assign, index: int) -> None:
         store = self.store

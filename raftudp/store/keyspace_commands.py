@@ -29,6 +29,8 @@ class Failure(IntEnum):
     """Only for reads: the log does not have the feature level yet."""
     FORGOTTEN = 9
     """The command was executed, but this replica has only a snapshot from after it."""
+    TOO_LARGE = 10
+    """A transaction would stop the replicas for too long."""
 
 
 class Target(IntEnum):

@@ -14,7 +14,13 @@ from raftudp.encoding.records import decode_command, encode_command
 from raftudp.encoding.snapshots import SnapshotDecoder
 from raftudp.errors import DecodeError
 from raftudp.feature_level import KEYSPACE, SKIPS
-from raftudp.limits import LOCK_PREFIX, SYSTEM_PREFIX, TRANSACTION_DEPTH_MAXIMUM
+from raftudp.limits import (
+    COMPARED_KEY_BYTES,
+    LOCK_PREFIX,
+    SYSTEM_PREFIX,
+    TRANSACTION_DEPTH_MAXIMUM,
+    VALUE_BYTES_MAXIMUM,
+)
 from raftudp.simulation.keyspace_model import select
 from raftudp.simulation.witness import Model
 from raftudp.store import keyspace_commands as k
@@ -242,3 +248,43 @@ def test_revisions_advance_whatever_the_clock_says() -> None:
     third = Revisions().advanced(10, revision_at(0), 3)
     assert 500 + STEP == second.compacted < third.compacted
     assert third.advanced(11, revision_at(2**62), 3).compacted == 2**52
+
+
+def test_no_command_compacts_a_negative_revision() -> None:
+    """A snapshot with such a number could not be loaded."""
+    machine = enabled()
+    data = encode_command(write(1, k.Compact(-1)))
+    assert machine.apply_command(machine.last_applied + 1, 1, data)[1].outcome is Outcome.INVALID
+    copy = through_stream(read_all(machine.freeze()), machine.last_applied, KEYSPACE)
+    assert copy.digest() == machine.digest()
+
+
+def receipt_of(before: list[Operation], transaction: k.Branches) -> k.Receipt:
+    machine, log = ReplicatedState(decode_command), log_of([], [*before, transaction])
+    apply_up_to(machine, log, len(log))
+    return machine.keyspace.receipt_at(len(log))
+
+
+@pytest.mark.parametrize(("count", "failure"), [(64, k.Failure.NONE), (65, k.Failure.TOO_LARGE)])
+@pytest.mark.parametrize(("keys_count", "size"), [(1_024, 0), (16, 63 * COMPARED_KEY_BYTES)])
+def test_comparisons_look_at_a_limited_number_of_keys(
+    keys_count: int, size: int, count: int, failure: k.Failure
+) -> None:
+    """Otherwise one small command could stop all replicas for minutes. No branch runs then."""
+    puts: list[Operation] = [Put(b"%d" % number, bytes(size)) for number in range(keys_count)]
+    exists = k.Compare(*ALL, k.Target.VERSION, k.Relation.GREATER, 0)
+    erase = (k.Erase(*ALL),)
+    receipt = receipt_of(puts, k.Branches((exists,) * count, erase, erase))
+    assert (receipt.failure, receipt.revision == receipt.before) == (failure, bool(failure))
+
+
+@pytest.mark.parametrize(("count", "failure"), [(15, k.Failure.NONE), (17, k.Failure.TOO_LARGE)])
+@pytest.mark.parametrize("is_new_value", [False, True])
+def test_writes_keep_a_limited_size_of_values(
+    is_new_value: bool, count: int, failure: k.Failure
+) -> None:
+    """Each kept value is copied into the history, so a small command could fill the memory."""
+    large = bytes(VALUE_BYTES_MAXIMUM)
+    first = (k.Assign(b"a", large, 0, False, False),) * is_new_value
+    transaction = k.Branches((), (*first, *[k.Assign(b"a", b"", 0, True, False)] * count), ())
+    assert receipt_of([Put(b"a", b"" if is_new_value else large)], transaction).failure is failure

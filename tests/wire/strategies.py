@@ -217,7 +217,7 @@ keyspace_writes = st.one_of(
     st.builds(k.GrantLease, leases, times_to_live),
     st.builds(k.KeepLease, signed),
     st.builds(k.RevokeLease, signed),
-    st.builds(k.Compact, signed),
+    st.builds(k.Compact, st.integers(0, 2**63 - 1)),
     st.builds(k.AdvanceRevision, revisions),
     st.builds(k.RestoreKey, keys, st.none() | values, values, revisions, revisions, signed),
 )

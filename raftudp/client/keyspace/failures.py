@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
+from raftudp.errors import ClientError, InvalidRequest, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.limits import RESERVED_PREFIX
 from raftudp.store.keyspace_commands import Failure
 
@@ -54,6 +54,9 @@ def error_of(failure: Failure, revision: int = 0) -> ClientError:
         return OutcomeUnknown(f"result unknown: {text}. Read the keys to check", "")
     if failure is Failure.NOT_ENABLED:
         return NoAnswer("no answer: the replica is behind the others. Try again", "slow")
+    if failure is Failure.TOO_LARGE:
+        text = "the transaction compares too many keys, or keeps too many large values"
+        return InvalidRequest(f"{text}. Nothing was changed. Divide it")
     kind, text = _ERRORS[failure]
     error = kind(f"not done: {text}")
     if isinstance(error, Compacted):
