@@ -11,7 +11,6 @@ import click
 
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.cluster_creation import create_cluster, replace_lost_cluster
-from raftudp.administration.stuck_pods import replace_stuck_pods
 from raftudp.cli.administration import (
     client_of,
     confirming,
@@ -22,6 +21,7 @@ from raftudp.cli.administration import (
     tell,
 )
 from raftudp.common.program import examples
+from raftudp.kubernetes.stuck_pods import replace_stuck_pods
 from raftudp.marker.config_map_marker import ConfigMapMarker
 from raftudp.marker.locations import marker_at
 from raftudp.network.addresses import parse_named_servers

@@ -11,7 +11,7 @@ from raftudp.common.program import examples
 from raftudp.errors import ConfigurationError
 from raftudp.kubernetes.api import KubernetesApi
 from raftudp.kubernetes.secret_fields import SecretName
-from raftudp.runtime.secret_sync import SecretSync
+from raftudp.kubernetes.secret_sync import SecretSync
 from raftudp.runtime.telemetry import configure_logging
 
 INTERVAL_S: Final = 5.0
@@ -44,7 +44,7 @@ def _secret(text: str) -> SecretName:
 def sync_secrets(cluster_key: str, application_key: tuple[str, ...], token: str | None) -> None:
     """Write the application key to Secrets, and again whenever the cluster key changes.
 
-    A Deployment of the manifests runs this in a pod. It continues until it is stopped.
+    The chart and the manifests run this in a pod. It continues until it is stopped.
     """
     source, targets = _secret(cluster_key), [_secret(each) for each in application_key]
     token_secret = None if token is None else _secret(token)

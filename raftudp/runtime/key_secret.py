@@ -14,12 +14,10 @@ from raftudp.diagnosis.commands import kubectl_command
 from raftudp.errors import ConfigurationError, KubernetesError
 from raftudp.kubernetes.api import KubernetesApi
 from raftudp.kubernetes.replica_pods import pods_with_key
-from raftudp.kubernetes.secret_fields import Secret, SecretName
+from raftudp.kubernetes.secret_fields import DATA_KEY, Secret, SecretName
 from raftudp.runtime.key_creation import new_key_text
 
 SECRET: Final = "secret:"  # noqa: S105  # a prefix, not a password
-DATA_KEY: Final = "key"
-"""The name of the key in the Secret, and of the file where the Secret is mounted."""
 
 
 def fill_secret(place: str, api: KubernetesApi | None = None, replicas: Iterable[str] = ()) -> bool:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 
-from raftudp.administration.administrative_command import replace_nothing
 from raftudp.errors import KubernetesError
 from raftudp.kubernetes.api import KubernetesApi
 from raftudp.kubernetes.config_map_names import namespace_of
@@ -16,10 +15,10 @@ def replace_stuck_pods(place: str | None) -> Callable[[Collection[str]], Sequenc
     is a ConfigMap. It is only a help: an error of the API server is ignored.
     """
     namespace, api = namespace_of(place), KubernetesApi.of_this_pod()
-    if namespace is None or api is None:
-        return replace_nothing
 
     def replace(names: Collection[str]) -> Sequence[str]:
+        if namespace is None or api is None:
+            return ()
         try:
             return remove_stuck(api, namespace, names)
         except KubernetesError:

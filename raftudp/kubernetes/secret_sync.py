@@ -14,8 +14,7 @@ import structlog
 from raftudp.common.user_text import decode
 from raftudp.errors import ConfigurationError, KubernetesError, TextError
 from raftudp.kubernetes.api import KubernetesApi
-from raftudp.kubernetes.secret_fields import Secret, SecretName
-from raftudp.runtime.key_secret import DATA_KEY
+from raftudp.kubernetes.secret_fields import DATA_KEY, Secret, SecretName
 from raftudp.wire.keys import application_key_text
 
 TOKEN_FIELD: Final = "token"  # noqa: S105  # a name, not a password
