@@ -201,7 +201,7 @@ class PartSender:
         parts: list[Part] = []
         while len(parts) < maximum and self._has_more() and path.may_send(now_us):
             is_repeated = bool(self._lost)
-            part = self._lost_part() if is_repeated else self._new_part(now_us)
+            part = self._lost_part(now_us) if is_repeated else self._new_part(now_us)
             if part is not None:
                 key = part.transfer << _NUMBER_BITS | part.number
                 flight.sent(key, len(part.data), now_us, is_repeated)
@@ -222,11 +222,16 @@ class PartSender:
         maximum = 1 if self.is_throttled else self._in_flight_bytes_maximum
         return bool(short or long) and self.path.in_flight_bytes < maximum
 
-    def _lost_part(self) -> Part | None:
+    def _lost_part(self, now_us: int) -> Part | None:
         """None if the part is no longer needed."""
         transfer, number = divmod(self._lost.popleft(), 1 << _NUMBER_BITS)
         message = self._messages.get(transfer)
         if message is None or message.arrived >> number & 1:
+            return None
+        if now_us - max(message.began_us, message.progress_us) >= TRANSFER_SILENCE_US:
+            # The receiver acknowledges only other messages. An old one that has dropped this
+            # message would never acknowledge the rest of it.
+            self.cancel(message)
             return None
         message.repeated |= 1 << number
         return message.part(number)

@@ -90,8 +90,10 @@ class PartReceiver:
     def __init__(self) -> None:
         self._incoming: OrderedDict[TransferKey, IncomingParts] = OrderedDict()
         """The one that has been silent for longest comes first."""
-        self._completed: OrderedDict[TransferKey, int] = OrderedDict()
-        """The number of parts of the latest messages. A late part must not begin one again."""
+        self._completed: OrderedDict[TransferKey, tuple[int, int]] = OrderedDict()
+        """The latest messages, with their number of parts and the time when they were complete. A
+        late part must not begin one again.
+        """
         self.size_bytes = 0
         """The full size of all incomplete messages."""
         self._bytes_of: Counter[bytes] = Counter()
@@ -106,6 +108,10 @@ class PartReceiver:
         Raises DecodeError if the part contradicts the others.
         """
         key = (process, part.transfer)
+        if part.transfer < PACED and (completed := self._completed.get(key)):
+            # An old replica counts from 1 again when its process starts another instance.
+            if now_us - completed[1] >= TRANSFER_SILENCE_US:
+                del self._completed[key]
         incoming = self._incoming.get(key)
         if incoming is not None:
             incoming.add(part)
@@ -120,7 +126,7 @@ class PartReceiver:
         if not incoming.complete:
             return None
         self.drop(key)
-        self._completed[key] = part.count
+        self._completed[key] = (part.count, now_us)
         if len(self._completed) > TRANSFERS_MAXIMUM:
             self._completed.popitem(last=False)
         return incoming.body()
@@ -149,7 +155,10 @@ class PartReceiver:
     def arrived(self, key: TransferKey) -> int:
         """One bit for each part that has arrived."""
         incoming = self._incoming.get(key)
-        return (1 << self._completed.get(key, 0)) - 1 if incoming is None else incoming.arrived
+        if incoming is not None:
+            return incoming.arrived
+        count, _ = self._completed.get(key, (0, 0))
+        return (1 << count) - 1
 
     def acknowledgements(
         self, process: bytes, transfers: Iterable[int]

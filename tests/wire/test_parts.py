@@ -147,6 +147,33 @@ def test_a_cancelled_message_leaves_the_window_to_the_next_one():
     assert [part.transfer for part in sender.take_parts(0, PARTS_MAXIMUM)] == [PACED + 1] * window
 
 
+def test_a_message_that_an_old_receiver_has_dropped_ends_although_others_arrive():
+    """Its acknowledgements list only the first gaps, so they never show the later parts."""
+    sender, receiver = PartSender(BODY_BYTES_MINIMUM), PartReceiver()
+    dropped = sender.add(1, bytes(70 * PART_BYTES), 0)
+    tail = dropped.part(68), dropped.part(69)
+    for number, now_us in enumerate(range(0, 2 * TRANSFER_SILENCE_US, 5 * ROUND_TRIP_US), 2):
+        sender.add(number, bytes(4_000), now_us)
+        parts = sender.take_parts(now_us, PARTS_MAXIMUM)
+        if dropped.arrived.bit_count() < 68:
+            parts = [part for part in parts if part not in tail]
+        else:
+            receiver.drop((PROCESS, 1))
+        for part in parts:
+            receiver.receive(PROCESS, part, now_us)
+        for one in receiver.acknowledgements(PROCESS, {part.transfer for part in parts}):
+            sender.acknowledge(one, now_us + ROUND_TRIP_US)
+    assert dropped.has_ended and dropped.arrived.bit_count() == 68
+    assert not sender
+
+
+def test_an_old_sender_may_use_a_number_again_later():
+    """An old replica counts from 1 again when its process starts another instance."""
+    receiver, (part,) = PartReceiver(), cut(b"answer", 10)
+    times = 0, ROUND_TRIP_US, TRANSFER_SILENCE_US
+    assert [receiver.receive(PROCESS, part, t) for t in times] == [b"answer", None, b"answer"]
+
+
 def test_on_loopback_the_parts_in_flight_fit_into_the_usual_socket_buffer():
     """It has 212,992 bytes."""
     sender = PartSender(59_900)
