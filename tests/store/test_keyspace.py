@@ -288,3 +288,15 @@ def test_writes_keep_a_limited_size_of_values(
     first = (k.Assign(b"a", large, 0, False, False),) * is_new_value
     transaction = k.Branches((), (*first, *[k.Assign(b"a", b"", 0, True, False)] * count), ())
     assert receipt_of([Put(b"a", b"" if is_new_value else large)], transaction).failure is failure
+
+
+def test_many_ranges_of_a_transaction_are_not_deleted_key_by_key() -> None:
+    """Each of them is small, but together they would stop the event loop."""
+    machine = enabled()
+    for number in range(10_000):
+        machine.store.put(b"%04d" % number, b"", 2)
+    ranges = [k.Erase(b"%d" % digit, b"%d~" % digit) for digit in range(10)]
+    with mock.patch.object(machine.store, "delete", wraps=machine.store.delete) as delete:
+        execute(machine, k.Branches((), tuple(ranges), ()))
+    assert delete.call_count == 2_000 and machine.keyspace.receipt_at(3).numbers == (1_000,) * 10
+    assert not cleaned(machine).size_bytes
