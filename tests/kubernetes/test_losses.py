@@ -146,10 +146,13 @@ def test_the_first_members_are_lost(cluster: Cluster) -> None:
     cluster.shell("submit write held-by-the-later yes")
     for name in ("ss-3", "ss-4"):
         cluster.wait_until_kept_by(name)
+    cluster.wait_for_output("ss-4", "get", "configmap", "raftudp-marker", "-o", "yaml")
+    cluster.wait_for_output("ss-3", "get", "configmap", "raftudp-marker", "-o", "yaml")
     lose(cluster, THREE, "quorum-lost")
-    for words in (["init"], ["init", "--after-total-loss", cluster_id, "--yes", cluster_id]):
-        told = refusal(cluster, "Add all members to --servers", *words)
-        assert "total loss" not in told.lower()
+    assert "total loss" not in refusal(cluster, "Add all members to --servers", "init").lower()
+    # The marker has the later members, so this command asks them too.
+    after_loss = ("init", "--after-total-loss", cluster_id, "--yes", cluster_id)
+    refusal(cluster, "This is no total loss: ss-", *after_loss)
     words = command_told(cluster, "raftudp recover", *FIVE)
     survivor = words[words.index("--from") + 1]
     assert survivor in ("ss-3", "ss-4")
