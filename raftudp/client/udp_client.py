@@ -117,7 +117,7 @@ ADMINISTRATION_STEPS: Final = (
 TRANSACTIONS_TIMEOUT_S: Final = 3.0
 """How long to wait for members whose version is not known."""
 CHANGES_AT_A_TIME: Final = SESSION_OUTSTANDING_MAXIMUM
-CHANGES_BYTES_AT_A_TIME: Final = (512 * KIB, 16 * MIB)
+CHANGES_BYTES_AT_A_TIME: Final = (128 * KIB, 16 * MIB)
 """At first, and at most."""
 LIFETIMES_AT_A_TIME: Final = 64
 RESTORED_BYTES_AT_A_TIME: Final = 512 * KIB
