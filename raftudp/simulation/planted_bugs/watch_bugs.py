@@ -7,8 +7,9 @@ from raftudp.client.results import Changes, Listing
 from raftudp.client.session.change_requests import PendingChanges
 from raftudp.client.session.pending import PendingRequest
 from raftudp.client.watches.watch_progress import WatchProgress, WatchStep
+from raftudp.consensus import replication
 from raftudp.errors import ClientError
-from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
+from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, do_nothing, replaces
 from raftudp.simulation.schedules import part_schedules
 from raftudp.store.key_value_store import KeyValueStore
 
@@ -47,6 +48,7 @@ def _finish_without_progress(self: PendingRequest, value: Changes | ClientError)
     ["watch"],
     settings=SHORT._replace(faults=("compaction", "delay", "loss")),
 )
+@also(Patch(replication, "_is_notice_due", do_nothing))  # so followers are behind for longer
 @replaces(WatchProgress, "next_request")
 def _read_contents_anywhere(self: WatchProgress, timeout_s: float) -> WatchStep:
     """A watch begins with what any replica holds, without the latest writes."""
