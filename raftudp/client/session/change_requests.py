@@ -6,7 +6,7 @@ the next one is asked.
 
 A client that waits for a lock asks the leader, which knows whose turn it is. Without a leader, it
 watches the key of the lock like any other. The watches of etcd's API prefer the leader too, because
-a follower learns of a commit up to one heartbeat later.
+a follower learns of a commit a few milliseconds later.
 """
 
 from __future__ import annotations
