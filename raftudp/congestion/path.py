@@ -197,8 +197,11 @@ class Path:
     def sent(self, size_bytes: int, now_us: int) -> Sent:
         """Record a datagram. Later, pass the result to `arrived`, `lost` or `forget`."""
         # Such a datagram meets no queue of this sender.
-        measures_base = not self.in_flight_bytes or self._measures_base
-        self.may_probe = self._measures_base = False
+        measures_base = not self.in_flight_bytes
+        # A heartbeat does not wait for the window, so it may leave before the queue is drained.
+        if self._measures_base and self.in_flight_bytes < self.window_bytes:
+            measures_base, self._measures_base = True, False
+        self.may_probe = False
         in_flight_bytes = self.in_flight_bytes = self.in_flight_bytes + size_bytes
         if in_flight_bytes >= self.window_bytes:
             self._cycle.was_full = True

@@ -100,3 +100,15 @@ def test_the_window_has_a_limit() -> None:
         now_us += 100_000
         path.arrived(1, sent[0], sent, now_us)
     assert path.window_bytes == IN_FLIGHT_BYTES_MAXIMUM
+
+
+def test_a_heartbeat_does_not_measure_the_base_before_the_queue_is_drained() -> None:
+    """It would take the queue for the base, and the window would double."""
+    bottleneck = Bottleneck(Link(90_000, 10 * MBIT, 1_000_000))
+    path = Stream(bottleneck).path
+    bottleneck.run(1)
+    while 1.5 * path.window_bytes > path.in_flight_bytes:
+        bottleneck.run(0.005)
+    heartbeat = path.sent(0, bottleneck.schedule.now_us)
+    path.arrived(1, 0, heartbeat, bottleneck.schedule.now_us + 120_000)
+    assert path.idle_rtt_us < 95_000
