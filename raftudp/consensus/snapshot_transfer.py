@@ -45,6 +45,7 @@ class SnapshotTransfer:
 
     __slots__ = (
         "_answered_round",
+        "_has_timed_out",
         "_is_moving",
         "_is_to_probe",
         "_lost",
@@ -73,6 +74,8 @@ class SnapshotTransfer:
         """The runs of the latest report: for the first piece of each, where it ended."""
         self._answered_round = 0
         """The latest round in all answers."""
+        self._has_timed_out = False
+        """Whether no report has arrived since the latest timeout."""
         self._is_to_probe = False
         """Nothing is in flight and nothing was acknowledged: ask the follower what it has."""
         self._is_moving = True
@@ -105,12 +108,16 @@ class SnapshotTransfer:
     def find_losses(self, now_us: int) -> None:
         """Find the pieces that count as lost now."""
         for number in self.flight.take_lost(now_us):
-            self._lost.add(number)
-            heappush(self._lost_in_order, number)
+            self._send_again(number)
             if self.flight.path.may_probe:
                 # Read the next report in full. A late report from before the follower dropped its
                 # pieces may have had the same runs, and the probe would never count as arrived.
                 self._reported.clear()
+                self._has_timed_out = True
+
+    def _send_again(self, number: int) -> None:
+        self._lost.add(number)
+        heappush(self._lost_in_order, number)
 
     def acknowledged(self, message: PiecesReceived, now_us: int) -> None:
         """Process a follower's report of its pieces."""
@@ -126,7 +133,15 @@ class SnapshotTransfer:
         self._next_number = max(self._next_number, self.received_below)
         self._lost.difference_update(arrived)
         self._is_moving = self._is_moving or bool(arrived)
+        before = len(self.flight)
         self.flight.arrived(arrived, now_us)
+        is_in_vain = self._has_timed_out and len(self.flight) == before
+        if is_in_vain and self.received_below in self.flight:
+            # An old follower reports no piece after its first gaps, so it can't confirm the probe.
+            # The first missing piece becomes the next probe.
+            self.flight.forget(self.received_below)
+            self._send_again(self.received_below)
+        self._has_timed_out = False
 
     def _news_of(self, message: PiecesReceived) -> Iterator[int]:
         """The pieces that were sent, and that the previous report did not have."""

@@ -230,6 +230,16 @@ def test_the_last_pieces_are_sent_again_after_a_timeout() -> None:
     assert ends.send(3, 10) == [0, 1]
 
 
+@pytest.mark.parametrize("is_old", [False, True])
+def test_a_transfer_continues_after_a_whole_large_window_was_lost(is_old: bool) -> None:
+    """An old follower reports only the first gaps, so it never reports the probe after them."""
+    ends = Ends(is_old=is_old)
+    pieces = 2 * SNAPSHOT_MISSING_MAXIMUM
+    ends.path.window_bytes = pieces * PIECE_BYTES
+    assert len(ends.send(pieces, 1)) == pieces
+    assert ends.heartbeats(pieces, range(2, 200)) == set(range(pieces))
+
+
 def test_a_follower_that_dropped_its_pieces_gets_all_from_the_first() -> None:
     """They were damaged. An older answer of the same kind says nothing."""
     ends = Ends()
