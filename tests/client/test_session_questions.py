@@ -8,7 +8,7 @@ from raftudp.client.requests import Administer, Get, ListKeys, Question
 from raftudp.client.results import Administered, Found, Listing
 from raftudp.errors import ClientError, DecodeError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.limits import KEY_BYTES_MAXIMUM, LIST_ITEMS_MAXIMUM
-from raftudp.store.commands import Put
+from raftudp.store.commands import Item, Put
 from raftudp.wire.client_messages import (
     Admin,
     Answer,
@@ -16,6 +16,8 @@ from raftudp.wire.client_messages import (
     DigestAnswer,
     DigestRequest,
     GetResult,
+    List,
+    ListPage,
     ReadAnswer,
     RefusalReason,
     Status,
@@ -81,6 +83,20 @@ def test_a_long_list_can_be_read_page_by_page() -> None:
         found += [item.key for item in page.items]
         after = found[-1]
     assert found == [b"k%04d" % n for n in range(1, count)]
+
+
+def test_pages_of_two_series_can_exceed_the_limit_together() -> None:
+    """They were read at different times. The keys that are cut off count as more."""
+    world, (a, b, c) = World(), [Item(key, b"", 1) for key in (b"a", b"b", b"c")]
+    world["ss-0"].script = for_kind(
+        List,
+        lambda asked: [
+            ListPage(asked.request, 5, (b, c), False, b"a", True),
+            ListPage(asked.request, 6, (a,), True, None, False),
+        ],
+    )
+    listing = world.ask(ListKeys(limit=2, is_one_page=True, page_bytes=100))
+    expect(listing, Listing, items=(a, b), more=True)
 
 
 def test_the_timeout_of_a_list_applies_to_each_page() -> None:

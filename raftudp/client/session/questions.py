@@ -241,7 +241,8 @@ class PendingList(PendingQuestion):
                 self.enqueue()
             return
         items, first = tuple(self._items[: wanted.limit]), self._first_applied_index
-        more = more and wanted.is_one_page
+        # Pages of two series can have more keys together than each series would have sent.
+        more = (more or len(items) < len(self._items)) and wanted.is_one_page
         self.finish(Listing(items, self._applied_index, first, source.cluster, more))
 
     def epoch_changed(self) -> None:
