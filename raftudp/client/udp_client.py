@@ -256,11 +256,12 @@ class Client(ClientBase):
         found = self._call(calls.lifetime(key), LifetimeAnswer, timeout)
         return None if found.left_us is None else found.left_us / 1_000_000
 
-    def lifetimes(self, keys: Iterable[bytes]) -> Iterator[tuple[bytes, float | None]]:
+    def lifetimes(
+        self, keys: Iterable[bytes], *, timeout: float | None = None
+    ) -> Iterator[tuple[bytes, float | None]]:
         """Each key with its `lifetime`, faster than one call for each. For the shell."""
-        remaining = iter(keys)
+        remaining, timeout_s = iter(keys), calls.call_timeout(timeout, self._timeout_s)
         while some := [*islice(remaining, LIFETIMES_AT_A_TIME)]:
-            timeout_s = self._timeout_s
             asked = [(one, self._begin(one, timeout_s)) for one in map(calls.lifetime, some)]
             for key, (operation, outcome) in zip(some, asked, strict=True):
                 answer = self._thread.wait(operation, timeout_s, outcome)

@@ -21,7 +21,7 @@ from tests.integration.replicas import (
 )
 
 pytestmark = pytest.mark.timeout(400)
-PAGE = ROOT / "raftudp/docs/python-client.md"
+PAGE = ROOT / "raftudp/docs/locks.md"
 PROGRAM = re.compile(
     r'^```python\n("""Usage: python transfers.py .*?)^```$', re.MULTILINE | re.DOTALL
 )

@@ -202,7 +202,7 @@ def test_replicas_of_the_released_version_do_not_know_watches(tmp_path: Path) ->
 
 def test_the_example_of_the_manual(tmp_path: Path) -> None:
     """As it stands, with other addresses. Ctrl-C ends it."""
-    page = (ROOT / "raftudp/docs/python-client.md").read_text()
+    page = (ROOT / "raftudp/docs/watches.md").read_text()
     examples = re.findall(r"^```python\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
     (example,) = [one for one in examples if "client.watch(" in one]
     with RealCluster(tmp_path, 3) as cluster, cluster.client(timeout=TIMEOUT_S) as client:

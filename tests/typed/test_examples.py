@@ -16,6 +16,8 @@ ROOT = Path(__file__).resolve().parents[2]
 PAGES = [
     ROOT / "README.md",
     ROOT / "raftudp/docs/python-client.md",
+    ROOT / "raftudp/docs/locks.md",
+    ROOT / "raftudp/docs/watches.md",
     ROOT / "raftudp/docs/local-clusters.md",
     ROOT / "raftudp/docs/state-machines.md",
 ]
