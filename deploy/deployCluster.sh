@@ -309,11 +309,12 @@ if ((replicas == 0)); then
 fi
 say 'waiting until the cluster is created and all replicas are Ready'
 wait_for 'the creation of the cluster' kubectl_here wait --for=condition=complete job/raftudp-founding "--timeout=${timeout}s"
+# Before the rollout, which may take long: Kubernetes removes a Job 15 minutes after its end.
+wait_for 'the disruption budget' kubectl_here wait --for=condition=complete job/raftudp-budget "--timeout=${timeout}s"
 wait_for 'the replicas' kubectl_here rollout status statefulset/ss "--timeout=${timeout}s"
 wait_for 'the gateway' kubectl_here rollout status deployment/raftudp-http "--timeout=${timeout}s"
 wait_for 'the pod that writes the application key' kubectl_here rollout status deployment/raftudp-secrets "--timeout=${timeout}s"
 wait_for 'the client' wait_for_client
-wait_for 'the disruption budget' kubectl_here wait --for=condition=complete job/raftudp-budget "--timeout=${timeout}s"
 doing='removing the pods of the Jobs, whose work is done'
 kubectl_here delete --ignore-not-found pods --wait=false --field-selector status.phase=Succeeded \
   --selector 'app in (raftudp-key, raftudp-founding, raftudp-budget)' >/dev/null

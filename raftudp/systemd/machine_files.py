@@ -93,6 +93,7 @@ def machine_files(root: Path, wanted: MachineSettings) -> dict[str, MachineFile]
             text = _with_listening_port(text, wanted.port)
         files[path] = MachineFile(_with_values(text, values), SECRET_MODE)
     for unit in units:
+        _require_unmasked(root / UNITS / unit)
         text = (resources.files("raftudp.systemd") / "units" / unit).read_text("utf-8")
         text = text.replace(PROGRAMS_IN_UNITS, str(wanted.programs))
         files[f"{UNITS}/{unit}"] = MachineFile(text)
@@ -120,6 +121,15 @@ def _require_only_replica(root: Path, name: str) -> None:
             f"this machine has the replica {other} already, and each replica needs a machine of its"
             f" own. Use --name {other}. Or, if that name was a mistake, remove it first:\n"
             f"systemctl disable --now raftudp@{other} && rm /{SETTINGS}/{other}.env"
+        )
+
+
+def _require_unmasked(unit: Path) -> None:
+    """A masked unit is a link to /dev/null. Writing follows links, and would replace the device."""
+    if unit.is_symlink() and unit.exists() and not unit.is_file():
+        raise ConfigurationError(
+            f"{unit.name} is masked, so it can't be updated. You can mask it again afterwards."
+            f" Run this, and then the same command again:\nsystemctl unmask {unit.name}"
         )
 
 

@@ -143,6 +143,7 @@ def test_a_deployment_builds_pushes_applies_and_waits(cluster: StandIns) -> None
         "kubectl --namespace raft delete job raftudp-key raftudp-founding raftudp-budget",
         "kubectl apply -f",
         "kubectl --namespace raft wait --for=condition=complete job/raftudp-founding",
+        "kubectl --namespace raft wait --for=condition=complete job/raftudp-budget",
         "kubectl --namespace raft rollout status statefulset/ss",
         "kubectl --namespace raft wait --for=condition=Ready pod/c1",
         "kubectl --namespace raft delete --ignore-not-found pods --wait=false --field-selector",

@@ -88,6 +88,32 @@ def test_a_mistake_changes_nothing(tmp_path: Path, name: str, key: str | None, e
     assert error in " ".join(result.output.split())
 
 
+def test_a_masked_unit_is_refused(tmp_path: Path) -> None:
+    """It is a link to /dev/null, which must not be replaced. A pipe stands in for that device."""
+    set_up(tmp_path, "--new-key", "--backups")
+    os.mkfifo(tmp_path / "null")
+    timer = tmp_path / "etc/systemd/system/raftudp-backup.timer"
+    timer.unlink()
+    timer.symlink_to(tmp_path / "null")
+    result = set_up(tmp_path)
+    assert (tmp_path / "null").is_fifo()
+    assert result.exit_code == 2
+    assert "systemctl unmask raftudp-backup.timer" in " ".join(result.output.split())
+
+
+@pytest.mark.parametrize(("keep", "left"), [("2", "23"), ("0", "123"), ("", "123"), ("all", "123")])
+def test_old_backups_are_deleted_but_never_all(tmp_path: Path, keep: str, left: str) -> None:
+    """A user may expect that KEEP=0 means no limit."""
+    files = machine_files(tmp_path, WANTED._replace(has_backups=True))
+    unit = files["etc/systemd/system/raftudp-backup.service"].text
+    command = unit.rpartition("ExecStart=/bin/sh -c '")[2].partition("'\n")[0].replace("$$", "$")
+    for number in "123":
+        (tmp_path / f"raftudp-{number}").touch()
+    environment = {"PATH": os.environ["PATH"], "KEEP": keep}
+    subprocess.run(["/bin/sh", "-c", command], cwd=tmp_path, env=environment, check=True)
+    assert "".join(sorted(path.name[-1] for path in tmp_path.iterdir())) == left
+
+
 def test_no_key_is_created_without_the_option(tmp_path: Path) -> None:
     """Otherwise each machine would get another one."""
     assert "--new-key" in set_up(tmp_path).output
