@@ -14,13 +14,13 @@ import json
 import secrets
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, NoReturn
 
 from starlette.responses import Response
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.errors import ClientError, OutcomeUnknown, StoreFull
-from raftudp.gateway.responses import UNKNOWN, HttpError
+from raftudp.gateway.responses import TEMPORARY, UNKNOWN, HttpError
 from raftudp.limits import HTTP_REQUEST_RECORD_S, REQUEST_RECORD_PREFIX
 
 POLL_S: Final = 0.1
@@ -49,6 +49,22 @@ def new_attempt(token_name: str, idempotency_key: bytes, *request: bytes) -> Att
     digest = _digest(*request)
     claim = json.dumps({"request": digest, "attempt": secrets.token_hex(16)})
     return Attempt(key, digest, claim.encode())
+
+
+def raise_for_all_attempts(error: HttpError) -> NoReturn:
+    """Raise an error of an attempt that has not created the record. After 429 or 503, a caller
+    assumes that nothing was changed. But a proxy may have made an earlier attempt for it.
+    """
+    if error.status not in TEMPORARY:
+        raise error
+    unknown = HttpError(
+        504,
+        "it is not known whether a request with this Idempotency-Key was executed. Send it again"
+        f" with the same key. This attempt failed: {error}",
+        outcome=UNKNOWN,
+    )
+    unknown.log_fields = error.log_fields
+    raise unknown from error.__cause__ or error
 
 
 class RequestRecords:

@@ -16,6 +16,7 @@ from raftudp.errors import ClientError
 from raftudp.gateway.authentication import ValidToken
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.connections import CONNECTION
+from raftudp.gateway.idempotency import raise_for_all_attempts
 from raftudp.gateway.proxies import caller_address
 from raftudp.gateway.request_input import header
 from raftudp.gateway.responses import HttpError
@@ -30,6 +31,17 @@ class WithoutToken:
     """A handler that anybody may call."""
 
     handle: Callable[[Request], Awaitable[Response]]
+
+
+@dataclass(frozen=True, slots=True)
+class RunsOnce:
+    """A handler that honours `Idempotency-Key`."""
+
+    handle: Handler
+
+    def __call__(self, request: Request, caller: Caller) -> Awaitable[Response]:
+        """Answer the request."""
+        return self.handle(request, caller)
 
 
 class _Rest(PathConvertor):
@@ -67,7 +79,12 @@ class _Endpoint:
             refuse_unsupported_headers(request, has_etag=False)
             response = await handler.handle(request)
         else:
-            caller = caller_of(request, await identify(request))
+            try:
+                caller = caller_of(request, await identify(request))
+            except HttpError as error:
+                if isinstance(handler, RunsOnce) and header(request, b"idempotency-key"):
+                    raise_for_all_attempts(error)
+                raise
             refuse_unsupported_headers(request, has_etag=self.has_etag)
             try:
                 response = await handler(request, caller)

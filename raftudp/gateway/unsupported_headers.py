@@ -30,7 +30,11 @@ _ADVICE: Final = {
     b"x-http-method": _METHOD,
     b"x-method-override": _METHOD,
 }
-_HARMLESS: Final = {(b"content-encoding", b"identity"), (b"transfer-encoding", b"chunked")}
+_HARMLESS: Final = {
+    (b"content-encoding", b"identity"),
+    (b"content-encoding", b"utf-8"),  # a common mistake of callers, which means the same
+    (b"transfer-encoding", b"chunked"),
+}
 _IGNORED_BY_READS: Final = {b"if-none-match", b"if-modified-since", b"if-range", b"range"}
 """Caches and browsers send these. The whole, current answer is correct for them (RFC 9110)."""
 _OF_ETAGS: Final = {b"if-match", b"if-none-match"}

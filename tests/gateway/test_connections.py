@@ -110,6 +110,12 @@ def test_headers_after_the_body_have_no_effect(http: Served) -> None:
     assert http("PUT /v1/keys/a", trailer, CHUNKED).status == 200
 
 
+def test_a_character_set_in_place_of_a_content_encoding(http: Served, world: World) -> None:
+    """Many programs for Apache HttpClient send this. The body is not compressed."""
+    assert http("PUT /v1/keys/a", b"1", {"Content-Encoding": "UTF-8"}).status == 200
+    assert world.store.value(b"a") == b"1"
+
+
 def test_a_head_without_an_end(http: Served) -> None:
     """It is refused before it takes much memory."""
     endless = b"GET / HTTP/1.1\r\nX: " + b"x" * 3 * HTTP_HEAD_BYTES_MAXIMUM

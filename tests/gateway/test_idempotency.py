@@ -6,7 +6,9 @@ from typing import Any
 
 import pytest
 
+from raftudp.client.requests import Question
 from raftudp.errors import NotDone, OutcomeUnknown
+from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES
 from raftudp.store.commands import Delete, Put
 from tests.gateway.memory_store import Pause, failing, no_fault
 from tests.gateway.world import Served, World
@@ -85,6 +87,35 @@ def test_a_record_that_cannot_be_checked(http: Served) -> None:
     assert http("PUT /v1/keys/a", b"1", NAMED)["outcome"] == "unknown"
     http.client.after = no_fault
     assert http("PUT /v1/keys/a", b"1", NAMED).status == 200
+
+
+@pytest.mark.parametrize("request_line", ["PUT /v1/keys/a", "POST /v1/locks/a"])
+def test_a_token_that_cannot_be_checked(http: Served, world: World, request_line: str) -> None:
+    """A proxy has repeated the request, and its caller sees only the last answer."""
+    token, other = world.add_token("app", ["a"], ["a"]), world.gateway()
+    assert http(request_line, b"", NAMED, token).status == 200
+    other.client.before = failing(NotDone("no leader"), lambda _: True)
+    again = other(request_line, b"", NAMED, token)
+    assert (again.status, again["outcome"]) == (504, "unknown")
+    assert other(request_line, b"", {}, token).status == 503
+    assert other("GET /v1/keys/a", b"", NAMED, token).status == 503
+
+
+def test_a_lock_that_cannot_be_renewed_for_a_retry(http: Served) -> None:
+    """The first attempt has taken it, so "not done" would be wrong."""
+    assert http("POST /v1/locks/job", headers=NAMED).status == 200
+    http.client.before = failing(NotDone("no leader"), lambda each: isinstance(each, Question))
+    again = http("POST /v1/locks/job", headers=NAMED)
+    assert (again.status, again["outcome"]) == (504, "unknown")
+
+
+def test_a_retry_whose_body_has_no_room(http: Served, world: World) -> None:
+    """The gateway can't find out whether it is a retry."""
+    other, large = world.gateway(), bytes(HTTP_SMALL_BYTES + 1)
+    assert http("PUT /v1/keys/a", large, NAMED).status == 200
+    with other.gateway.body_quota.use(HTTP_BUFFER_BYTES_MAXIMUM, "greedy"):
+        assert other("PUT /v1/keys/a", large, NAMED)["outcome"] == "unknown"
+    assert world.lines("http_refused")[-1]["top_token_name"] == "greedy"
 
 
 def test_a_key_belongs_to_one_request_of_one_token(http: Served, world: World) -> None:

@@ -10,10 +10,10 @@ from starlette.responses import Response
 
 from raftudp.errors import ClientError
 from raftudp.gateway.caller import Caller
-from raftudp.gateway.idempotency import new_attempt
+from raftudp.gateway.idempotency import new_attempt, raise_for_all_attempts
 from raftudp.gateway.request_input import header, read_body
 from raftudp.gateway.responses import UNKNOWN, HttpError
-from raftudp.gateway.routing import Handler, gateway_of
+from raftudp.gateway.routing import Handler, RunsOnce, gateway_of
 from raftudp.limits import HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM
 
 Refresh: TypeAlias = Callable[[Request, Caller, Response], Awaitable[Response]]
@@ -36,13 +36,20 @@ def once(handler: Handler, body_bytes_maximum: int, refresh: Refresh | None = No
                 f"an Idempotency-Key has 1 to {HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM} characters: use"
                 " a random UUID, for example",
             )
-        body = await read_body(request, body_bytes_maximum)
-        attempt = new_attempt(caller.identity.name, name.encode(), *_meaning(request), body)
         records = gateway_of(request).request_records
-        if earlier := await records.begin(attempt):
-            if refresh is not None and earlier.status_code == 200:
-                return await refresh(request, caller, earlier)
-            return earlier
+        try:
+            body = await read_body(request, body_bytes_maximum)
+            attempt = new_attempt(caller.identity.name, name.encode(), *_meaning(request), body)
+            if earlier := await records.begin(attempt):
+                if refresh is not None and earlier.status_code == 200:
+                    return await refresh(request, caller, earlier)
+                return earlier
+        except ClientError as error:
+            refusal = caller.translate(error)
+            refusal.__cause__ = error  # for the log
+            raise_for_all_attempts(refusal)
+        except HttpError as error:
+            raise_for_all_attempts(error)
         caller.finishes_changes = True  # the caller's next attempt needs the answer
         try:
             answer = await handler(request, caller)
@@ -55,7 +62,7 @@ def once(handler: Handler, body_bytes_maximum: int, refresh: Refresh | None = No
         await records.finish(attempt, answer)
         return answer
 
-    return handle
+    return RunsOnce(handle)
 
 
 def _meaning(request: Request) -> list[bytes]:
