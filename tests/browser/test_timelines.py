@@ -102,7 +102,7 @@ def test_figure_8(page: Page, tmp_path: Path) -> None:
 def test_a_lost_datagram(page: Page, tmp_path: Path) -> None:
     """One picture has the loss, the refusal and the repair. A click tells more."""
     simulate(page, tmp_path, "--scene", "lost-datagram")
-    next_until(page, "sends it again")
+    next_until(page, "sends x=1 again")
     for mark, text in (("lost", "x=1"), ("refusal", "I lack 5"), ("again", "again: [x=1")):
         expect(page.locator(f"#chart .label.{mark}")).to_contain_text(text)
     page.click("#chart .label.lost")
