@@ -15,7 +15,8 @@ from raftudp.runtime.telemetry import snake_case
 from raftudp_shell.command_table import command_tree
 
 ROOT = Path(__file__).resolve().parent.parent
-RUNTIME = (ROOT / "raftudp/docs/replicas.md").read_text()
+REPLICAS = (ROOT / "raftudp/docs/replicas.md").read_text()
+MONITORING = (ROOT / "raftudp/docs/monitoring.md").read_text()
 SHELL = (ROOT / "raftudp/docs/shell.md").read_text()
 FOR_DEBUGGING = {Action.UPDATE_TERM, Action.TRUNCATE}
 """Events that only developers of the core need."""
@@ -46,13 +47,13 @@ def test_each_setting_is_described() -> None:
     """With its environment variable."""
     options = {name for option in serve.params for name in option.opts if name != "--help"}
     variables = {variable(name) for name in options}
-    missing = sorted((options | variables) - named(RUNTIME))
+    missing = sorted((options | variables) - named(REPLICAS))
     assert not missing
 
 
 def test_each_metric_is_described() -> None:
     """Names of counters end in _total."""
-    known = {name.removesuffix("_total") for name in named(RUNTIME)}
+    known = {name.removesuffix("_total") for name in named(MONITORING)}
     missing = sorted({f"raftudp_{name}" for name in DESCRIPTIONS} - known)
     assert not missing
 
@@ -62,7 +63,7 @@ def test_each_log_event_is_described() -> None:
     core = {snake_case(action) for action in Action if action not in FOR_DEBUGGING}
     found = logged_events()
     assert {"started", "client_request"} <= found
-    missing = sorted((core | found) - named(RUNTIME))
+    missing = sorted((core | found) - named(MONITORING))
     assert not missing
 
 
@@ -70,6 +71,15 @@ def test_each_command_of_the_shell_is_described() -> None:
     """With its words and options."""
     commands = {" ".join(command.words) for command in command_tree(with_start=True).commands()}
     missing = sorted(command for command in commands if f"`{command}" not in SHELL)
+    assert not missing
+
+
+def test_each_folder_has_a_page_for_developers() -> None:
+    """The table of folders links to it."""
+    overview = (ROOT / "raftudp/README.md").read_text()
+    folders = sorted(path.parent.name for path in ROOT.glob("raftudp/*/__init__.py"))
+    assert "replica" in folders
+    missing = [name for name in folders if f"[`{name}/`]({name}/README.md)" not in overview]
     assert not missing
 
 

@@ -131,7 +131,7 @@ def test_the_queries_of_the_dashboard_are_valid(tmp_path: Path) -> None:
 
 def test_only_metrics_of_the_manual_are_used() -> None:
     """A query with a misspelt name shows nothing, and never fires."""
-    manual = (ROOT / "raftudp/docs/replicas.md").read_text()
+    manual = (ROOT / "raftudp/docs/monitoring.md").read_text()
     text = " ".join([*QUERIES, *(rule["expr"] for rule in GROUP["rules"])])
     used = {name.removesuffix("_bucket") for name in re.findall(r"raftudp_\w+", text)}
     assert not [name for name in used if f"`{name}`" not in manual]
