@@ -44,7 +44,7 @@ def raftudp_shared_cluster(
 
 @pytest.fixture
 def raftudp_client(raftudp_shared_cluster: LocalCluster) -> Client:
-    """A client of `raftudp_shared_cluster`."""
+    """A new client for this test. Its cluster, `raftudp_shared_cluster`, has no keys yet."""
     return raftudp_shared_cluster.client()
 
 

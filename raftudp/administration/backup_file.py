@@ -74,7 +74,7 @@ class BackupFacts(NamedTuple):
 
     @property
     def size_text(self) -> str:
-        """Its size as text."""
+        """For messages, such as "3 keys, 120 bytes"."""
         return f"{self.keys} key{'' if self.keys == 1 else 's'}, {self.size_bytes} bytes"
 
 

@@ -169,7 +169,7 @@ class Log:
         return tuple(entries[begin:end]), ends[end] - begin_bytes
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Append entries."""
+        """Add entries after the last one, and note their sizes and any membership among them."""
         ends, end_bytes = self._ends, self._ends[-1]
         for index, entry in enumerate(entries, self.last_index + 1):
             term, _, data = entry

@@ -206,6 +206,7 @@ class Server:
         state = self._state
         transfer = state.transfer
         if state.delivered_index < state.commit_index:
+            # One step delivers a limited number of committed entries. The rest is due now.
             return 0
         is_discovering = (
             state.leader is None or state.rollback_check is not None or state.has_wrong_address
@@ -396,6 +397,8 @@ class Server:
             case RequestPreVoteResponse():
                 round_trips.note_answer(state, message.ballot, now_us)
                 rollback_detection.observe(state, sender, message)
+                # The answer has the term of the voter, which may be lower: a pre-vote changes no
+                # term. The ballot tells whether the answer is current.
                 if self._check_term(message.term, now_us, or_lower=True):
                     if election.count_pre_vote(state, sender, message):
                         self._campaign(now_us)
@@ -406,6 +409,7 @@ class Server:
                 if self._check_term(message.term, now_us):
                     if election.count_vote(state, sender, message):
                         transitions.become_leader(state, now_us)
+            # No pre-vote comes first: the others still hear the leader, and would refuse it.
             case TimeoutNow():
                 if (
                     self._check_term(message.term, now_us)
@@ -424,7 +428,6 @@ class Server:
         message: MembershipMessage,
         now_us: int,
     ) -> None:
-        """Process messages about the membership."""
         state, sender = self._state, addressed.sender
         match message:
             case DiscoveryMessage():
@@ -487,6 +490,7 @@ class Server:
         if not self._check_term(message.term, now_us):
             self._send(leader, replication.reject(state, message))
             return
+        # A higher term has ended its leadership above, and its own term has no other leader.
         if state.role is Role.LEADER:
             return
         transitions.recognise_leader(state, leader, now_us)
@@ -497,6 +501,8 @@ class Server:
         if sent and sent[-1].receiver == leader and replication.replaces(answer, sent[-1].message):
             sent.pop()
         self._send(leader, answer)
+        # A membership is in force as soon as it is in the log, and ends if it is truncated. So this
+        # server may have gained or lost its vote.
         if known != (state.log.membership_index, state.log.membership_term):
             transitions.refresh_role(state)
 
@@ -524,6 +530,8 @@ class Server:
         state = self._state
         if self._withholds_vote(candidate, now_us):
             return
+        # The term of a pre-vote is only proposed, and is not adopted. Otherwise a server that was
+        # cut off would make a working leader step down.
         granted = election.would_vote(state, message, now_us)
         if not granted:
             reason = election.why_refused(state, candidate, message)
@@ -619,6 +627,8 @@ class Server:
                 self._read(token)
             case EntriesPersisted(index, term):
                 state = self._state
+                # The report comes late. Another leader may have replaced that entry meanwhile, and
+                # then the entry that is now at this index may not be durable.
                 if (
                     state.role is Role.LEADER
                     and state.log.holds(index)
@@ -632,6 +642,7 @@ class Server:
             case SkipRequested(token, index):
                 self._skip_on_request(token, index, now_us)
             case LogCompacted(index):
+                # Entries that the runtime has not received yet must stay in the log.
                 self._state.log.compact(min(index, self._state.delivered_index))
             case SnapshotProduced():
                 snapshotting.handle_produced(self._state, event)
@@ -717,6 +728,7 @@ class Server:
         if not state.is_open:
             return Refusal.NOT_OPEN
         if state.transfer is not None:
+            # With more entries, the new leader might never have the whole log.
             return Refusal.TRANSFERRING
         if max(map(len, commands)) > COMMAND_BYTES_MAXIMUM:
             return Refusal.TOO_LARGE
@@ -880,6 +892,8 @@ class Server:
         if state.role is Role.LEADER:
             if state.transfer is not None:
                 leadership_transfer.give_up_if_due(state, now_us)
+            # Check quorum (dissertation, section 6.2): a leader that is cut off can commit nothing.
+            # It steps down, so that its clients look for another one.
             if now_us >= state.heartbeat_deadline_us and (
                 replication.heard_from_quorum_us(state, now_us)
                 < now_us - state.configuration.election_timeout_us_maximum
@@ -896,6 +910,7 @@ class Server:
                 return
             transitions.become_pre_candidate(state, now_us)
             round_trips.note_ballot(state, now_us)
+            # The only member is a quorum by itself, and would wait for answers in vain.
             if election.has_won(state):
                 self._campaign(now_us)
         if now_us >= state.resend_deadline_us:
@@ -998,6 +1013,8 @@ class Server:
                 state.note(Action.MEMBERSHIP, detail="" if is_in_force else "past", index=index)
                 self._end_if_replaced(entry.data)
             elif entry.kind is EntryKind.OPEN and entry.data == state.cluster:
+                # After a recovery the log also has the OPEN of earlier epochs, which must not open
+                # this one. So the entry is compared with the cluster and its epoch.
                 state.is_open = True
                 state.note(Action.OPEN, index=index)
             elif type(entry.data) is Skip:

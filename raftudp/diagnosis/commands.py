@@ -218,7 +218,7 @@ def serve_command(servers: Servers, name: str, places: Places) -> CommandLine:
 def kubectl_command(
     namespace: str | None, verb: str, *words: str, redirect: str = ""
 ) -> CommandLine:
-    """`kubectl VERB` in this namespace."""
+    """A line for the user to copy. It has `-n` only outside the default namespace."""
     where = [] if namespace in (None, DEFAULT_NAMESPACE) else ["-n", namespace]
     return _line(["kubectl", verb, *where, *words], redirect)
 

@@ -151,7 +151,7 @@ class DiskLog:
         self._drop_old()
 
     def close(self) -> None:
-        """Close the log."""
+        """Release the file of the current segment. A second call does nothing."""
         if self._segment is not None:
             self._segment.close()
             self._segment = None

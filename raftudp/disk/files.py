@@ -145,11 +145,11 @@ class RealFiles:
         return RealFile(self.path / name, os.O_RDWR | os.O_CREAT | os.O_TRUNC)
 
     def rename(self, name: str, new_name: str) -> None:
-        """`rename`."""
+        """Atomic, and replaces an existing file. It is durable only after `sync_names`."""
         (self.path / name).replace(self.path / new_name)
 
     def remove(self, name: str) -> None:
-        """`unlink`."""
+        """The removal is durable only after `sync_names`."""
         (self.path / name).unlink()
 
     def sync_names(self) -> None:
@@ -177,7 +177,7 @@ class ReadOnlyFiles(RealFiles):
     """A directory that is only read."""
 
     def open(self, name: str) -> RealFile:
-        """Open for reading only."""
+        """This needs no permission to write, and a write to the file fails."""
         return RealFile(self.path / name, os.O_RDONLY)
 
 

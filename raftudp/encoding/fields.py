@@ -117,5 +117,5 @@ def key(value: object) -> bytes:
 
 
 def stored_value(value: object) -> bytes:
-    """A value of the store."""
+    """Bytes that are not too long for a value. Raises DecodeError otherwise."""
     return octets(value, VALUE_BYTES_MAXIMUM)

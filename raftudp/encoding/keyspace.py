@@ -55,7 +55,7 @@ def bound(value: object) -> bytes:
 
 
 def failure_from(value: object) -> Failure:
-    """A `Failure`."""
+    """The `Failure` with this number. Raises DecodeError if there is none."""
     return Failure(integer(value, len(Failure) - 1))
 
 

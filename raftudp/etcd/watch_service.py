@@ -36,7 +36,7 @@ RETRY_S: Final = 0.2
 
 
 async def watch(caller: EtcdCaller, stream: MessageStream) -> None:
-    """Watch.Watch."""
+    """Serve one stream of etcd's `Watch.Watch`, which can carry many watches."""
     await _Watches(caller, stream).run()
 
 

@@ -341,7 +341,7 @@ class Caller:
             raise HttpError(503, "other requests renewed the lock each time: try again")
 
     async def release_lock(self, lock: LockClaim) -> None:
-        """Release a lock."""
+        """Delete the lock's key, but only while it has the caller's fencing token."""
         await self._permit_lock(lock.name)
         with self.audited("release", lock.name):
             key, value, _ = (await self._held(lock)).item

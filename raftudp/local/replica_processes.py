@@ -93,7 +93,7 @@ class ReplicaProcesses:
             create_key_file(self.key_file)
 
     def start_all(self) -> None:
-        """Start the processes of all replicas."""
+        """Call `start` for each replica. None of them may be running."""
         for replica in self.replicas:
             self.start(replica.name)
 
@@ -212,7 +212,7 @@ class ReplicaProcesses:
         return [str(folder) for each in data for folder in kept_directory.set_aside_folders(each)]
 
     def is_running(self, name: str) -> bool:
-        """Whether the process of a replica is running."""
+        """Whether it was started and has not ended. Unlike in `running`, a paused one counts."""
         process = self._processes.get(name)
         return process is not None and process.poll() is None
 

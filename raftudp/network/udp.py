@@ -252,7 +252,7 @@ class UdpSocket:
         return self._socket.fileno()
 
     def close(self) -> None:
-        """Close the socket."""
+        """Free the port, after the native module has stopped using the socket."""
         self._release_native()
         self._socket.close()
 

@@ -129,7 +129,7 @@ class Backups:
             self.drop()
 
     def drop(self) -> None:
-        """Drop the backup."""
+        """Stop producing the backup, and free its memory. Its client must begin a new one."""
         if self._source is not None:
             self._source.abandon()
         self._token = self._head = self._source = None

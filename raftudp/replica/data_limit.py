@@ -81,6 +81,7 @@ class DataLimit:
         if growth <= 0:
             return True
         size_bytes = state_machine.memory_bytes + self._pending_bytes + growth
+        # Writes that an earlier leader accepted are not in `pending`, but will add data too.
         if state_machine.last_applied < self._inherited:
             size_bytes += self._log.log_bytes_after(state_machine.last_applied)
         if size_bytes > self.bytes_maximum + _reserve_for(operation):

@@ -59,7 +59,7 @@ class LeaseExpiry:
 
     @property
     def next_deadline_us(self) -> int:
-        """When `requested` must be called at the latest."""
+        """When `core_inputs` must be called at the latest."""
         if self._is_loading:
             return 0
         return self._queue[0][0] if self._queue else NEVER_US
@@ -93,12 +93,14 @@ class LeaseExpiry:
             if self._queued.get(key) != due_us:
                 continue
             del self._queued[key]
+            # A renewal moves the end and leaves the heap as it is. Such a key is only queued again.
             if self._ends[key] <= now_us:
                 lease = self._leases.get(key)
                 if lease is None:
                     del self._ends[key]
                     continue
                 expired.append(leader_command(self._expiry_of(key, lease)))
+                # The proposal may be refused or lost. If the key still exists then, try again.
                 self._ends[key] = now_us + RETRY_US
             self._enqueue(key)
         return [CommandsProposed(PROPOSAL, expired)] if expired else []
@@ -139,6 +141,8 @@ class LeaseExpiry:
         return ttl_us + ttl_us // MARGIN_DIVISOR
 
     def _expiry_of(self, key: bytes, lease: Lease) -> Operation:
+        # The command names the renewal that it ends. If another renewal is before it in the log, it
+        # changes nothing.
         return ExpireLease(key, lease.renewed_at)
 
 

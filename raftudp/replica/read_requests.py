@@ -186,6 +186,7 @@ class Reads:
         assert isinstance(grant.token, int), "the core returns the token of ReadRequested"
         batch = self._batches[grant.token]
         batch.read_index = grant.read_index
+        # The latest round has ended, so the reads that arrived meanwhile need not wait longer.
         if grant.token == self._next_token:
             self._next_round_us = now_us
         if grant.refusal is not None:
@@ -196,7 +197,7 @@ class Reads:
                 self._refuse(origin, one, reason, now_us - batch.received_us)
 
     def refuse_pending(self, now_us: int) -> None:
-        """Refuse all pending reads."""
+        """Answer NOT_LEADER to all reads that wait, also to those that have no round yet."""
         if self._gathering is not None:
             self.start_round(now_us)
         for token in list(self._batches):

@@ -364,6 +364,7 @@ class Replica:
         self._abandoned_writes += len(self._awaiting_sync)
         self._snapshots.abandon()
         self._storage.set_aside()
+        # A request to stop is for the process, so it must outlast the instance.
         stops = self.service.stop_requested
         self._begin_instance()
         self.service.stop_requested = stops
@@ -413,6 +414,8 @@ class Replica:
         if has_to_write:
             self._awaiting_sync.append(_AwaitingSync(messages, persisted, has_term_or_vote))
         else:
+            # This step wrote nothing, but its messages may promise what an earlier step is still
+            # writing. An example is the answer to a repeated AppendEntries.
             self._awaiting_sync[-1].addressed_messages.extend(messages)
         return None
 
@@ -440,6 +443,7 @@ class Replica:
         """
         state_machine = self._state_machine
         writes = self.service.writes
+        # Results are collected only if a client waits here. On a follower, none does.
         is_awaited = len(writes) > 0
         entries = list(committed)
         position = 0
@@ -532,7 +536,7 @@ class Replica:
 
     @property
     def durability(self) -> str:
-        """memory or disk."""
+        """Where the data is kept: "memory" or "disk"."""
         return self._storage.durability
 
     def status(self, now_us: int) -> ServerStatus:
@@ -564,7 +568,6 @@ class Replica:
         return replica_states.CATCHING_UP if self.machine_stopped_at else "ready"
 
     def _tell_history(self, request: HistoryRequest) -> HistoryAnswer:
-        """The answer to HistoryRequest."""
         first, entries = self._server.latest_entries(request.last_index, request.entries_maximum)
         return HistoryAnswer(
             request.request,
@@ -575,7 +578,6 @@ class Replica:
         )
 
     def _describe(self, request: int) -> StatusAnswer:
-        """The answer to Status."""
         status = self._server.status(self._now_us)
         return StatusAnswer(
             request=request,

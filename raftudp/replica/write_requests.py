@@ -323,6 +323,7 @@ class WriteRequests:
         written = new_tuple(WriteResult, (sequence, outcome, revision))
         self._responses.add_written(origin, client_id, written)
         if sequence == 0 and (level := self._state_machine.level):  # a session was opened
+            # With the level, the client need not ask before its first transaction or lock.
             told = WriteResult(LEVEL_SEQUENCE, Outcome.DONE, level)
             self._responses.add_written(origin, client_id, told)
             own = self._state_machine.own_machine

@@ -133,7 +133,7 @@ class SimulatedFiles:
         return self._names[name]
 
     def create(self, name: str) -> SimulatedFile:
-        """Create a file."""
+        """A loss of power before `sync_names` can undo this."""
         self._change()
         file = self._names[name] = SimulatedFile(self)
         return file
@@ -144,7 +144,7 @@ class SimulatedFiles:
         self._names[new_name] = self._names.pop(name)
 
     def remove(self, name: str) -> None:
-        """Remove the name of a file."""
+        """The file can come back if the power fails before `sync_names`."""
         self._change()
         del self._names[name]
 
@@ -164,7 +164,7 @@ class SimulatedFiles:
         self._folders[folder] = {**self._folders[folder], name: self._names.pop(name)}
 
     def remove_folder(self, folder: str) -> None:
-        """Remove a folder with all its files."""
+        """Its files go with it. A loss of power before `sync_names` can undo this."""
         self._change()
         del self._folders[folder]
 

@@ -131,7 +131,7 @@ class DrawnFaults(NamedTuple):
 
 
 def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
-    """Draw the faults of one seed."""
+    """Choose at random which of the allowed faults this run has."""
     rare = RARE if settings.faults == FAULTS else {}
     # The links have a generator of their own, so that a seed has the same other faults with them.
     of_links = Random(f"links {seed}")

@@ -70,7 +70,7 @@ class OutgoingParts:
         """When the receiver last acknowledged a new part."""
 
     def part(self, number: int) -> Part:
-        """Return one part."""
+        """The slice of the message with this number, counted from 0. The last may be shorter."""
         begin = number * self._part_bytes
         data = self._body[begin : begin + self._part_bytes]
         return Part(self.transfer, number, self.count, self.size_bytes, data)

@@ -231,7 +231,7 @@ class SessionThread:
         return self._own_locks.are_ending or self.link.session.is_ending_locks
 
     def wake(self) -> None:
-        """Wake the thread."""
+        """End the thread's wait for datagrams, so that it sees new work. This never blocks."""
         with suppress(OSError):  # full: it will wake; closed: it has ended
             self._waker.send(b"\0")
 

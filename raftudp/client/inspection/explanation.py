@@ -49,7 +49,7 @@ class DiagnosedCluster(Protocol):
 def explain(
     client: DiagnosedCluster, status: Callable[[], Sequence[ServerReport]], places: Places
 ) -> Explanation:
-    """For `Client.explain`."""
+    """Ask the servers, and name the most likely reason why the cluster does not work."""
     return explanation_of(*investigate(lambda: gather(client, status(), places, votes=True)))
 
 

@@ -179,7 +179,7 @@ class AsyncHeld(_Validity):
         """As `Held.lost`."""
 
     def client_closed(self) -> None:
-        """As `Held.client_closed`."""
+        """Tell the block to end, because nothing renews the lock any more."""
         self._why_ending = "the client was closed"
         self.lost.set()
 

@@ -65,7 +65,7 @@ class AddressRequests:
             _remember(self._asked_us, server, now_us)
 
     def receive(self, source: Source, answer: AddressAnswer) -> None:
-        """Process an answer."""
+        """Keep the address for `take_reported`, unless it is empty or was not asked for."""
         server = self._asked.pop(answer.request, None)
         if server is not None and answer.address:
             self._reported.append(ReportedAddress(server, answer.address, source.server))

@@ -109,7 +109,7 @@ def remove_one_token(client: Client, name: str, *, is_old: bool) -> None:
 
 
 def remove_token(client: Client, name: str) -> None:
-    """Remove a name with all its tokens."""
+    """Delete the record, with both tokens during a rotation. An unknown name is an error."""
     if not client.delete(_checked_key(name)):
         raise _absent(name)
 

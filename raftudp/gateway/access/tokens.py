@@ -67,7 +67,7 @@ def hash_of(secret: str) -> bytes:
 
 
 def record_key(name: str) -> bytes:
-    """The key of the record with this name."""
+    """Where the store keeps a token's rights and hashes: `raftudp/system/tokens/NAME`."""
     return TOKEN_RECORD_PREFIX + name.encode()
 
 

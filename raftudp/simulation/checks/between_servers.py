@@ -90,7 +90,7 @@ class Checks:
         return Moment(None, 0) if newest is None else Moment(newest.cluster, len(newest.committed))
 
     def epoch_record(self, cluster: Cluster | None) -> EpochRecord | None:
-        """The record of one epoch."""
+        """What was seen in this cluster and recovery epoch. None if nothing was."""
         return None if cluster is None else self._epoch_records.get(cluster)
 
     # ---- events of a run

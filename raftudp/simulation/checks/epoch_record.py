@@ -36,7 +36,7 @@ class MemberChange(NamedTuple):
 
     @property
     def kind(self) -> str:
-        """The kind of change."""
+        """ADD, REMOVE, VACATE, FILL, or SWAP if one instance directly replaces another."""
         if self.before == b"":
             return "ADD"
         if self.after == b"":

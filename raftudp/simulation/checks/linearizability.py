@@ -200,7 +200,7 @@ class _Search:
         """
 
     def run(self) -> SearchResult:
-        """Run the search."""
+        """Look, depth first, for an order of the operations that explains all results."""
         if self._unwritten():
             return SearchResult.VIOLATED
         # The current path. Each frame has the number of placed operations, the value, and the moves

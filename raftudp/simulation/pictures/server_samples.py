@@ -76,7 +76,7 @@ class ServerSamples:
             self.logs.append(LogEnd(at_us, server, first, state.commit_index, texts))
 
     def end(self, at_us: int, server: str, *, keeps_log: bool) -> None:
-        """The process of a server ends."""
+        """Forget what a stopped server had in memory. Without `keeps_log`, draw an empty log."""
         self._learners.discard(server)
         self._timers.pop(server, None)
         self._log_positions.pop(server, None)
