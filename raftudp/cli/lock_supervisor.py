@@ -145,7 +145,6 @@ class Supervisor:
 
 
 def _supervise(begin: Callable[[], _Supervision], report: mmap.mmap) -> NoReturn:
-    """Be the supervisor."""
     status = FAILED
     try:
         adopt_orphans()

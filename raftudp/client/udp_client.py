@@ -217,8 +217,8 @@ class Client(ClientBase):
         """Delete all keys that begin with `prefix`, at one revision. There may be any number.
 
         Locks and the keys of the system stay, unless the prefix begins with `raftudp/lock/` or
-        `raftudp/system/`. The first call in a cluster needs all members, with version 0.5.0 or
-        later. After it, the cluster can't go back to an older version.
+        `raftudp/system/`. The first call in a cluster needs all members to run. After it, the
+        cluster can't go back to a version without this call.
         """
         return calls.prefix_result(self._call(calls.delete_prefix(prefix), Replied, timeout))
 
@@ -244,7 +244,7 @@ class Client(ClientBase):
     ) -> Renewed:
         """Start the time to live of `key` again, if it still has this revision.
 
-        This is no change for watches, and the revision stays. Returns a result that is false if the
+        Watches do not see a renewal, and the revision stays. Returns a result that is false if the
         key has expired, was changed, or has no time to live.
         """
         return self._call(calls.renew(key, revision, ttl), Renewed, timeout)
@@ -670,7 +670,7 @@ class Client(ClientBase):
 
     def restore_machine(self, saved: MachineSlice, expected: bytes, *, timeout: float) -> bool:
         """Replace the state of the user's own state machine by a saved one. Returns False if its
-        present state has not this SHA-256, or (empty) if commands have changed it already.
+        state lacks the SHA-256 `expected`; with an empty one, if commands have changed the state.
         `timeout` is for each piece. Raises NotDone if the state can't be loaded.
         """
         from hashlib import sha256  # it would slow down the start of all clients

@@ -153,7 +153,6 @@ class ReplicaProcesses:
         return default_data_bytes_maximum(memory_maximum() // len(self.replicas))
 
     def _data(self, name: str) -> Path:
-        """A replica's data directory."""
         return self.directory / name
 
     def kill(self, names: Iterable[str]) -> None:

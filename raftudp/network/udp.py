@@ -288,7 +288,6 @@ class UdpSocket:
         return batch
 
     def _receive(self) -> Datagram:
-        """Read one datagram."""
         return self._socket.recvfrom(DATAGRAM_BYTES_RECEIVED_MAXIMUM)
 
     def _receive_with_ancillary_data(self) -> Datagram:

@@ -155,6 +155,7 @@ class LockQueues:
         history = self._state_machine.history
         if since == self._searched:
             return []
+        # The history no longer has all changes, so any of the locks may have been released.
         if not history.knows_keys_after(since):
             return list(self._queues)
         return [key for key in history.keys_after(since) if key in self._queues]
@@ -193,6 +194,8 @@ class LockQueues:
             self._responses.add(origin, WatchAnswer(place[1], 0, request.after, False, b""))
         self._tell_next(key, now_us)
         if not queue.waiting:
+            # An empty queue is kept for a moment. A new one would tell the next client at once,
+            # while the attempt of the previous one is still on its way.
             if queue.next_us + KEPT_US <= now_us:
                 del self._queues[key]
             else:

@@ -273,7 +273,7 @@ class ClientService:
     def _tell(
         self, origin: Origin, request: Status | HistoryRequest | DigestRequest, now_us: int
     ) -> Answer:
-        """What the replica knows about itself."""
+        """Answer a question about this replica itself. That needs no leader."""
         match request:
             case Status(number):
                 status = self._describe(number)

@@ -128,7 +128,6 @@ class Loop:
             self._waker.close()
 
     def _run_once(self) -> None:
-        """One iteration."""
         sleep_ms = self._sleep_ms()
         for descriptor, _ in self._poll.poll(sleep_ms):
             if descriptor == self._waker_descriptor:

@@ -63,7 +63,6 @@ class MachineReplay:
             )
 
     def _failure(self) -> str:
-        """How the last command failed."""
         assert self._error is not None, "the runner reported it"
         if str(self._error).startswith(WRONG_RESULT):
             return str(self._error)

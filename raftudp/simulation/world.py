@@ -553,7 +553,6 @@ class World:
         self.recent_events.append((self.schedule.now_us, source, incident))
 
     def _note_commit(self, process: Process) -> None:
-        """Report a new commit index."""
         index = process.state.commit_index
         if index != self._commit_indexes.get(process.name, 0):
             self._commit_indexes[process.name] = index

@@ -29,7 +29,6 @@ class WrongSettings(click.ClickException):
 
 
 def _encoding(_context: click.Context, _option: click.Parameter, name: str | None) -> str | None:
-    """Check the name of an encoding."""
     if name is not None and not is_encoding(name):
         raise click.BadParameter(f"{name!r} is unknown; write for example cp1252 or utf-16-le")
     return name
