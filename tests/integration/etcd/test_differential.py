@@ -24,7 +24,7 @@ from tests.integration.gateway.callers import TIMEOUT_S
 
 REQUESTS = 500
 PROBE = 9_999
-FIRST_SEED, LAST_SEED = map(int, os.environ.get("ETCD_SEEDS", "1-6").split("-"))
+FIRST_SEED, LAST_SEED = map(int, os.environ.get("ETCD_SEEDS", "7-12").split("-"))
 
 
 def with_revisions(fields: Any, translate: Callable[[int], int]) -> Any:
@@ -156,6 +156,8 @@ class Comparison:
         if 0 < start < self._requests.compacted:
             ends = (side.end_of_watch() for side in (self._etcd, self._ours))
             self._assert_equal(*ends, "compacted")
+            # etcd keeps such a watch, and reports no progress on its stream, until it is cancelled.
+            self._etcd.call("cancel", {"watch_id": watch_id})
         else:
             self._open_watches.append(watch_id)
 
