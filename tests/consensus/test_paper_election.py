@@ -308,7 +308,9 @@ def test_election_timeouts_are_random_within_their_bounds() -> None:
 def test_a_split_vote_ends_with_the_next_timeouts() -> None:
     """Section 5.2: no leader in that term, and one in a later term without any help."""
     script = Script()
-    script.run(read_script("split_vote").partition("> B waits")[0] + "advance 3000")
+    tie, found, _ = read_script("split_vote").partition("> Each timer has a new random length")
+    assert found
+    script.run(tie.replace("same-picture\n", "") + "advance 3000")
     assert 3 not in script.cluster.checks.epoch_records[-1].leaders
     assert script.cluster.status(script.cluster.leader()).term > 3
 

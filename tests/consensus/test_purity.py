@@ -71,6 +71,7 @@ CONCERNS = {
     "first_membership",
     "discovery",
     "newcomers",
+    "round_trips",
     "skipping",
     "stop_permission",
 }
