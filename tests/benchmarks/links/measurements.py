@@ -99,7 +99,7 @@ class Cluster:
     def elections(self) -> int:
         """How often a replica has become the leader."""
         logs = (self.hosts.directory / f"host-{host}.log" for host in REPLICAS)
-        return sum(log.read_text().count("is the leader now") for log in logs)
+        return sum(log.read_text().count('"event": "become_leader"') for log in logs)
 
 
 def _begin_tcp(hosts: Hosts, sender: int, size_bytes: int) -> subprocess.Popen[bytes]:
