@@ -4,7 +4,7 @@ from typing import NamedTuple, TypeAlias
 
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis.reports import ServerReport as ServerReport  # noqa: PLC0414 (a result too)
-from raftudp.store.change_history import KeyChange
+from raftudp.store.changes import KeyChange
 from raftudp.store.commands import CallStatus, Item
 from raftudp.wire.client_messages import Answer, BackupBlock, StatusAnswer
 

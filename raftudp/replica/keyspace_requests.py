@@ -21,7 +21,8 @@ from raftudp.limits import (
     WATCH_ANSWER_BYTES,
 )
 from raftudp.replica.lease_expiry import SHARED_MARGIN_US, SharedLeaseExpiry, leader_command
-from raftudp.store.change_history import ChangesMissing, Place
+from raftudp.store.change_history import ChangesMissing
+from raftudp.store.changes import Place
 from raftudp.store.key_records import LONG_HEAD_BYTES, lease_of
 from raftudp.store.keyspace_commands import (
     AdvanceEpoch,

@@ -24,7 +24,8 @@ from raftudp.replica.application_rights import is_visible
 from raftudp.replica.keyspace_requests import next_events
 from raftudp.replica.received import Origin
 from raftudp.replica.response_batcher import ANSWER_OVERHEAD_BYTES, ResponseBatcher
-from raftudp.store.change_history import ChangesMissing, Place
+from raftudp.store.change_history import ChangesMissing
+from raftudp.store.changes import Place
 from raftudp.store.key_intervals import common_prefix
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import (

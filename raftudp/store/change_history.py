@@ -22,6 +22,7 @@ from raftudp.limits import (
     TRANSACTION_KEYS_MAXIMUM,
     WATCH_ANSWER_BYTES,
 )
+from raftudp.store.changes import KeyChange, Place
 from raftudp.store.deleted_ranges import DeletedRange
 from raftudp.store.key_intervals import ABOVE_ALL_KEYS, Interval, prefix_end
 from raftudp.store.key_records import head_bytes, index_of
@@ -57,30 +58,9 @@ class ChangesMissing(Exception):  # an answer, not a fault
         self.index = index
 
 
-class Place(NamedTuple):
-    """A place in the history. It is the same on all replicas."""
-
-    after: int
-    """It is after all changes up to this revision."""
-    entries: int = 0
-    """And after so many entries of the next revision."""
-    key: bytes | None = None
-    """If the next entry is a deleted range: and after its keys up to this one."""
-
-
 def is_deletion(record: bytes) -> bool:
     """Whether this record of the history says that its key was deleted."""
     return bool(record[0] & 0x80)
-
-
-class KeyChange(NamedTuple):
-    """One change of a key."""
-
-    key: bytes
-    value: bytes | None
-    """None if the key was deleted."""
-    revision: int
-    """The log index of the change. Changes of one command have the same revision."""
 
 
 class HistoryLimits(NamedTuple):

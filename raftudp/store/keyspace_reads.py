@@ -11,7 +11,8 @@ from itertools import filterfalse, islice
 from typing import Final
 
 from raftudp.limits import LIST_ITEMS_MAXIMUM, RESERVED_PREFIX
-from raftudp.store.change_history import ChangesMissing, Place, is_deletion
+from raftudp.store.change_history import ChangesMissing, is_deletion
+from raftudp.store.changes import Place
 from raftudp.store.key_intervals import visible_intervals
 from raftudp.store.key_records import head_bytes, index_of
 from raftudp.store.key_value_store import KeyValueStore

@@ -61,7 +61,7 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
     WATCH_WAIT_MS_MAXIMUM,
 )
-from raftudp.store.change_history import Place
+from raftudp.store.changes import Place
 from raftudp.store.commands import CallStatus, Item, Outcome
 from raftudp.store.keyspace_commands import StoredEvent
 from raftudp.wire import client_messages as wire

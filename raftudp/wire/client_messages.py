@@ -11,7 +11,7 @@ from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.consensus.vocabulary import Cluster, Membership
-from raftudp.store.change_history import Place
+from raftudp.store.changes import Place
 from raftudp.store.commands import CallStatus, Item, Outcome
 from raftudp.store.keyspace_commands import Failure, Fetch, Page, StoredEvent
 

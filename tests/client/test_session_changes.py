@@ -10,7 +10,7 @@ from raftudp.client.results import Changes, Listing, Written
 from raftudp.client.watches.watch_progress import WatchProgress
 from raftudp.errors import ChangesLost, DecodeError, NoAnswer, NotDone
 from raftudp.limits import VALUE_BYTES_MAXIMUM
-from raftudp.store.change_history import KeyChange
+from raftudp.store.changes import KeyChange
 from raftudp.store.commands import Delete, Put
 from raftudp.wire.client_messages import (
     WAITS_FOR_LOCK,

@@ -15,7 +15,7 @@ from raftudp.client.watches.watch_progress import (
 )
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, InvalidRequest
-from raftudp.store.change_history import KeyChange
+from raftudp.store.changes import KeyChange
 from raftudp.store.commands import Item
 
 CLUSTER = Cluster(b"c" * 16, 3, b"e" * 16)

@@ -16,7 +16,7 @@ from raftudp.limits import (
     MESSAGE_BYTES_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.store.change_history import KeyChange
+from raftudp.store.changes import KeyChange
 from raftudp.wire.client_messages import WatchAnswer
 from raftudp.wire.codec import encode_answer
 

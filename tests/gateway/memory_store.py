@@ -23,7 +23,7 @@ from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import ClientError
 from raftudp.feature_level import LEASES
 from raftudp.limits import LIST_ITEMS_MAXIMUM
-from raftudp.store.change_history import KeyChange
+from raftudp.store.changes import KeyChange
 from raftudp.store.commands import (
     Command,
     CompareAndSet,

@@ -9,7 +9,7 @@ from raftudp.errors import DecodeError
 from raftudp.feature_level import KEYSPACE
 from raftudp.limits import KEY_BYTES_MAXIMUM, TOKEN_RECORD_PREFIX
 from raftudp.store import keyspace_commands as k
-from raftudp.store.change_history import Place
+from raftudp.store.changes import Place
 from raftudp.store.commands import Put, Transaction
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import decode_request, encode_request

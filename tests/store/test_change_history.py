@@ -9,7 +9,8 @@ from hypothesis import strategies as st
 
 from raftudp.encoding.records import decode_command
 from raftudp.limits import HISTORY_CHANGES_MAXIMUM
-from raftudp.store.change_history import ChangeHistory, HistoryLimits, KeyChange
+from raftudp.store.change_history import ChangeHistory, HistoryLimits
+from raftudp.store.changes import KeyChange
 from raftudp.store.commands import CompareAndSet, Delete, Put
 from raftudp.store.key_value_store import KeyValueStore
 from raftudp.store.state_machine import ReplicatedState

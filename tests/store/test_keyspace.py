@@ -25,7 +25,8 @@ from raftudp.simulation.keyspace_model import select
 from raftudp.simulation.witness import Model
 from raftudp.store import keyspace_commands as k
 from raftudp.store import ordered_records
-from raftudp.store.change_history import ChangesMissing, HistoryLimits, Place
+from raftudp.store.change_history import ChangesMissing, HistoryLimits
+from raftudp.store.changes import Place
 from raftudp.store.commands import Delete, Operation, Outcome, Put, PutLeased
 from raftudp.store.key_records import KeyValue, key_value_of
 from raftudp.store.keyspace_reads import read_events, read_page

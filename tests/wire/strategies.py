@@ -39,7 +39,7 @@ from raftudp.limits import (
 )
 from raftudp.store import commands as c
 from raftudp.store import keyspace_commands as k
-from raftudp.store.change_history import Place
+from raftudp.store.changes import Place
 from raftudp.wire import client_messages as w
 
 integers = st.one_of(st.integers(0, 30), st.integers(0, INTEGER_MAXIMUM), st.just(INTEGER_MAXIMUM))

@@ -9,7 +9,7 @@ from raftudp.client.keyspace.types import Event, Events
 from raftudp.client.requests import WAIT_MS, ReadChanges
 from raftudp.client.watches.watch_progress import BUSY_WAIT_MS
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.store.change_history import Place
+from raftudp.store.changes import Place
 from raftudp.store.key_records import KeyValue, key_value_of
 from raftudp.store.keyspace_commands import StoredEvent
 from raftudp.wire.client_messages import EventsAnswer, EventsRequest

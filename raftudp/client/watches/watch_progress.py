@@ -21,7 +21,7 @@ from raftudp.client.results import Change, Changes, Listing
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, InvalidRequest
 from raftudp.limits import INTEGER_MAXIMUM
-from raftudp.store.change_history import KeyChange
+from raftudp.store.changes import KeyChange
 from raftudp.store.commands import Item
 
 BUSY_WAIT_MS: Final = 100

@@ -7,7 +7,8 @@ from typing import Final
 from raftudp.replica.keyspace_requests import KeyspaceRequests
 from raftudp.replica.lease_expiry import SharedLeaseExpiry
 from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
-from raftudp.store.change_history import ChangeHistory, Place
+from raftudp.store.change_history import ChangeHistory
+from raftudp.store.changes import Place
 from raftudp.store.key_intervals import ABOVE_ALL_KEYS
 from raftudp.store.key_value_store import KeyValueStore
 from raftudp.store.leases import Lease
