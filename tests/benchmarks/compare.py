@@ -1,18 +1,20 @@
 """Compares raftudp with etcd, PySyncObj and a lower limit, and measures growth and failures.
 
-    python -m tests.benchmarks.compare                    everything; about 20 minutes
+    python -m tests.benchmarks.compare                    everything; about half an hour
     python -m tests.benchmarks.compare --quick            a short test; its figures mean little
     python -m tests.benchmarks.compare --only peers --only failover
     python -m tests.benchmarks.compare --only release --seconds 1      two or three minutes
 
-etcd, etcdctl and etcd-benchmark are taken from the PATH. Writes a section for each part
-into tests/benchmarks/RESULTS.md, or into the file of --results.
+etcd, etcdctl and etcd-benchmark are taken from the PATH. The part `links` needs root.
+A run of everything replaces tests/benchmarks/RESULTS.md. Other runs only print, unless you give
+--results.
 """
 
 from __future__ import annotations
 
 import argparse
 import os
+import subprocess
 import sys
 import time
 import traceback
@@ -20,9 +22,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 from raftudp_shell.signals import ending_by_signals
-from tests.benchmarks import failover, growth, peers, start_up
-from tests.benchmarks.figures import ROOT, ResultsFile
-from tests.benchmarks.measuring import tell
+from tests.benchmarks import coordination, failover, growth, peers, start_up
+from tests.benchmarks.figures import ROOT, write_results
+from tests.benchmarks.measuring import AbsentError, tell
 from tests.benchmarks.sides import comparison_parser
 
 RESULTS = ROOT / "tests" / "benchmarks" / "RESULTS.md"
@@ -41,10 +43,22 @@ def parts(options: argparse.Namespace) -> dict[str, tuple[str, Callable[[], str]
     stores = [size for size in STORE_SIZES if size <= options.keys]
     log = (50_000, 10, 2) if quick else (10_000_000, options.log_seconds, 10)
     servers = (3, 5) if quick else (3, 5, 7)
+    rounds, seconds = f"--rounds={options.rounds}", f"--seconds={options.seconds}"
+    requests = f"--total={round(5_000 * options.seconds)}"
+    locking = f"--seconds={4 * options.seconds}"
+    links = ["backup-30"] if quick else []
     return {
         "peers": ("Compared with other systems", lambda: peers.measure_systems(*runs)),
         "release": ("Compared with the release", lambda: peers.measure_release(*runs)),
         "programs": ("Used from Python programs", lambda: peers.measure_programs(*runs)),
+        "coordination": ("Transactions, leases and watches", lambda: coordination.measure(*runs)),
+        "locks": ("Contended locks", lambda: printed_by("lock_handover", locking)),
+        "gateway": (
+            "Through the HTTP gateway",
+            lambda: printed_by("gateway_rates", rounds, seconds),
+        ),
+        "etcd-api": ("Through etcd's API", lambda: printed_by("etcd_api", rounds, requests)),
+        "links": ("On real links", lambda: printed_by("links", *links)),
         "start": ("Start-up time", lambda: start_up.measure(starts)),
         "failover": ("Fail-over", lambda: failover.measure(*kills)),
         "store": ("As the store grows", lambda: growth.measure_store(stores, *runs)),
@@ -53,11 +67,24 @@ def parts(options: argparse.Namespace) -> dict[str, tuple[str, Callable[[], str]
     }
 
 
+def printed_by(module: str, *words: str) -> str:
+    """The output of a benchmark that is a program of its own. Raises AbsentError."""
+    command = [sys.executable, "-m", f"tests.benchmarks.{module}", *words]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, cwd=ROOT) as process:
+        try:
+            text = process.communicate()[0]
+        finally:
+            process.terminate()  # not SIGKILL: it must end its servers
+    if process.returncode:
+        raise AbsentError(f"`python -m tests.benchmarks.{module}` failed, and says why")
+    return text
+
+
 def main() -> None:
     parser = comparison_parser(__doc__)
-    parser.add_argument("--quick", action="store_true", help="a minute or two; writes no results")
+    parser.add_argument("--quick", action="store_true", help="a few minutes; writes no results")
     parser.add_argument(
-        "--results", type=Path, help="the file for the results; default: RESULTS.md"
+        "--results", type=Path, help="save the results as this file, not RESULTS.md"
     )
     parser.add_argument(
         "--keys", type=int, choices=STORE_SIZES, default=STORE_SIZES[-1], help="the largest store"
@@ -83,25 +110,23 @@ def main() -> None:
 
 def measure(options: argparse.Namespace) -> list[str]:
     """Measure the selected parts. Returns those that failed."""
-    file = options.results or (None if options.quick else RESULTS)
-    failed = []
-    # the load of other programs; later it includes the first parts
-    load_before = os.getloadavg()[0]
+    sections, failed, load_before = {}, [], os.getloadavg()[0]
     for name, (title, run) in parts(options).items():
         if options.only and name not in options.only:
             continue
         tell(f"{title} ...")
         began = time.monotonic()
         try:
-            text = run()
-        except Exception:  # the other parts can still be measured
-            traceback.print_exc()
+            sections[title] = run()
+        except Exception as error:  # the other parts can still be measured
+            if not isinstance(error, AbsentError):
+                traceback.print_exc()
+            sections[title] = f"Not measured: {error}."
             failed.append(name)
-            continue
-        print(f"\n## {title}\n\n{text}\n", flush=True)
+        print(f"\n## {title}\n\n{sections[title]}\n", flush=True)
         tell(f"{name} took {time.monotonic() - began:.0f} s")
-        if file is not None:
-            ResultsFile(file).put(title, text, load_before)
+    if file := options.results or (None if options.quick or options.only else RESULTS):
+        write_results(file, sections, load_before)
     return failed
 
 

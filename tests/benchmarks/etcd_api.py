@@ -8,16 +8,19 @@ All reads are of one key, so those that arrive together at `raftudp etcd` share 
 
 from __future__ import annotations
 
-import argparse
 import re
-import statistics
 import subprocess
+import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 
 from raftudp import LocalCluster
-from tests.benchmarks.sides import Etcd
+from raftudp_shell.signals import ending_by_signals
+from tests.benchmarks.etcd_members import program
+from tests.benchmarks.figures import Spread, ratio, table
+from tests.benchmarks.measuring import AbsentError, in_turn, parser_for
+from tests.benchmarks.sides import ETCD_GENERATOR_ADVICE, Etcd
 from tests.integration.etcd.clients import Grpc
 from tests.integration.etcd.servers import OPEN, server
 
@@ -26,10 +29,12 @@ LOADS = {
     "linearizable reads": ("range", "benchmark-000000"),
 }
 CLIENTS = ("--conns=64", "--clients=64")
+ONE = "one `raftudp etcd`"
 
 
 def rate(endpoints: str, words: Sequence[str], total: int) -> float:
-    command = ["etcd-benchmark", f"--endpoints={endpoints}", *CLIENTS, *words, f"--total={total}"]
+    generator = program("etcd-benchmark", advice=ETCD_GENERATOR_ADVICE)
+    command = [generator, f"--endpoints={endpoints}", *CLIENTS, *words, f"--total={total}"]
     told = subprocess.run(command, capture_output=True, text=True, check=True).stdout
     assert "Error distribution" not in told, told
     return float(re.findall(r"Requests/sec:\s+(\S+)", told)[-1])
@@ -60,32 +65,44 @@ def sides(log_level: str) -> Iterator[dict[str, list[str]]]:
             stack.enter_context(server(cluster, *OPEN, "--log-level", log_level)) for _ in "ab"
         ]
         addresses = [f"127.0.0.1:{port}" for port in ports]
-        yield {"etcd": [etcd.where[1]], "one server": addresses[:1], "two servers": addresses}
+        yield {"etcd": [etcd.where[1]], ONE: addresses[:1], "two servers": addresses}
+
+
+def measure(rounds: int, total: int, log_level: str) -> str:
+    """A table of rates, and a table of the delays of events."""
+    rates, delays = [], []
+    with sides(log_level) as addresses:
+        for load, words in LOADS.items():
+            measured: dict[str, list[float]] = {side: [] for side in addresses}
+            for _, side in in_turn(rounds, list(addresses)):
+                measured[side].append(rate(",".join(addresses[side]), words, total))
+            theirs = measured.pop("etcd")
+            shares = [ratio(ours, theirs).text(2) for ours in measured.values()]
+            rates.append([load, Spread.of(theirs).text(0), *shares])
+        for side in ("etcd", ONE):
+            port = int(addresses[side][0].rpartition(":")[2])
+            delays.append([side, Spread.of(watch_delays_ms(port)).text(1)])
+    about = (
+        f"etcd's load generator with 64 clients; {rounds} rounds of {total:,} requests. All reads"
+        " are of one key. `raftudp etcd` joins equal reads that arrive together, so reads of"
+        " different keys are slower."
+    )
+    heads = ["load", "etcd, per second", f"ratio with {ONE}", "with two"]
+    watches = table(["server", "from the start of a put to its event, ms"], delays)
+    return f"{about}\n\n{table(heads, rates)}\n\n{watches}"
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = parser_for(__doc__)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--total", type=int, default=20_000, help="requests in each run")
     parser.add_argument("--log-level", default="info", help="`warning` has no audit lines")
     options = parser.parse_args()
-    with sides(options.log_level) as addresses:
-        for load, words in LOADS.items():
-            rounds = [
-                {
-                    side: rate(",".join(each), words, options.total)
-                    for side, each in addresses.items()
-                }
-                for _ in range(options.rounds)
-            ]
-            for side in addresses:
-                median = statistics.median(one[side] for one in rounds)
-                share = statistics.median(one[side] / one["etcd"] for one in rounds)
-                print(f"{load}, {side}: {median:,.0f} per second, {share:.2f} of etcd")
-        for side in ("etcd", "one server"):
-            delays = watch_delays_ms(int(addresses[side][0].rpartition(":")[2]))
-            median, worst = statistics.median(delays), max(delays)
-            print(f"from put to event, {side}: median {median:.1f} ms, at most {worst:.1f} ms")
+    with ending_by_signals():
+        try:
+            print(measure(options.rounds, options.total, options.log_level))
+        except AbsentError as error:
+            sys.exit(f"not measured: {error}")
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ import statistics
 import subprocess
 import sys
 import sysconfig
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from importlib.metadata import version
 from pathlib import Path
 from typing import NamedTuple
@@ -91,26 +91,14 @@ def table(heads: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     return "\n".join([line(heads), ruler, *map(line, rows)])
 
 
-class ResultsFile:
-    """RESULTS.md: one section for each part. A new measurement replaces the section."""
+def write_results(path: Path, sections: Mapping[str, str], load_before: float) -> None:
+    """Replace the file with the sections of this run, by title. So it never mixes two commits.
 
-    def __init__(self, path: Path) -> None:
-        self._path = path
-        self._sections: dict[str, str] = {}
-        if path.exists():
-            _, *sections = re.split(r"^## ", path.read_text(), flags=re.MULTILINE)
-            for section in sections:
-                title, _, body = section.partition("\n")
-                self._sections[title] = body.strip()
-
-    def put(self, title: str, body: str, load_before: float) -> None:
-        """Save a result with its commit and machine.
-
-        `load_before` is the load average before the measurement.
-        """
-        self._sections[title] = f"`{_command()}`\n\n{circumstances(load_before)}\n\n{body.strip()}"
-        text = "".join(f"\n## {title}\n\n{body}\n" for title, body in self._sections.items())
-        self._path.write_text(f"{HEAD}{text}")
+    `load_before` is the load average before the run.
+    """
+    run = f"One run of `{_command()}`.\n\n{_circumstances(load_before)}"
+    text = "".join(f"\n## {title}\n\n{body.strip()}\n" for title, body in sections.items())
+    path.write_text(f"# Benchmark results\n\n{run}\n\n{METHOD}{text}")
 
 
 def _command() -> str:
@@ -119,11 +107,9 @@ def _command() -> str:
     return shlex.join(["python", "-m", module, *sys.argv[1:]])
 
 
-HEAD = """\
-# Benchmark results
-
-Each section names the command that measured and wrote it. [About the
-benchmarks](../../raftudp/docs/benchmark.md).
+METHOD = """\
+[The manual](../../raftudp/docs/benchmark.md#comparison-with-other-systems) says how to repeat this,
+and where the time goes.
 
 - If nothing else is said: three servers and the load generator on one machine, keys of 16 bytes,
   values of 64 bytes, rates in operations per second.
@@ -140,7 +126,7 @@ QUIET_LOAD = 1.0
 """With a load average below this, the machine counts as quiet."""
 
 
-def circumstances(load_before: float) -> str:
+def _circumstances(load_before: float) -> str:
     """The commit, the machine, the versions, and the load of other programs."""
     quiet = (
         ""
@@ -162,6 +148,5 @@ def circumstances(load_before: float) -> str:
         f"Commit {commit or 'unknown'}; "
         f"{processor[1] if processor else platform.machine()}, {os.cpu_count()} processors, Linux "
         f"{platform.release()}; CPython {platform.python_version()}{built}, {libraries}. Load"
-        f" average of the machine: {load_before:.1f} before, {os.getloadavg()[0]:.1f} at the end"
-        f"{quiet}."
+        f" average of the machine: {load_before:.1f} before the run{quiet}."
     )

@@ -22,6 +22,8 @@ import httptools
 import uvloop
 
 from raftudp.gateway.access.management import add_token, rights_from
+from raftudp_shell.signals import ending_by_signals
+from tests.benchmarks.figures import ratio, table
 from tests.benchmarks.measuring import processor_s
 from tests.benchmarks.sides import KEYS, AbsentError, Etcd, Raftudp, comparison_parser
 from tests.integration.gateway.callers import gateway_process
@@ -99,7 +101,9 @@ def main() -> None:
     parser = comparison_parser(__doc__)
     parser.add_argument("--connections", type=int, default=32)
     options = parser.parse_args()
+    rows = []
     with (
+        ending_by_signals(),
         Etcd() as etcd,
         Raftudp(on_disk=True) as side,
         gateway_process(side.cluster) as ((port, _), gateway),
@@ -121,15 +125,15 @@ def main() -> None:
                 [uvloop.run(measure(each, *load)) for each in servers]
                 for _ in range(options.rounds)
             ]
-            ratios = [ours[0] / theirs[0] for ours, theirs in runs]
-            ours, theirs = (
-                [*map(median, zip(*side, strict=True))] for side in zip(*runs, strict=True)
+            (our_rates, our_us), (their_rates, their_us) = (
+                zip(*side, strict=True) for side in zip(*runs, strict=True)
             )
-            print(
-                f"{method}: raftudp {ours[0]:,.0f}/s, etcd {theirs[0]:,.0f}/s: {median(ratios):.2f}"
-                f" times ({min(ratios):.2f} to {max(ratios):.2f}). Processor time of the servers"
-                f" for one: {ours[1]:,.0f} and {theirs[1]:,.0f} µs"
-            )
+            rates = [f"{median(each):,.0f}" for each in (our_rates, their_rates)]
+            times = [f"{median(each):,.0f}" for each in (our_us, their_us)]
+            rows.append([method, *rates, ratio(our_rates, their_rates).text(2), *times])
+    print(f"{options.connections} connections, compared with etcd's JSON gateway.\n")
+    heads = ["request", "raftudp, per second", "etcd", "ratio", "raftudp, servers, us", "etcd"]
+    print(table(heads, rows))
 
 
 if __name__ == "__main__":

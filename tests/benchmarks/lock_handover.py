@@ -19,6 +19,7 @@ from typing import NamedTuple
 
 from raftudp import AsyncClient, LockHeld
 from raftudp.local.local_cluster import LocalCluster
+from raftudp_shell.signals import ending_by_signals
 from tests.benchmarks.figures import ROOT, table
 from tests.benchmarks.measuring import parser_for
 from tests.integration.replicas import clean_environment
@@ -121,7 +122,8 @@ def main() -> None:
         print(json.dumps(told._asdict()))
         return
     heads = ["workers", "turns a second", "writes a turn", "gave up", "longest wait, s"]
-    rows = [measure(workers, options.seconds) for workers in options.workers]
+    with ending_by_signals():
+        rows = [measure(workers, options.seconds) for workers in options.workers]
     print(table([*heads, "turns of a worker"], rows))
 
 

@@ -107,7 +107,7 @@ def measure_systems(rounds: int, seconds: float) -> str:
 
 
 def measure_release(rounds: int, seconds: float) -> str:
-    """Compare this checkout with the latest release and with etcd, each on disk."""
+    """Compare this checkout with the previous release and with etcd, each on disk."""
     small = (*ALONE[:2], TOGETHER[1], *READS)
     large = (Load("write", 1, 64, 20_000), Load("write", 1, 2, 1_000_000))
     loads = (*small, *large, Load("read", 1, 2, 1_000_000))

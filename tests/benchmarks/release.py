@@ -1,4 +1,4 @@
-"""The latest release, from the history of this repository, for comparisons in one run."""
+"""The previous release, from the history of this repository, for comparisons in one run."""
 
 from __future__ import annotations
 

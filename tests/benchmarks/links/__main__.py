@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftudp_shell.signals import ending_by_signals
-from tests.benchmarks.figures import ROOT, ResultsFile, table
+from tests.benchmarks.figures import ROOT, table, write_results
 from tests.benchmarks.links import measurements as measure
 from tests.benchmarks.links.hosts import Hosts, Link, TimeLimitError, build_emulator
 from tests.benchmarks.links.measurements import Line, Sources
@@ -79,7 +79,7 @@ def _options() -> argparse.Namespace:
         choices=Sources._fields,
         help=f"this side runs the release {RELEASE}; repeatable",
     )
-    parser.add_argument("--results", type=Path, help="also write the table into this file")
+    parser.add_argument("--results", type=Path, help="also save the table as this file")
     parser.add_argument("--keep", type=Path, help="keep the logs of the servers in this folder")
     options = parser.parse_args()
     for name in options.rows:
@@ -122,7 +122,7 @@ def main() -> None:
     text = table(["round trip, uplink", "task", "raftudp", "yardstick", "goal", "reached"], lines)
     print(text)
     if options.results:
-        ResultsFile(options.results).put(TITLE, text, load_before)
+        write_results(options.results, {TITLE: text}, load_before)
 
 
 if __name__ == "__main__":
