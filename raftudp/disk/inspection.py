@@ -11,14 +11,20 @@ from raftudp.disk.files import Files
 from raftudp.disk.log_file import read_segment, segment_name, segment_number
 from raftudp.disk.log_records import Header, Place, Record, RecordType, entries_record_from
 from raftudp.disk.manifest import read_manifest
-from raftudp.disk.recovery import LogContent, read_covered, read_log, unannounced_segments
-from raftudp.disk.snapshot_file import load_snapshot, read_snapshot, snapshot_index, snapshot_name
+from raftudp.disk.recovery import (
+    LogContent,
+    read_covered,
+    read_log,
+    snapshot_mismatch,
+    unannounced_segments,
+)
+from raftudp.disk.snapshot_file import read_snapshot, snapshot_index, snapshot_name
 from raftudp.encoding.records import decode_command
 from raftudp.errors import DamageError, DecodeError
 from raftudp.feature_level import MACHINES
 from raftudp.limits import LIST_ITEMS_MAXIMUM
 from raftudp.store.commands import Command, Item, level_of
-from raftudp.store.slices import RecordsSlice, Slice
+from raftudp.store.slices import MachineSlice, RecordsSlice, Slice
 from raftudp.store.state_machine import ReplicatedState
 
 
@@ -99,9 +105,16 @@ def inspect(files: Files, *, is_set_aside: bool = False) -> Inspection:
             damage = "the manifest is missing"
         if newest and (manifest is not None or is_set_aside):
             covered = read_covered(files, newest)
-            usable = [each.index for each in snapshots if each.damage is None]
-            base = max(usable, default=0)
-            log = read_log(files, newest, covered, base)
+            # As at a start: the latest undamaged snapshot that the log continues, or none.
+            usable = {each.index: each.term for each in snapshots if each.term is not None}
+            for base in sorted([0, *usable], reverse=True):
+                content = read_log(files, newest, covered, base)
+                reaches = base <= content.log_state.last_index
+                if not base or (reaches and not snapshot_mismatch(content, usable[base])):
+                    log = content
+                    break
+            if log is not None and server not in (None, log.identity.name):
+                damage = f"the log belongs to {log.identity.name}"
     except DamageError as error:
         damage = str(error)
     announced = _inspect_segments(files, [each for each in numbers if each <= newest])
@@ -127,8 +140,14 @@ def read_items(files: Files, found: Inspection) -> Iterator[Item]:
     ones were committed. Raises DamageError if the directory can't be read.
     """
     state_machine = ReplicatedState(_decode_for_keys)
+
+    def load(taken: Slice) -> None:
+        if not isinstance(taken, MachineSlice):  # the class of that machine is not loaded here
+            state_machine.load(taken)
+
     if found.base_index:
-        _, state_machine = load_snapshot(files, found.base_index, lambda: state_machine)
+        head = read_snapshot(files, found.base_index, load)
+        state_machine.finish_loading(head.index, head.level)
     if found.log is None and found.damage is not None:
         raise DamageError(found.damage)
     entries = [] if found.log is None else found.log.entries

@@ -228,13 +228,20 @@ def _load(
     if not index:
         return NOTHING, make_state_machine()
     head, state_machine = load_snapshot(files, index, make_state_machine)
-    behind = content.entries[0].term if content.entries else head.term
-    if content.term_at_snapshot not in (None, head.term) or behind < head.term:
-        # For example, a leader's snapshot that got its final name before the log recorded it.
-        raise DamageError(f"{snapshot_name(index)} does not belong to this log")
-    if content.log_state.hard_state.current_term < head.term:
-        raise DamageError(f"{snapshot_name(index)} has a later term than the log")
+    if mismatch := snapshot_mismatch(content, head.term):
+        raise DamageError(f"{snapshot_name(index)} {mismatch}")
     return head, state_machine
+
+
+def snapshot_mismatch(content: LogContent, term: Term) -> str | None:
+    """Why the log can't continue a snapshot whose last entry has this term; None if it can."""
+    behind = content.entries[0].term if content.entries else term
+    if content.term_at_snapshot not in (None, term) or behind < term:
+        # For example, a leader's snapshot that got its final name before the log recorded it.
+        return "does not belong to this log"
+    if content.log_state.hard_state.current_term < term:
+        return "has a later term than the log"
+    return None
 
 
 def read_covered(files: Files, newest: int) -> dict[int, Index]:

@@ -10,15 +10,28 @@ from click.testing import Result
 
 from raftudp.cli.inspect import inspect_command
 from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.vocabulary import Entry, EntryKind
+from raftudp.consensus.vocabulary import Entry, EntryKind, HardState
 from raftudp.disk.files import RealFiles
+from raftudp.disk.snapshot_file import snapshot_name
 from raftudp.encoding.records import encode_command
-from raftudp.feature_level import KEYSPACE
+from raftudp.encoding.snapshots import SnapshotEncoder
+from raftudp.feature_level import KEYSPACE, MACHINES
 from raftudp.store.commands import Command, OpenSession, Put, Transaction, UseMachine
 from raftudp.store.keyspace_commands import DeletePrefix
+from raftudp.store.slices import MachineSlice, PartsSlice, RecordsSlice
 from tests.administration.test_backup import Source, backed_up
 from tests.command_runner import CommandRunner
-from tests.disk.written_instance import ME, adopt, command, created, creation, started, write
+from tests.disk.written_instance import (
+    ME,
+    OTHER,
+    adopt,
+    command,
+    created,
+    creation,
+    head_at,
+    started,
+    write,
+)
 
 COLUMNS = 80
 
@@ -86,6 +99,37 @@ def test_damage_is_reported(directory: Path) -> None:
     assert done.exit_code == 1
     assert "log-000000000001 is damaged in the batch at byte" in done.output
     assert "starts empty" in done.output
+
+
+def test_a_damaged_snapshot_is_reported(directory: Path) -> None:
+    """The replica can continue without it."""
+    path = directory / snapshot_name(5)
+    path.write_bytes(path.read_bytes()[:-1])
+    whole, _, snapshot = map(json.loads, inspect(directory, "--json").stdout.splitlines())
+    assert (whole["snapshot_index"], whole["at_a_start"]) == (0, "resumes")
+    assert snapshot["damage"] == f"{path.name} is incomplete"
+
+
+@pytest.mark.parametrize(("index", "term"), [(30, 2), (6, 2)], ids=["after the log", "within it"])
+def test_a_snapshot_that_a_start_drops_is_not_used(directory: Path, index: int, term: int) -> None:
+    """The process ended after a leader's snapshot got its name, and before the log recorded it."""
+    with started(directory) as recovery:
+        write(recovery.log, Outputs(hard_state=HardState(term, None)))
+        adopt(RealFiles(directory), recovery.log, index, term)
+    whole = json.loads(inspect(directory, "--json").stdout.splitlines()[0])
+    with started(directory) as recovery:
+        assert recovery.instance is not None
+        assert whole["snapshot_index"] == recovery.instance.state.base.index == 5
+
+
+def test_the_log_of_another_server_is_reported(tmp_path: Path) -> None:
+    """A start sets it aside."""
+    with started(tmp_path) as recovery:
+        recovery.log.begin(OTHER)
+        write(recovery.log, creation())
+    done = inspect(tmp_path)
+    assert done.exit_code == 1
+    assert "the log belongs to ss-1" in done.output and "starts empty" in done.output
 
 
 def test_an_unused_directory_is_empty(tmp_path: Path) -> None:
@@ -197,6 +241,37 @@ def test_keys_are_those_of_the_snapshot_and_the_log(tmp_path: Path) -> None:
         {"kind": "key", "key": "colour", "value": "red", "revision": 3},
         {"kind": "key", "key": "shape", "value": {"base64": "/w=="}, "revision": 4},
     ]
+
+
+def test_keys_of_a_snapshot_and_of_a_large_command(directory: Path) -> None:
+    """The command takes several entries."""
+    put = encode_command(Command(b"c" * 16, 8, 1, 1, Put(b"large", b"v" * 1_000)))
+    entries = [
+        command(1, encode_command(Command(b"c" * 16, 0, 0, 1, OpenSession()))),
+        Entry(1, EntryKind.COMMAND_PART, put[:600]),
+        command(1, put[600:]),
+    ]
+    with started(directory) as recovery:
+        write(recovery.log, Outputs(first_index=8, entries=entries))
+    lines = map(json.loads, inspect(directory, "--keys", "--json").stdout.splitlines())
+    keys = {line["key"]: line["value"] for line in lines if line["kind"] == "key"}
+    assert keys == {"key": "value", "large": "v" * 1_000}
+
+
+def test_keys_of_a_snapshot_with_a_state_machine(directory: Path) -> None:
+    """Its class is not needed."""
+    encoder = SnapshotEncoder()
+    records = [
+        encoder.head(head_at(5, 1)._replace(level=MACHINES)),
+        encoder.slice(MachineSlice("Bank", 1, b"state")),
+        encoder.slice(RecordsSlice((b"colour",), ((1).to_bytes(8) + b"red",))),
+        encoder.slice(PartsSlice(0, 0, b"")),
+        encoder.end(),
+    ]
+    (directory / snapshot_name(5)).write_bytes(b"".join(records))
+    done = inspect(directory, "--keys")
+    assert (done.exit_code, done.stderr) == (0, "")
+    assert "colour  red" in done.stdout
 
 
 def test_keys_of_a_damaged_directory(directory: Path) -> None:
