@@ -7,17 +7,28 @@ from __future__ import annotations
 import json
 import zlib
 from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import cast
 
 import pytest
 
 from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.vocabulary import Cluster, Entry, EntryKind, HardState, Member, Membership
 from raftudp.disk.disk_log import DiskLog, set_aside
+from raftudp.disk.files import RealFiles
 from raftudp.disk.log_file import Segment, segment_name
-from raftudp.disk.log_records import Record, writing_of
-from raftudp.disk.manifest import Manifest, read_manifest
+from raftudp.disk.log_records import (
+    HEAD_BYTES,
+    Record,
+    RecordType,
+    Writing,
+    cut_record,
+    entry_records,
+    writing_of,
+)
+from raftudp.disk.manifest import Manifest, read_manifest, write_manifest
 from raftudp.disk.recovery import recover
-from raftudp.disk.sectors import BEGINS
+from raftudp.disk.sectors import BEGINS, ROOM
 from raftudp.disk.snapshot_file import snapshot_name
 from raftudp.errors import ConfigurationError
 from raftudp.feature_level import LEVEL_SUPPORTED
@@ -187,10 +198,36 @@ def test_a_snapshot_of_another_log_is_not_used() -> None:
     assert kept_of(reopen(files)) == Kept(CLUSTER, HardState(1, None), 0, tuple(entries))
 
 
+@pytest.mark.parametrize(
+    ("index", "note"),
+    [(4, "is a snapshot up to 4"), (5, "has a later term than the log")],
+)
+def test_a_snapshot_that_does_not_fit_is_not_used(index: int, note: str) -> None:
+    """It has the name of another one, or a term that this replica never recorded."""
+    files, log = begun()
+    entries = creation().entries + grow(log, 2, 4, term=2)
+    save_snapshot(files, index, 2)
+    log.adopt_snapshot(ASIDE, 5)
+    recovery = reopen(files)
+    assert kept_of(recovery) == Kept(CLUSTER, HardState(1, None), 0, tuple(entries))
+    assert recovery.notes[0].startswith(f"{snapshot_name(5)} {note}")
+
+
+def test_a_snapshot_of_entries_that_replaced_others_is_used() -> None:
+    """The log still has the records of the old entries, with an earlier term."""
+    files, log = begun()
+    write(log, Outputs(first_index=2, entries=[command(1, b"old")] * 3))
+    new = [command(2, b"new")] * 3
+    write(log, Outputs(hard_state=HardState(2, None), truncate_after=1, first_index=2, entries=new))
+    adopt(files, log, 3, term=2)
+    assert kept_of(reopen(files)) == Kept(CLUSTER, HardState(2, None), 3, tuple(new[2:]))
+
+
 def test_an_installed_snapshot_replaces_everything() -> None:
-    """Also any number of entries that conflict with it. Entries after it are kept."""
+    """Also an earlier snapshot, and entries that conflict with it. Entries after it are kept."""
     files, log = begun()
     grow(log, 2, 40)
+    adopt(files, log, 4)
     adopt(files, log, 30, 2)
     behind = [command(3, b"x"), command(3, b"y")]
     installed = Outputs(
@@ -393,16 +430,94 @@ def test_segments_of_another_instance_or_cluster_are_damage() -> None:
         assert recovery.instance is None and recovery.damage is not None
 
 
-def test_a_limited_number_of_folders_is_set_aside() -> None:
-    """The latest ones are kept, and the oldest one is deleted."""
+def damage_of(files: MemoryFiles) -> str | None:
+    """Start, and check that the log was set aside whole and that the next start finds no damage."""
+    before = {name: files.files[name].data for name in logs(files)}
+    recovery = reopen(files)
+    assert recovery.instance is None and recovery.set_aside is not None
+    assert {name: file.data for name, file in files.aside[recovery.set_aside].items()} == before
+    assert reopen(files).damage is None
+    return recovery.damage
+
+
+@pytest.mark.parametrize(
+    ("manifest", "damage"),
+    [
+        (Manifest("ss-0", 1), "log-000000000002 is newer than manifest says"),
+        (Manifest("ss-0", 0), "log-000000000001 is newer than manifest says"),
+        (Manifest("ss-0", -1), "manifest is damaged"),
+        (Manifest("", 1), "manifest is damaged"),
+    ],
+)
+def test_a_manifest_that_does_not_fit_the_log_is_damage(manifest: Manifest, damage: str) -> None:
+    """An old copy of it must not make the replica forget acknowledged entries."""
+    files, log = begun()
+    grow(log, 2, 12)
+    write_manifest(files, manifest)
+    assert damage_of(files) == damage
+
+
+def test_the_log_of_another_server_is_damage() -> None:
+    """It was copied without its manifest. Two servers would vote as the same instance."""
     files = MemoryFiles()
+    log = reopen(files).log
+    log.begin(OTHER)
+    write(log, creation())
+    assert damage_of(files) == "the log belongs to ss-1"
+
+
+def test_a_vote_without_a_cluster_is_damage() -> None:
+    """The files must not be deleted like those of a replica that never wrote anything."""
+    files = MemoryFiles()
+    log = reopen(files).log
+    log.begin(ME)
+    write(log, Outputs(hard_state=HardState(1, OTHER)))
+    assert damage_of(files) == "the log names no cluster"
+
+
+@pytest.mark.parametrize(
+    ("record", "damage"),
+    [
+        (entry_records(3, [command(1, b"")])[0], "the entries after 1 start at 3"),
+        (entry_records(1, [command(1, b"")])[0], "the entries after 1 start at 1"),
+        (cut_record(2), "entries after 2 are deleted, but 1 is the last one"),
+        (Record(RecordType.HARD_STATE, b"\x80"), "a record of the log can't be read"),
+        (Record(RecordType.HEADER, b"\x80"), "is damaged in the batch at byte 1024"),
+        (Record(cast("RecordType", 99), b"\x80"), "is damaged in the batch at byte 1024"),
+    ],
+    ids=["gap", "overlap", "cut after the end", "wrong fields", "second header", "unknown type"],
+)
+def test_an_impossible_record_is_damage(record: Record, damage: str) -> None:
+    """Its checksums are right, so it is not an incomplete write."""
+    files, log = begun()
+    log.write([Writing([record])])
+    assert damage in str(damage_of(files))
+
+
+def test_a_segment_in_another_format_is_not_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its records could mean something else."""
+    with monkeypatch.context() as patched:
+        patched.setattr("raftudp.disk.log_records.FORMAT", 2)
+        files, _ = begun()
+    assert damage_of(files) == "log-000000000001 has no valid header"
+
+
+def test_a_damaged_manifest_without_a_log_leaves_no_folder() -> None:
+    """An empty folder would push out an older one that has data."""
+    files = MemoryFiles()
+    files.files["manifest"] = MemoryFile(b"{")
+    recovery = reopen(files)
+    assert (recovery.damage, recovery.set_aside, files.aside) == ("manifest is damaged", None, {})
+    assert read_manifest(files) == Manifest("ss-0")
+
+
+def test_a_limited_number_of_folders_is_set_aside(tmp_path: Path) -> None:
+    """The latest ones are kept, and the oldest one is deleted."""
     for number in range(SET_ASIDE_MAXIMUM + 2):
-        files.files["log-000000000001"] = MemoryFile(b"%d" % number)
-        folder = set_aside(files, ["log-000000000001"])
-        assert folder is not None
-        assert bytes(files.aside[folder]["log-000000000001"].data) == b"%d" % number
-    assert len(files.aside) == SET_ASIDE_MAXIMUM
-    assert max(files.aside) == folder
+        (tmp_path / "log").write_text(str(number))
+        set_aside(RealFiles(tmp_path), ["log"])
+    kept = [int((folder / "log").read_text()) for folder in sorted(tmp_path.iterdir())]
+    assert kept == list(range(2, SET_ASIDE_MAXIMUM + 2))
 
 
 def test_the_next_instance_starts_empty() -> None:
@@ -432,3 +547,23 @@ def test_a_wrong_length_does_not_make_a_record_look_torn() -> None:
         files.files[name] = MemoryFile(bytes(spoilt))
         recovery = reopen(files.copy())
         assert recovery.instance is None and recovery.damage is not None, f"bit {bit}"
+
+
+def test_a_write_that_is_torn_within_the_head_of_a_record() -> None:
+    """The first record ends at each place near the end of a sector, and the next sector is lost."""
+    torn = 0
+    for size in range(ROOM - 2 * HEAD_BYTES - 12, ROOM - HEAD_BYTES - 12):
+        files, log = begun()
+        entries = [command(1, b"a" * size), command(1, b"b" * 50)]
+        write(
+            log,
+            Outputs(first_index=2, entries=entries[:1]),
+            Outputs(first_index=3, entries=entries[1:]),
+        )
+        files.files[segment_name(1)].write(3 * 512, bytes(512))
+        recovery = reopen(files)
+        assert kept_of(recovery) == Kept(
+            CLUSTER, HardState(1, None), 0, (*creation().entries, entries[0])
+        )
+        torn += bool(recovery.notes)
+    assert torn > 10

@@ -4,8 +4,11 @@ failure.
 
 from __future__ import annotations
 
+import errno
+import os
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -130,6 +133,44 @@ def test_waiting_writes_are_synced_together(bench: Bench) -> None:
     assert len((kept_of(reopen(bench.files.copy())) or Kept()).entries) == 8
 
 
+def test_a_job_between_waiting_writes_keeps_its_place(bench: Bench) -> None:
+    """The write before it is set aside with the old instance, and not lost in the new one."""
+    bench.may_sync.clear()
+    bench.writer.write(entry(2))
+    assert bench.is_syncing.wait(TIMEOUT_S)
+    bench.writer.write(entry(3))
+    bench.writer.set_aside()
+    bench.writer.begin(ME)
+    bench.writer.write(writing_of(creation(), ME))
+    bench.may_sync.set()
+    bench.wait_for(3)
+    assert len((kept_of(reopen(bench.files.copy())) or Kept()).entries) == 1
+    (old,) = bench.files.aside["set-aside-000001"].values()
+    assert entry(3).records[0].payload in old.data
+
+
+def test_writes_that_wait_at_the_end_are_written(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The disk is slow, and answers only when `close` waits for the log's thread."""
+    join = threading.Thread.join
+
+    def let_sync(thread: threading.Thread) -> None:
+        if thread.name == "log-writer":
+            bench.may_sync.set()
+        join(thread, TIMEOUT_S)
+        assert not thread.is_alive()
+
+    bench.may_sync.clear()
+    bench.writer.write(entry(2))
+    assert bench.is_syncing.wait(TIMEOUT_S)
+    bench.writer.write(entry(3))
+    with monkeypatch.context() as patch:
+        patch.setattr(threading.Thread, "join", let_sync)
+        bench.writer.close()
+    assert len((kept_of(reopen(bench.files.copy())) or Kept()).entries) == 3
+
+
 def test_a_snapshot_counts_after_what_was_handed_over_before_it(bench: Bench) -> None:
     """An installed snapshot is durable before the log records it."""
     bench.may_sync.clear()
@@ -193,6 +234,14 @@ def test_nothing_is_acknowledged_after_a_failure(bench: Bench) -> None:
     bench.writer.write(entry(3))
     assert "Input/output error" in str(bench.wait_for_failure())
     assert bench.syncs == syncs
+
+
+def test_a_bug_in_a_thread_reaches_the_loop(bench: Bench) -> None:
+    """It is not reported as a problem of the disk, and the write is not acknowledged."""
+    bench.failure = ValueError("a bug")
+    bench.writer.write(entry(2))
+    with pytest.raises(ValueError, match="a bug"):
+        bench.wait_for_failure()
 
 
 def test_a_failing_snapshot_ends_everything_too(bench: Bench) -> None:
@@ -297,6 +346,42 @@ def test_a_real_directory(tmp_path: Path) -> None:
             kept = kept_of(recovery)
         assert kept is not None and kept.entries[1] == command(1, b"2")
     assert {file.stat().st_mode & 0o777 for file in path.iterdir()} == {0o600}
+
+
+def failing(number: int) -> Callable[..., None]:
+    def fail(*_: object) -> None:
+        raise OSError(number, os.strerror(number))
+
+    return fail
+
+
+def test_a_file_system_without_locks_is_refused(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Two processes could write the same log."""
+    monkeypatch.setattr("fcntl.flock", failing(errno.ENOLCK))
+    with pytest.raises(ConfigurationError, match=r"can't be locked .* a file system that has"):
+        DataDirectory(tmp_path)
+
+
+def test_a_directory_on_a_full_disk_is_locked_too(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Only the ID of the process can't be written."""
+    monkeypatch.setattr(os, "pwrite", failing(errno.ENOSPC))
+    with (
+        closing(DataDirectory(tmp_path)),
+        pytest.raises(ConfigurationError, match="process unknown"),
+    ):
+        DataDirectory(tmp_path)
+
+
+def test_a_parent_that_cannot_be_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A directory that the administrator made there is used. A new one can't be made durable."""
+    monkeypatch.setattr("raftudp.disk.durability.sync", failing(errno.EACCES))
+    DataDirectory(tmp_path).close()
+    with pytest.raises(ConfigurationError, match="Permission denied"):
+        DataDirectory(tmp_path / "new")
 
 
 def test_the_root_of_a_new_volume_can_be_used(tmp_path: Path) -> None:

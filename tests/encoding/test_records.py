@@ -21,6 +21,7 @@ from raftudp.encoding.records import (
 )
 from raftudp.errors import DecodeError
 from raftudp.limits import (
+    DIGEST_BYTES,
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
     TRANSACTION_KEYS_MAXIMUM,
@@ -29,12 +30,17 @@ from raftudp.limits import (
 from raftudp.store.commands import (
     Command,
     CompareAndSet,
+    CompareMachines,
     Delete,
     OpenSession,
     Operation,
     Put,
+    RenewLease,
+    RestoreMachine,
     Transaction,
+    UseMachine,
 )
+from raftudp.store.keyspace_commands import KeepLease, Target
 from tests.wire import strategies
 
 ID = b"i" * 16
@@ -238,3 +244,74 @@ def test_a_transaction_with_wrong_columns_is_refused(columns: tuple[object, ...]
     """Each key has its value, and all types are exact."""
     with pytest.raises(DecodeError):
         decode_command(HEAD.pack(ID, 7, 5, 3, 4, 0) + cbor.encode(columns))
+
+
+ERASE = (4, b"a", b"b")
+
+
+@pytest.mark.parametrize(
+    ("code", "right", "wrong", "error"),
+    [
+        (15, (1, 5_000), (0, 5_000), "0 is not the ID of a lease"),
+        (13, ((0, 0, 1, 0), ERASE), ((0, 0, 0, 0), ERASE), "after the end of a transaction"),
+        (13, ((0, 0, 0, 1), ERASE), ((0, 0, 0, 2**60), ERASE), "is missing"),
+        (13, ((0, 0, 1, 0), ERASE), ((0, 0, 1, 0), ()), "is missing"),
+        *(
+            (
+                13,
+                ((0, 1, 0, 0), (1, b"a", b"", target, 0, right)),
+                ((0, 1, 0, 0), (1, b"a", b"", target, 0, wrong)),
+                "wrong type",
+            )
+            for target, right, wrong in [(Target.VALUE, b"1", 1), (Target.VERSION, 1, b"1")]
+        ),
+    ],
+    ids=["lease 0", "extra step", "missing step", "empty step", "value", "version"],
+)
+def test_a_keyspace_command_with_wrong_fields_is_refused(
+    code: int, right: object, wrong: object, error: str
+):
+    """No replica could execute it."""
+    head = HEAD.pack(ID, 7, 5, 3, code, 0)
+    assert decode_command(head + cbor.encode(right))
+    with pytest.raises(DecodeError, match=error):
+        decode_command(head + cbor.encode(wrong))
+
+
+@pytest.mark.parametrize(
+    "operation",
+    [Transaction(((b"a", 7),), (), ()), RenewLease(b"a", 7, 5_000), KeepLease(7)],
+    ids=lambda operation: type(operation).__name__,
+)
+def test_a_command_has_only_one_encoding(operation: Operation):
+    """CBOR can write the number 7 in two bytes too."""
+    encoded = encode_command(Command(ID, 1, 1, 1, operation))
+    assert encoded.count(b"\x07", HEAD.size) == 1
+    longer = encoded[: HEAD.size] + encoded[HEAD.size :].replace(b"\x07", b"\x18\x07")
+    with pytest.raises(DecodeError, match="longer encoding than necessary"):
+        decode_command(longer)
+
+
+@pytest.mark.parametrize(
+    ("sequence", "operation", "change", "error"),
+    [
+        (0, UseMachine("A", 1), lambda data: data.replace(b"A", b"\xff"), "not UTF-8"),
+        (0, CompareMachines(1, b"", True), lambda data: data[:-1] + b"\2", "not a comparison"),
+        (
+            1,
+            RestoreMachine("A", 0, 1, bytes(DIGEST_BYTES), b""),
+            lambda data: data[:-1],
+            "not a piece",
+        ),
+        (1, RestoreMachine("A", 0, 1, b"", b"x"), lambda data: data[:-2] + b"\1x", "not a piece"),
+    ],
+    ids=["name", "flag", "cut digest", "short digest"],
+)
+def test_a_malformed_command_for_a_state_machine_is_refused(
+    sequence: int, operation: Operation, change: Callable[[bytes], bytes], error: str
+):
+    """It never reaches the user's code."""
+    encoded = encode_command(Command(ID, 1, sequence, 1, operation))
+    assert decode_command(encoded).operation == operation
+    with pytest.raises(DecodeError, match=error):
+        decode_command(change(encoded))

@@ -15,7 +15,7 @@ from raftudp.encoding import cbor
 from raftudp.encoding import snapshots as module
 from raftudp.encoding.snapshots import FORMAT_VERSION, SnapshotDecoder, SnapshotEncoder
 from raftudp.errors import DecodeError
-from raftudp.feature_level import KEYSPACE, LEASES, LEVEL_SUPPORTED
+from raftudp.feature_level import KEYSPACE, LEASES, LEVEL_SUPPORTED, MACHINES
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     INTEGER_MAXIMUM,
@@ -29,12 +29,14 @@ from raftudp.limits import (
     SNAPSHOT_SLICE_RESULTS,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.store.commands import Outcome
+from raftudp.store.commands import CallStatus, Outcome
 from raftudp.store.ordered_records import BLOCK_KEYS_MAXIMUM
 from raftudp.store.revisions import Revisions
 from raftudp.store.slices import (
+    CallResultsSlice,
     FrozenSession,
     LeasesSlice,
+    MachineSlice,
     PartsSlice,
     RecordsSlice,
     RevisionsSlice,
@@ -295,6 +297,38 @@ def test_times_to_live_are_in_order_between_records():
     one = (5, 1, (b"a",), (lease_record(1),))
     with pytest.raises(DecodeError):
         decode(records_as(LEASED_FIELDS, one, one, PARTS_FIELDS))
+
+
+def test_a_state_machine_comes_back_equal_while_it_is_restored():
+    """Pieces with version 0 are those of the backup that have arrived so far."""
+    slices: list[Slice] = [
+        MachineSlice("Bank", 2, b"state"),
+        MachineSlice("Bank", 0, b"restored"),
+        CallResultsSlice((1, INDEX), (b"\0", b"\0result")),
+        NO_PARTS,
+    ]
+    assert plain(decode(stream_of(slices, HEAD._replace(level=MACHINES)))[1]) == plain(slices)
+
+
+REVISIONS = (9, Revisions(), 1)
+
+
+@pytest.mark.parametrize(
+    ("records", "error"),
+    [
+        ([], "no record of revisions"),
+        ([(8, (b"short",), (lease_record(1),)), REVISIONS], "not the ID of a lease"),
+        ([(7, (1, 2), (b"\0",)), REVISIONS], "numbers of commands and results differ"),
+        ([(7, (INDEX + 1,), (b"\0",)), REVISIONS], "of no command"),
+        ([(7, (2,), (b"\0",)), (7, (2,), (b"\0",)), REVISIONS], "out of order"),
+        ([(7, (1,), (b"",)), REVISIONS], "not the result of a command"),
+        ([(7, (1,), (bytes([len(CallStatus)]),)), REVISIONS], "not the result of a command"),
+    ],
+)
+def test_impossible_results_leases_and_revisions_are_refused(records: list[object], error: str):
+    """Even if the digest is correct."""
+    with pytest.raises(DecodeError, match=error):
+        decode(records_as((0, FORMAT_VERSION + KEYSPACE, *HEAD[:-1]), *records, PARTS_FIELDS))
 
 
 INVALID = {
