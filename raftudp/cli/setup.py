@@ -170,7 +170,9 @@ def _wait_for_replica(name: str, settings: str) -> bool:
     settings.
     """
     listen = settings.partition("RAFTUDP_LISTEN=")[2].split()[0]
-    address = listen.replace("[::]", "127.0.0.1").replace("0.0.0.0", "127.0.0.1")  # noqa: S104  # no bind
+    host, _, port = listen.rpartition(":")
+    is_everywhere = host in ("[::]", "0.0.0.0")  # noqa: S104  # no bind
+    address = f"127.0.0.1:{port}" if is_everywhere else listen
     with Client([address], key_file=f"/{KEY}") as client:
         outcome = client.ask_status([address], timeout=ANSWER_TIMEOUT_S)[address]
     if not isinstance(outcome, Reported):

@@ -88,6 +88,26 @@ def test_a_mistake_changes_nothing(tmp_path: Path, name: str, key: str | None, e
     assert error in " ".join(result.output.split())
 
 
+@pytest.mark.parametrize(
+    ("name", "options", "error"),
+    [
+        ("ss-1", "--new-key --key-file x", "--new-key is for the first machine"),
+        ("ss-1", "--new-key --token-file x", "--token-file needs --gateway"),
+        ("ss-1", "--key-file missing", "--key-file missing can't be read (No such file"),
+        ("ss-1", "--new-key --gateway --token-file .", "--token-file . can't be read (Is a dir"),
+        ("backup", "--new-key", "can't be the name of a service"),
+    ],
+)
+def test_wrong_options_write_nothing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, options: str, error: str
+) -> None:
+    """The settings of a replica named `backup` would replace those of the backups."""
+    monkeypatch.chdir(tmp_path)
+    result = set_up(tmp_path, *options.split(), name=name, servers=SERVERS.replace("ss-1", name))
+    assert (result.exit_code, contents(tmp_path)) == (2, {})
+    assert error in " ".join(result.output.split())
+
+
 def test_a_masked_unit_is_refused(tmp_path: Path) -> None:
     """It is a link to /dev/null, which must not be replaced. A pipe stands in for that device."""
     set_up(tmp_path, "--new-key", "--backups")

@@ -1,0 +1,189 @@
+"""`raftudp setup` without --root, on a stand-in machine. No user or service is created."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Sequence
+from contextlib import nullcontext
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from click.testing import Result
+
+from raftudp.cli import setup as command
+from raftudp.client.results import Reported
+from raftudp.consensus.vocabulary import Cluster
+from raftudp.errors import ConfigurationError
+from raftudp.systemd import installation
+from raftudp.systemd.installation import require_suitable_machine, write_files
+from raftudp.systemd.machine_files import KEY, machine_files
+from tests.administration.fake_servers import Server
+from tests.command_runner import CommandRunner
+from tests.disk.written_instance import CLUSTER
+
+
+class Machine:
+    """Its files are below a directory, its programs record their calls, and its replica is a
+    stand-in.
+    """
+
+    def __init__(self, directory: Path, patch: pytest.MonkeyPatch) -> None:
+        self.root = root = directory / "root"
+        self.directory = directory
+        self.asked: list[str] = []
+        self.outcome: object = reported(cluster=None)
+        (directory / "calls").touch()
+        self.program("systemctl")
+        self.program("useradd", f": > {directory}/user; : > {directory}/group")
+        patch.setenv("PATH", str(directory))
+        patch.setattr(installation, "require_suitable_machine", lambda _: None)
+        patch.setattr(installation, "pwd", SimpleNamespace(getpwnam=lambda _: self._find("user")))
+        patch.setattr(installation, "grp", SimpleNamespace(getgrnam=lambda _: self._find("group")))
+        patch.setattr(installation, "write_files", lambda _, *rest: write_files(root, *rest))
+        patch.setattr(command, "machine_files", lambda _, wanted: machine_files(root, wanted))
+        patch.setattr(command, "Client", lambda *_, **__: nullcontext(self))
+
+    def _find(self, kind: str) -> SimpleNamespace:
+        if not (self.directory / kind).exists():
+            raise KeyError(kind)
+        return SimpleNamespace(gr_gid=os.getegid())
+
+    def program(self, name: str, script: str = "") -> None:
+        path = self.directory / name
+        path.write_text(f'#!/bin/sh\necho "{name} $*" >> {self.directory}/calls\n{script}')
+        path.chmod(0o755)
+
+    def ask_status(self, addresses: Sequence[str], *, timeout: float) -> dict[str, object]:
+        self.asked += addresses
+        return dict.fromkeys(addresses, self.outcome)
+
+    def set_up(self, *options: str, address: str = "127.0.0.1:6001") -> Result:
+        (self.directory / "calls").write_text("")
+        words = ["--name", "ss-0", "--servers", f"ss-0={address}", "--new-key", *options]
+        return CommandRunner().invoke(command.setup, words, catch_exceptions=False)
+
+    @property
+    def calls(self) -> list[str]:
+        """Of the latest run."""
+        return (self.directory / "calls").read_text().splitlines()
+
+
+def reported(cluster: Cluster | None) -> Reported:
+    return Reported(Server("ss-0", "host:1").status()._replace(cluster=cluster))
+
+
+@pytest.fixture
+def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
+    return Machine(tmp_path, monkeypatch)
+
+
+def test_the_first_run_and_a_later_one(machine: Machine) -> None:
+    """The user is created once. The gateway gets new settings, but stays off if it was stopped."""
+    first = machine.set_up("--gateway")
+    assert (first.exit_code, first.stderr) == (0, "")
+    assert machine.calls[0] == "useradd --system --user-group --shell /usr/sbin/nologin raftudp"
+    assert first.stdout.splitlines() == [
+        "Started raftudp@ss-0.service, raftudp-http.service.",
+        "The firewall must admit the other machines and all clients to UDP port 6001.",
+        "The administrator's token for the gateway is in /etc/raftudp/token.",
+        "When all machines are set up, this shows the next step:",
+        "raftudp status",
+    ]
+    machine.outcome = reported(cluster=CLUSTER)
+    later = machine.set_up()
+    assert later.exit_code == 0 and "next step" not in later.stdout
+    assert machine.calls[0] == "systemctl daemon-reload"
+    assert machine.calls[-2:] == [
+        "systemctl restart raftudp@ss-0.service",
+        "systemctl try-restart raftudp-http.service",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("host", "asked"),
+    [
+        ("[::]", "127.0.0.1"),
+        ("0.0.0.0", "127.0.0.1"),  # no bind
+        ("[::1]", "[::1]"),
+        ("10.0.0.0", "10.0.0.0"),
+    ],
+)
+def test_the_replica_is_asked_where_it_listens(machine: Machine, host: str, asked: str) -> None:
+    """The administrator may have chosen one address."""
+    (machine.root / "etc/raftudp").mkdir(parents=True)
+    (machine.root / "etc/raftudp/ss-0.env").write_text(f"RAFTUDP_LISTEN={host}:6000\n")
+    assert machine.set_up().exit_code == 0
+    assert machine.asked == [f"{asked}:6001"]
+
+
+def test_a_replica_that_does_not_answer_is_an_error(machine: Machine) -> None:
+    """systemd has reported success."""
+    machine.outcome = None
+    result = machine.set_up()
+    assert (result.exit_code, result.stdout) == (1, "")
+    assert "the setup is not complete: ss-0 does not answer yet" in result.stderr
+    assert "journalctl -u raftudp@ss-0" in result.stderr
+
+
+def test_the_address_of_another_machine_is_a_warning(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It may be that of a NAT router."""
+
+    def refuse(*_: object) -> None:
+        raise OSError("Cannot assign requested address")
+
+    monkeypatch.setattr("socket.socket.bind", refuse)
+    result = machine.set_up()
+    assert result.exit_code == 0
+    assert "127.0.0.1:6001 is no address of this machine" in result.stderr
+
+
+def test_without_the_wrapper_the_settings_are_shown(machine: Machine) -> None:
+    """The program itself is installed at the place of the wrapper."""
+    (machine.root / "usr/local/bin").mkdir(parents=True)
+    (machine.root / "usr/local/bin/raftudp").write_text("the program")
+    settings = f"export RAFTUDP_SERVERS=ss-0=127.0.0.1:6001 RAFTUDP_KEY_FILE=/{KEY} "
+    assert settings in machine.set_up().stdout
+
+
+@pytest.mark.parametrize(
+    ("useradd", "error"),
+    [("echo locked >&2; exit 1", "raftudp` failed: locked"), ("", "groupadd --system raftudp")],
+)
+def test_no_secret_is_written_without_the_group(machine: Machine, useradd: str, error: str) -> None:
+    """The services could not read it."""
+    machine.program("useradd", useradd)
+    result = machine.set_up()
+    assert result.exit_code == 1 and error in result.stderr
+    assert not machine.root.exists() and len(machine.calls) == 1
+
+
+@pytest.mark.parametrize(
+    ("has_systemd", "user", "programs", "error"),
+    [
+        (True, 0, "/opt/raftudp/bin", None),
+        (False, 0, "/opt/raftudp/bin", "does not run systemd"),
+        (True, 1000, "/opt/raftudp/bin", "Run this command with sudo"),
+        (True, 0, "/home/me/bin", "can't run a program in /home/me/bin"),
+        (True, 0, "/opt/closed/bin", "can't run a program in /opt/closed/bin"),
+        (True, 0, "/opt/my programs", "can't run a program in /opt/my programs"),
+    ],
+)
+def test_a_machine_on_which_the_services_could_not_start_is_refused(
+    has_systemd: bool, user: int, programs: str, error: str | None
+) -> None:
+    """The units hide home directories, and their user has no rights of its own."""
+
+    def stat(path: Path, **_: object) -> SimpleNamespace:
+        return SimpleNamespace(st_mode=0o40750 if path.name == "closed" else 0o40755)
+
+    expected = nullcontext() if error is None else pytest.raises(ConfigurationError, match=error)
+    with expected, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Path, "is_dir", lambda _: has_systemd)
+        patch.setattr(Path, "stat", stat)
+        patch.setattr(os, "geteuid", lambda: user)
+        patch.setattr(sys, "executable", "/usr/bin/no-link")
+        require_suitable_machine(Path(programs))
