@@ -21,6 +21,17 @@ CLOSED = "standard output can't be written (Bad file descriptor)"
 UP = "raftudp up --base-port {port} --replicas 1 -c 'submit write k v' -c 'submit read k'"
 NOBODY = "raftudp_shell --servers 127.0.0.1:{port} --timeout 0.1 -c 'submit read k' -c servers"
 SIMULATE = "raftudp simulate --seeds 1 --seconds 1 --jobs 1"
+LARGE = """
+import os, sys
+import click
+from raftudp.common.program import run
+
+@click.command()
+def large():
+    print("x" * 1_000_000, file=getattr(sys, os.environ["STREAM"]))
+
+run(large, "large")
+"""
 INTERRUPTED = """
 import os, sys, threading, time
 import click
@@ -77,6 +88,17 @@ def test_output_that_cannot_be_written_is_told(
     assert done.stderr.splitlines()[-1].endswith(text)
     assert "Traceback" not in done.stderr
     assert files_left(tmp_path) == []
+
+
+@pytest.mark.parametrize(("stream", "end", "status"), [("stdout", ">", 1), ("stderr", "2>", 0)])
+def test_a_text_that_is_larger_than_the_buffer(
+    tmp_path: Path, stream: str, end: str, status: int
+) -> None:
+    """Its write fails at once, and not at the flush. A lost warning is no failure."""
+    (tmp_path / "large.py").write_text(LARGE)
+    done = run(tmp_path, f"large {end}/dev/full", STREAM=stream, PYTHONPATH=str(tmp_path))
+    assert done.returncode == status
+    assert [line.endswith(FULL) for line in done.stderr.splitlines()] == [True] * status
 
 
 @pytest.mark.parametrize("line", ["raftudp keygen", UP])

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
+import socket
 import subprocess
 import sys
 import zlib
@@ -12,6 +14,8 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client, ClientError, native
+from raftudp.disk.sectors import to_sectors
+from raftudp.limits import SECTOR_BYTES
 from tests.integration.failing_disk import (
     FailingCalls,
     remount,
@@ -192,6 +196,34 @@ def test_damage_becomes_an_empty_return(tmp_path: Path) -> None:
         run.start(victim)
         wait_until_ready(client)
         assert inspect(directory).returncode == 0
+
+
+def test_an_incomplete_write_is_logged(tmp_path: Path) -> None:
+    """Only a later sector of it has reached the disk. A damaged marker file does not prevent the
+    start either.
+    """
+    with (
+        RealCluster(tmp_path, 1, disks=disks(tmp_path)) as run,
+        run.client(timeout=TIMEOUT_S) as client,
+    ):
+        write(client, 0, 3)
+        run.kill("ss-0")
+        with max(disks(tmp_path)["ss-0"].glob("log-*")).open("r+b") as segment:
+            segment.seek(-SECTOR_BYTES, os.SEEK_END)
+            segment.write(to_sectors(b"x" * SECTOR_BYTES)[SECTOR_BYTES:])
+        run.marker_file.write_text("damaged")
+        run.start("ss-0")
+        assert "had not been acknowledged" in str(wait_for_line(run, "ss-0", "data_mended")["what"])
+        assert has(client, 3)
+
+
+def test_a_port_for_metrics_that_is_in_use(tmp_path: Path) -> None:
+    """The replica ends before it has created its directory."""
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        address = f"127.0.0.1:{other.getsockname()[1]}"
+        why = refusal(serve(tmp_path / "data", "--http", address), 2)
+    assert why.startswith(f"--http: can't listen on {address}") and "another port" in why
+    assert not (tmp_path / "data").exists()
 
 
 def test_a_directory_that_was_put_back_is_found_out(tmp_path: Path) -> None:

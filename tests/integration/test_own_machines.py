@@ -15,6 +15,7 @@ import raftudp
 from raftudp import LocalCluster, NotDone, RaftudpError
 from raftudp.client.session.request_transport import RequestTransport
 from raftudp.wire.client_messages import ChallengeRequest, Write
+from tests.integration.replicas import wait_until
 from tests.integration.up_process import run_up
 
 MANUAL = Path(raftudp.__file__).parents[1] / "raftudp/docs/state-machines.md"
@@ -147,6 +148,27 @@ def test_a_machine_that_is_not_deterministic_is_reported(tmp_path: Path) -> None
             client.call("")
             time.sleep(0.1)
         assert client.compare().equal is False
+
+
+BROKEN = """
+from bank import Bank
+
+class Broken(Bank):
+    def read(self, query): return 1 / 0
+"""
+
+
+def test_an_exception_of_a_machine_is_logged(tmp_path: Path) -> None:
+    """With its traceback. The replica continues."""
+    (tmp_path / "broken.py").write_text(BROKEN)
+    with LocalCluster(1, machine="broken:Broken") as cluster, cluster.client(timeout=30) as client:
+        client.call("cash alice 1")
+        with pytest.raises(NotDone, match="ZeroDivisionError"):
+            client.ask("alice")
+        assert client.call("cash alice 1") == b"2"
+        log = cluster.directory / "ss-0.log"
+        wait_until(lambda: "machine_failed" in log.read_text())
+        assert "broken.py" in log.read_text()
 
 
 def test_a_backup_has_the_state_of_the_machine(tmp_path: Path) -> None:
