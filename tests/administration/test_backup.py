@@ -156,6 +156,49 @@ def test_a_place_that_can_not_be_written_is_an_error(tmp_path: Path) -> None:
     assert [file.name for file in tmp_path.iterdir()] == ["folder"]
 
 
+def test_a_backup_in_memory_starts_again_without_its_first_part() -> None:
+    """It is the saved state of a restore."""
+    memory = InMemory("saved")
+    assert backed_up(Source(None, None, BackupGone("gone")), memory) == verify(memory)
+    assert list(items(memory)) == ITEMS
+
+
+def test_a_replica_that_sends_blocks_without_an_end_is_not_followed(tmp_path: Path) -> None:
+    """The stream is not complete after the number of blocks that it announced."""
+    blocks = -(-len(stream()) // BLOCK_BYTES)
+    source = Source(*[stream()[number : number + 1] for number in range(blocks + 1)])
+    told: list[str] = []
+    assert backed_up(source, tmp_path / "backup", told.append).keys == len(ITEMS)
+    assert "host:1 sends more blocks than the backup has" in told[0]
+
+
+def test_a_long_backup_shows_its_progress(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Here a block counts as a MiB, and there is a line for every second one."""
+    monkeypatch.setattr("raftudp.administration.backup.MIB", BLOCK_BYTES)
+    monkeypatch.setattr("raftudp.administration.backup.TELL_BYTES", 2 * BLOCK_BYTES)
+    told: list[str] = []
+    backed_up(Source(), tmp_path / "backup", told.append)
+    total = round(len(stream()) / BLOCK_BYTES)
+    assert told[:2] == [f"2 of {total} MiB", f"4 of {total} MiB"]
+
+
+def test_a_backup_that_is_deleted_after_its_check_is_an_error(tmp_path: Path) -> None:
+    """A restore reads it several times."""
+    with pytest.raises(BackupError, match=r"can't be read any more \(No such file"):
+        list(items(tmp_path / "deleted"))
+
+
+def test_a_terminal_is_not_read_as_a_backup() -> None:
+    """The command would wait without a word."""
+    first, second = os.openpty()
+    with (
+        os.fdopen(first, "rb"),
+        os.fdopen(second, "rb") as terminal,
+        pytest.raises(BackupError, match="Add < FILE"),
+    ):
+        source_at(Path("-"), lambda: terminal)
+
+
 def refused(path: Path, data: bytes) -> str:
     path.write_bytes(data)
     with pytest.raises(BackupError) as error:

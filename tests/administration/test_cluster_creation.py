@@ -6,7 +6,7 @@ tests/diagnosis/situations.txt.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from unittest.mock import patch
 
@@ -346,6 +346,34 @@ def test_two_runs_at_once_create_one_cluster(servers: Servers) -> None:
     with patch.object(marker, "read", lambda: next(reads, servers.marked())):
         created = create_cluster(EXPECTED, marker, servers, servers.settings)
     assert created.cluster == content.cluster
+
+
+@pytest.mark.parametrize("is_lost", [False, True], ids=["new cluster", "lost marker file"])
+def test_a_marker_file_that_comes_and_goes_is_an_error(servers: Servers, is_lost: bool) -> None:
+    """Another run was faster, and somebody removed its file. No server is told anything."""
+    if is_lost:
+        running_cluster(servers)
+    with (
+        patch.object(FileMarker, "create", return_value=False),
+        pytest.raises(FoundingError, match="was removed while the cluster was created"),
+    ):
+        servers.run_init()
+    assert not servers.told and not servers.opened
+
+
+def test_deleted_pods_are_named(servers: Servers) -> None:
+    """Only pods of servers that do not answer may be deleted."""
+    servers["ss-1"].is_up = False
+
+    def replace_stuck(names: Collection[str]) -> Sequence[str]:
+        for name in names:
+            servers[name].is_up = True
+        return list(names)
+
+    settings = servers.settings._replace(replace_stuck=replace_stuck)
+    assert create_cluster(EXPECTED, FileMarker(servers.path), servers, settings).is_new
+    told = [line for line in servers.lines if line.startswith("deleted")]
+    assert told == ["deleted pods of an older revision that do not run: ss-1"]
 
 
 def test_a_creation_continues_with_members_that_were_replaced(servers: Servers) -> None:

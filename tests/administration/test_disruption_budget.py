@@ -62,3 +62,10 @@ def test_a_failure_names_its_cause(server: ApiServer, monkeypatch: pytest.Monkey
     result = CommandRunner().invoke(disruption_budget, ["here/ss"])
     assert result.exit_code == 2
     assert "only in a pod" in result.stderr
+
+
+def test_a_refusal_is_not_taken_for_a_missing_api(server: ApiServer) -> None:
+    """The administrator needs the reason of the API server."""
+    server.before_change = lambda: setattr(server, "answer", (403, b'{"message": "forbidden"}'))
+    with pytest.raises(KubernetesError, match="403 forbidden"):
+        create_disruption_budget("here/ss", server.api())

@@ -380,6 +380,22 @@ def test_a_state_machine_in_use_is_not_overwritten(with_machine: Path) -> None:
     assert target.machine.data == b"others"
 
 
+@pytest.mark.parametrize("error", ["", "ss-0 runs no state machine"])
+def test_no_key_is_replaced_if_the_state_machine_is_not(with_machine: Path, error: str) -> None:
+    """A client called it during the question, or the replicas refuse its state."""
+    target, others = Target(), BANK._replace(data=b"later")
+    target.machine = BANK._replace(data=b"others")
+
+    class Late(Asked):
+        def __call__(self, cluster_id: bytes, lines: Sequence[str]) -> None:
+            target.machine, target.machine_error = others, error
+
+    why = error or "commands of other clients changed it"
+    with pytest.raises(BackupError, match=f"Nothing was changed: .* not restored, because {why}"):
+        run_restore(with_machine, target, Late())
+    assert (target.held, target.machine) == ({}, others)
+
+
 def test_replicas_without_the_class_get_nothing(with_machine: Path) -> None:
     """The error says how to restore only the keys."""
     target = Target()

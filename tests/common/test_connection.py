@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -69,3 +70,12 @@ def test_a_damaged_record_is_ignored(key: Path) -> None:
         assert record.stat().st_mode & 0o777 == 0o600
         record.write_bytes(b"\xff")
         assert_nothing_is_found()
+
+
+def test_a_user_without_a_home_directory(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A container may run with an ID that has no entry in /etc/passwd."""
+    monkeypatch.delenv("XDG_STATE_HOME", raising=False)
+    monkeypatch.setattr(Path, "home", Mock(side_effect=RuntimeError))
+    assert_nothing_is_found()
+    with pytest.raises(OSError, match="set XDG_STATE_HOME"):
+        state_directory()

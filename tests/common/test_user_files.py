@@ -6,7 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from raftudp.cli.main import main
 from raftudp.common.user_files import read_limited, why_not_new, why_odd
+from tests.command_runner import CommandRunner
 
 ODD = [
     '"/data"',
@@ -53,3 +55,13 @@ def test_a_file_of_the_maximum_size_is_read(tmp_path: Path) -> None:
     for path, maximum in ((file, 2047), (Path("/dev/zero"), 2048)):
         with pytest.raises(OSError, match=r"more than 2.00 KiB"):
             read_limited(path, maximum)
+
+
+def test_a_command_creates_nothing_at_such_a_path(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The user would not find the key."""
+    monkeypatch.chdir(tmp_path)
+    done = CommandRunner().invoke(main, ["keygen", "$KEY"])
+    assert done.exit_code == 2 and "contains a variable" in done.stderr
+    assert not any(tmp_path.iterdir())

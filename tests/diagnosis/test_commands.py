@@ -33,6 +33,13 @@ def test_commands_for_a_user_outside_the_pod_begin_with_kubectl(host: str, pod: 
     assert recover_command(SERVERS, places) == command
 
 
+def test_a_backup_in_a_pod_goes_to_the_users_machine() -> None:
+    """Without a terminal, which would change the bytes."""
+    places = places_of(MARKER, KEY_FILE, SETTINGS, parent_process=0)
+    command = commands.backup(Subject(Site(SERVERS, places)))
+    assert command == "kubectl exec -n raft c1 -- raftudp backup - > backup"
+
+
 def test_a_backup_on_the_users_machine_goes_to_the_pod() -> None:
     """The pod has no such file, so it gets the content on standard input."""
     places = places_of(MARKER, KEY_FILE, SETTINGS, parent_process=0)

@@ -5,10 +5,11 @@ from __future__ import annotations
 import base64
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
-from raftudp.errors import ConfigurationError, FoundingError
+from raftudp.errors import ConfigurationError, FoundingError, KubernetesError
 from raftudp.marker import locations
 from raftudp.marker.config_map_marker import ConfigMapMarker
 from raftudp.marker.content import Marker, content_to_json
@@ -122,7 +123,20 @@ def test_the_marker_lives_as_long_as_the_data(
         assert marker.read() == CREATING
 
 
-@pytest.mark.parametrize("text", ["", "{}", "[]", "7"])
+def test_a_marker_is_created_without_the_right_to_read_the_stateful_set(
+    marker: ConfigMapMarker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Older manifests do not give it."""
+    forbidden = Mock(side_effect=KubernetesError("403 forbidden"))
+    monkeypatch.setattr("raftudp.marker.config_map_marker.read_stateful_set", forbidden)
+    assert marker.create(CREATING)
+    assert forbidden.called and marker.read() == CREATING
+
+
+SHORT_ID = content_to_json(CREATING).replace(CREATING.cluster.cluster_id.hex(), "ab")
+
+
+@pytest.mark.parametrize("text", ["", "{}", "[]", "7", pytest.param(SHORT_ID, id="short ID")])
 def test_a_damaged_marker_is_an_error(
     server: ApiServer, marker: ConfigMapMarker, text: str
 ) -> None:

@@ -8,7 +8,9 @@ from typing import Any
 
 import pytest
 
+from raftudp.kubernetes.api import KubernetesApi
 from raftudp.kubernetes.replica_pods import pod_state, remove_stuck, without_pods
+from raftudp.kubernetes.stuck_pods import replace_stuck_pods
 from tests.network.api_server import ApiServer, running_api_server
 
 SET = "/apis/apps/v1/namespaces/here/statefulsets/ss"
@@ -16,6 +18,7 @@ PODS = "/api/v1/namespaces/here/pods/"
 NO_IMAGE = {"state": {"waiting": {"reason": "ImagePullBackOff"}}, "image": "r/servidor:wrong"}
 CRASHED = {"terminated": {"exitCode": 2}}
 CRASHES = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": CRASHED}
+NO_SECRET = {"reason": "CreateContainerConfigError", "message": "no such secret"}
 RUNS = {"state": {"running": {}}}
 
 
@@ -42,6 +45,7 @@ def server(tmp_path: Path) -> Iterator[ApiServer]:
     [
         (RUNS, True, ""),
         (NO_IMAGE, False, "can't start: its image r/servidor:wrong can't be pulled"),
+        ({"state": {"waiting": NO_SECRET}}, False, "can't start: no such secret"),
         (CRASHES, False, "ends again and again, with exit status 2"),
         ({"state": {"waiting": {"reason": "ContainerCreating"}}}, False, "has not started yet"),
     ],
@@ -69,6 +73,20 @@ def test_pods_that_prevent_a_rollout_are_deleted(server: ApiServer) -> None:
     names = [f"ss-{ordinal}" for ordinal in range(5)]
     assert remove_stuck(server.api(), "here", names) == ["ss-0", "ss-1"]
     assert server.objects.keys() == {SET, PODS + "ss-2", PODS + "ss-3"}
+
+
+def test_init_deletes_pods_only_where_it_may(
+    server: ApiServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """In the namespace of the marker's ConfigMap. It continues if the API server refuses."""
+    monkeypatch.setattr(KubernetesApi, "of_this_pod", server.api)
+    server.put(PODS + "ss-0", pod(NO_IMAGE))
+    assert not replace_stuck_pods("a/file")(["ss-0"])
+    replace = replace_stuck_pods("configmap:here/marker")
+    server.answer = (403, b"")
+    assert not replace(["ss-0"])
+    server.answer = None
+    assert replace(["ss-0"]) == ["ss-0"]
 
 
 def test_a_pod_that_starts_meanwhile_is_kept(server: ApiServer) -> None:

@@ -87,6 +87,16 @@ def test_errors_do_not_affect_other_datagrams(pair: tuple[UdpSocket, UdpSocket])
     assert sender.errors == {"send EINVAL": 5, "send EMSGSIZE": 1}
 
 
+def test_a_probe_that_is_too_large_is_no_error(pair: tuple[UdpSocket, UdpSocket]) -> None:
+    """The metrics must not count it. Later errors are counted."""
+    sender, receiver = pair
+    assert not sender.send_whole(bytes(70_000), receiver.local_address)
+    assert sender.send_whole(b"fits", receiver.local_address)
+    assert receive(receiver, 1) == [b"fits"] and not sender.errors
+    sender.send_batch([(bytes(70_000), receiver.local_address)])
+    assert sender.errors == {"send EMSGSIZE": 1}
+
+
 def test_a_closed_socket_is_not_used(pair: tuple[UdpSocket, UdpSocket]) -> None:
     """Its descriptor may belong to another file by then."""
     sender, receiver = pair

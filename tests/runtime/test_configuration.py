@@ -172,6 +172,19 @@ def test_an_invalid_key_is_not_printed(tmp_path: Path) -> None:
     assert "deadbeef" not in line
 
 
+def test_a_key_file_that_is_no_text_is_an_error(tmp_path: Path) -> None:
+    """It begins as UTF-16, and ends within a character."""
+    (tmp_path / "key").write_bytes("key".encode("utf-16")[:-1])
+    (line,) = problems({**LOCAL, "key_file": str(tmp_path / "key")})
+    assert "can't be read" in line and "save it as UTF-8" in line
+
+
+def test_an_own_marker_needs_a_file() -> None:
+    """Otherwise the replica would silently write none."""
+    (line,) = problems({**LOCAL, "own_marker": "1"})
+    assert line.startswith("--own-marker: needs a marker file")
+
+
 def test_a_replica_that_was_added_later_has_its_own_address(key_file: str) -> None:
     """The list of the first start is unchanged.
 

@@ -380,6 +380,30 @@ def test_an_application_gets_answers_with_its_key_while_that_is_valid(me: Place)
     assert me.transport.open_batch(application_hello(OTHER_KEYS, b"c" * 16), 1).requests
 
 
+def test_a_replayed_or_changed_request_of_an_application_is_refused(me: Place) -> None:
+    """The other requests of its batch are not affected."""
+    ((data, address),) = hello = application_hello(KEYS, b"a" * 16)
+    changed = (data[:-1] + bytes([data[-1] ^ 1]), address)
+    batch = [changed, *hello, *hello, *application_hello(KEYS, b"b" * 16)]
+    requests = me.transport.open_batch(batch, 1).requests
+    assert [request.origin.process[:16] for request in requests] == [b"a" * 16, b"b" * 16]
+
+
+def test_a_probe_that_the_interface_refuses_is_replaced_by_a_smaller_one(
+    peer: Place, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Without waiting for an answer."""
+    me = Place(ME, PEER, KEYS, PathWatch(8_900))
+    me.hear(peer, HOME, 1)
+    send = me.wire.send_whole
+    monkeypatch.setattr(
+        me.wire, "send_whole", lambda data, to: len(data) < 8_900 and send(data, to)
+    )
+    me.transport.probe_paths(2)
+    me.transport.probe_paths(3)
+    assert 1_200 <= max(len(data) for data, _ in me.wire.whole) < 8_900
+
+
 def test_an_application_gets_no_diagnosis(me: Place) -> None:
     """The transport passes the request on to the replica, which refuses it."""
     asked = from_client(DiagnosisRequest(1), ME, keys=application_keys(KEYS))

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import pytest
+
 from raftudp.consensus.vocabulary import ServerId
+from raftudp.limits import SENDING_PROCESSES_MAXIMUM
 from raftudp.runtime.duplicate_process import OVERLAP_US, DuplicateProcessWatch
 
 ONE = ServerId("ss-1", b"its-incarnation.")
@@ -43,3 +46,17 @@ def test_another_identity_is_another_server() -> None:
         watch.observe(ONE, BEFORE, now_us)
         watch.observe(ONE._replace(instance_id=b"another-life...."), AFTER, now_us)
     assert watch.take_found() == []
+
+
+@pytest.mark.parametrize(
+    ("others", "found"), [(SENDING_PROCESSES_MAXIMUM - 1, [ONE]), (SENDING_PROCESSES_MAXIMUM, [])]
+)
+def test_a_limited_number_of_instances_is_remembered(others: int, found: list[ServerId]) -> None:
+    """The oldest one is forgotten."""
+    watch = DuplicateProcessWatch()
+    watch.observe(ONE, BEFORE, 0)
+    watch.observe(ONE, AFTER, 0)
+    for number in range(others):
+        watch.observe(ONE._replace(instance_id=number.to_bytes(16)), THIRD, 0)
+    watch.observe(ONE, BEFORE, OVERLAP_US)
+    assert watch.take_found() == found

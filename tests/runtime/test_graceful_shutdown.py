@@ -214,6 +214,8 @@ def test_a_pod_waits_long_if_the_cluster_needs_it_because_members_have_no_pods(
         return next(us for us in range(0, 10**9, 1_000_000) if stop.may_end(status, us))
 
     assert end_us(five, pods) == LAST_COPY_TIMEOUT_US
+    stop = GracefulShutdown(0, TIMEOUT_US, leaves=False, peers=pods, missing_pods_timeout_us=1)
+    assert "have no pods: ss-3, ss-4. Scale" in str(stop.what_it_waits_for(five))
     assert end_us(five._replace(may_stop=True), pods) == 0
     assert end_us(five._replace(leader=None), pods) == TIMEOUT_US
     assert end_us(five, [*pods, "ss-3"]) == end_us(following, pods) == TIMEOUT_US

@@ -18,6 +18,8 @@ lock.acquire()
 watchdog = StopWatchdog(lambda: None, lambda: os._exit(7), tick=lambda: None)
 watch_after_sigterm(watchdog)
 signal.signal(signal.SIGTERM, lambda *_: lock.acquire())
+signal.signal(signal.SIGHUP, lambda *_: None)
+signal.raise_signal(signal.SIGHUP)
 print("ready", flush=True)
 lock.acquire()
 """
@@ -47,7 +49,7 @@ def test_a_running_loop_is_not_ended() -> None:
 
 
 def test_sigterm_ends_a_process_whose_main_thread_is_stuck() -> None:
-    """Its signal handler is never reached, or gets stuck itself."""
+    """Its signal handler is never reached, or gets stuck itself. SIGHUP has come before."""
     with subprocess.Popen([sys.executable, "-c", STUCK], stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == b"ready\n"

@@ -207,6 +207,14 @@ def test_other_arities_are_refused(
         decode(cbor.encode(fields[:-1]))
 
 
+def test_a_read_of_another_arity_is_refused():
+    """It has a decoder of its own, which the random messages above may not reach."""
+    fields = cbor.decode(encode_request(w.Read(False, ())))
+    for wrong in ((*fields, 0), fields[:-1]):
+        with pytest.raises(DecodeError, match="not a Read"):
+            decode_request(cbor.encode(wrong))
+
+
 def test_requests_answers_and_messages_are_not_mixed():
     """A request is not accepted as an answer or as a message between servers."""
     encoded = encode_request(w.Hello(1))

@@ -20,6 +20,7 @@ from raftudp.limits import (
     TRANSFER_BYTES_MAXIMUM,
     TRANSFER_BYTES_PER_PEER_MAXIMUM,
     TRANSFER_SILENCE_US,
+    TRANSFERS_MAXIMUM,
 )
 from raftudp.wire.client_messages import PACED, ArrivedParts, Part, PartsArrived, PartsReceived
 from raftudp.wire.codec import decode_answer, encode_answer
@@ -271,3 +272,12 @@ def test_a_first_part_that_contradicts_itself_is_refused(part: Part):
     """The count, total size and data size of a part must be consistent."""
     with pytest.raises(DecodeError):
         OldIncoming(part)
+
+
+def test_a_limited_number_of_complete_transfers_is_remembered():
+    """A repeated part of the oldest one starts a new transfer."""
+    receiver = PartReceiver()
+    parts = [OutgoingParts(number, b"x", 1).part(0) for number in range(TRANSFERS_MAXIMUM + 1)]
+    assert all(receiver.receive(b"p", part, 0) == b"x" for part in parts)
+    assert receiver.receive(b"p", parts[1], 0) is None
+    assert receiver.receive(b"p", parts[0], 0) == b"x"
