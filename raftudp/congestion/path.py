@@ -167,13 +167,6 @@ class Path:
         """Whether so much is lost that it pays to send an urgent datagram twice."""
         return self.loss > LOSSY_FROM and self._counted >= LOSSY_DATAGRAMS_MINIMUM
 
-    @property
-    def bytes_per_second(self) -> int:
-        """The estimated rate; 0 until a round trip was measured."""
-        if not self.rtt_us:
-            return 0
-        return self._pipe_bytes * 1_000_000 // (self._base_rtt_us + QUEUE_US_MINIMUM)
-
     # ---- reports, usually from a `Flight`
 
     def note_round_trip(self, rtt_us: int) -> None:

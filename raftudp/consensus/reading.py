@@ -82,8 +82,6 @@ def answered_round(state: State) -> int:
 
 def confirmed(state: State) -> list[ReadGrant]:
     """Return the reads whose round was answered by a quorum."""
-    if not state.waiting_reads:
-        return []
     answered = answered_round(state)
     grants = []
     while state.waiting_reads and state.waiting_reads[0].round <= answered:
