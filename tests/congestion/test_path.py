@@ -92,6 +92,16 @@ def test_the_first_window_leaves_at_once_and_later_ones_are_paced() -> None:
     assert path.may_send(path.next_send_us())
 
 
+def test_one_probe_leaves_after_a_timeout() -> None:
+    """At once, although the window is full."""
+    path = Path(DATAGRAM_BYTES)
+    path.sent(path.window_bytes, 0)
+    path.timed_out()
+    assert (path.may_send(1), path.next_send_us()) == (True, 0)
+    path.sent(DATAGRAM_BYTES, 1)
+    assert (path.may_send(1), path.next_send_us()) == (False, NEVER)
+
+
 def test_the_window_has_a_limit() -> None:
     """However fast the path is."""
     path, now_us = Path(60_000), 0

@@ -26,6 +26,7 @@ from raftudp.consensus.messages import (
 from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import ANY_INSTANCE, Member, Membership, Role, ServerId
+from raftudp.limits import BODY_BYTES_MINIMUM
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, ScriptedCluster, opened
 from tests.consensus.leading import Leading
 from tests.consensus.one_server import (
@@ -126,6 +127,23 @@ def test_a_first_membership_without_this_instance_is_refused(
     assert one.last.proposals[0].refusal is Refusal.ALREADY_BOUND
     one.receive("b", FirstMembership(names))
     assert one.state.role is Role.EMPTY
+
+
+@pytest.mark.parametrize(
+    ("other", "refusal"),
+    [
+        (Member("a", "a:6001", identity("a", life=2).instance_id), Refusal.ALREADY_BOUND),
+        (Member("c", "c" * BODY_BYTES_MINIMUM, identity("c").instance_id), Refusal.TOO_LARGE),
+    ],
+    ids=["a name twice", "larger than a datagram"],
+)
+def test_a_first_membership_that_cannot_work_is_refused(other: Member, refusal: Refusal) -> None:
+    """The server stays empty, and can join with a correct one."""
+    one = OneServer(has_cluster=False, body_bytes=BODY_BYTES_MINIMUM)
+    correct = membership_of("ab")
+    one.give(CreateRequested("t", CLUSTER, Membership((*correct.members, other))))
+    assert (one.last.proposals[0].refusal, one.state.role) == (refusal, Role.EMPTY)
+    assert one.give(CreateRequested("t", CLUSTER, correct)).proposals[0].refusal is None
 
 
 def test_a_candidate_forwards_the_first_membership() -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from raftudp.consensus.inputs import ReadRequested, TransferRequested
 from raftudp.consensus.messages import AppendEntries, RequestPreVote, RequestVote, TimeoutNow
 from raftudp.consensus.outputs import Outputs, Refusal
@@ -62,6 +64,23 @@ def test_the_leader_accepts_no_commands_during_a_transfer() -> None:
     one.give(ReadRequested("r"))
     one.acknowledge("c")
     assert one.last.reads[0].refusal is None
+
+
+@pytest.mark.parametrize(
+    ("target", "refusal"), [("b", None), (None, None), ("c", Refusal.TRANSFERRING)]
+)
+def test_a_second_request_does_not_change_a_transfer(
+    target: str | None, refusal: Refusal | None
+) -> None:
+    """Neither its target, nor the time at which the leader accepts commands again."""
+    one = transferring()
+    one.wait(300)
+    one.replicate("bc")
+    assert transfer(one, target).proposals[0].refusal is refusal
+    one.wait(299)
+    assert one.receivers(TimeoutNow) == [identity("b")]
+    one.wait(1)
+    assert one.propose(b"x").proposals[0].refusal is None
 
 
 def test_the_leader_gives_up_after_an_election_timeout() -> None:

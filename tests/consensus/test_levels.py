@@ -233,6 +233,18 @@ def test_the_machine_is_named_when_every_member_runs_it() -> None:
     assert list(one.last.entries) == [command(one.state.current_term, b"command")]
 
 
+def test_a_member_that_has_only_refused_entries_prevents_the_machine() -> None:
+    """A refusal tells its feature level, but not its machine."""
+    mine = machine_number("Bank", 1)
+    one = OneServer(level=MACHINES, machine=mine)
+    first = (Entry(2, EntryKind.OPEN, CLUSTER), Entry(2, EntryKind.LEVEL, MACHINES))
+    one.receive("b", AppendEntries(2, 1, 1, 1, 3, first))
+    one.win()
+    one.replicate("b", level=MACHINES, machine=mine)
+    one.receive("c", one.rejection(3, 1, 1)._replace(match_index_or_level=MACHINES))
+    assert_answer(one, MachineRequested("token", b""), Refusal.VERSION_UNKNOWN, member="c")
+
+
 def test_a_leader_without_a_machine_says_so() -> None:
     """It names itself."""
     one = leader_at_level_1()

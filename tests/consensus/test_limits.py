@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.consensus.inputs import LogCompacted
 from raftudp.consensus.log import entry_bytes
 from raftudp.consensus.messages import AppendEntries
 from raftudp.consensus.outputs import Refusal
@@ -111,3 +112,16 @@ def test_committed_entries_no_longer_count_as_uncommitted_bytes() -> None:
     one.persist()
     one.acknowledge("b")
     assert one.state.uncommitted_bytes == 0
+
+
+def test_the_size_of_entries_counts_only_those_in_the_log() -> None:
+    """A new leader adds it to its data, for the entries that it has not applied yet."""
+    one = Leading()
+    base = one.state.log.last_index
+    one.propose(b"a", b"bb", b"ccc")
+    one.replicate("bc")
+    a, b, c = map(entry_bytes, one.appended)
+    sizes = [one.server.log_bytes_after(base + applied) for applied in range(4)]
+    assert sizes == [a + b + c, b + c, c, 0]
+    one.give(LogCompacted(base + 1))
+    assert one.server.log_bytes_after(0) == b + c

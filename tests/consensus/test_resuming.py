@@ -27,13 +27,16 @@ from raftudp.consensus.vocabulary import (
     NOTHING_SEEN,
     Entry,
     HardState,
+    Member,
+    Membership,
+    MembershipPosition,
     ObservedState,
     Role,
     ServerId,
     SnapshotHead,
 )
 from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.limits import COMMITTED_PER_STEP_MAXIMUM
+from raftudp.limits import COMMITTED_PER_STEP_MAXIMUM, MEMBERS_MAXIMUM
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER
 from tests.consensus.leading import Leading
 from tests.consensus.one_server import OneServer, command, identity, membership_entry, membership_of
@@ -319,3 +322,20 @@ def test_committed_entries_are_returned_in_limited_steps() -> None:
             break
     assert delivered == [COMMITTED_PER_STEP_MAXIMUM] * 2 + [3]
     assert one.server.next_deadline() > one.now_us
+
+
+def test_observations_are_kept_only_of_members() -> None:
+    """c is replaced again and again. What was observed of b must outlast that."""
+    one = OneServer()
+    one.receive("b", RequestVote(3, 9, 9))
+    for life in range(2, 2 * MEMBERS_MAXIMUM + 3):
+        new = identity("c", life)
+        members = (*membership_of("ab").members, Member("c", "c:6000", new.instance_id))
+        entry, log = membership_entry(3, Membership(members)), one.state.log
+        one.receive("b", AppendEntries(3, life, log.last_index, log.last_term, 1, (entry,)))
+        one.receive(new, RequestVoteResponse(3, False))
+        assert new in one.state.observed_states
+    assert len(one.state.observed_states) < MEMBERS_MAXIMUM
+    one.greet(B, MembershipPosition(True, 1, 1), nonce=5)
+    (answer,) = one.sent(DiscoveryResponse)
+    assert answer.seen == ObservedState(3, B, 0)

@@ -101,6 +101,17 @@ def test_a_snapshot_of_what_is_committed_here_is_not_taken() -> None:
     assert one.give(arrived()).installed is None
 
 
+def test_a_transfer_ends_if_entries_overtake_it() -> None:
+    """The snapshot would take the store back to an earlier state."""
+    one = receiving()
+    one.receive("b", AppendEntries(2, 7, 1, 1, 7, (*COMMITTED[1:], command(2))))
+    one.receive("b", piece(1))
+    assert one.sent(AppendEntriesResponse) == [AppendEntriesResponse(2, 7, True, 6, 0, 0, 0)]
+    assert one.last.pieces_received == one.sent(InstallSnapshotResponse) == []
+    assert one.give(arrived()).installed is None
+    assert one.state.commit_index == 7
+
+
 def test_a_whole_snapshot_takes_the_place_of_a_log_that_it_goes_beyond() -> None:
     """Rule 7: everything is discarded. The membership and the opening are the snapshot's."""
     one = receiving()

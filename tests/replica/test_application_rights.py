@@ -8,9 +8,12 @@ import pytest
 
 from raftudp.administration.restore import LOCK
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
+from raftudp.encoding.keyspace import decode_result, encode_operation
+from raftudp.feature_level import KEYSPACE
 from raftudp.limits import KEY_BYTES_MAXIMUM, SYSTEM_PREFIX
 from raftudp.store import commands as c
 from raftudp.store import keyspace_commands as k
+from raftudp.store.changes import Place
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import encode_request
 from tests.replica.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster, Node
@@ -175,3 +178,23 @@ def test_a_list_ends_if_only_keys_of_the_system_follow(
     application.send(leader, application.write(leader, {1: c.Delete(b"raftudp/z")}))
     (page,) = application.send(leader, w.List(1, True, b"raftudp/", None, 2))
     assert ([item.key for item in page.items], page.more) == ([b"raftudp/a"], False)
+
+
+@pytest.mark.parametrize(
+    ("key", "end", "visible"),
+    [(b"\0", b"\0", [b"mine"]), (SECRET, b"", [])],
+    ids=["all keys", "one secret"],
+)
+def test_reads_of_etcd_are_answered_without_secrets(
+    leader: Node, application: InMemoryClient, key: bytes, end: bytes, visible: list[bytes]
+) -> None:
+    """Ranges, transactions and watches. The count does not reveal them either."""
+    application.command(leader, w.RaiseLevel(KEYSPACE))
+    application.execute(c.Put(b"mine", b"x"))
+    fetch = k.Fetch(key, end, None, False)
+    page = application.ask(leader, w.RangeRequest(1, False, fetch, 0, None), w.RangeAnswer).page
+    assert (page.total, list(page.keys)) == (len(visible), visible)
+    transaction = w.TxnRequest(2, False, encode_operation(k.Branches((), (fetch,), ())))
+    assert [*decode_result(application.ask(leader, transaction, w.TxnAnswer)[1])[1]] == [page]
+    watch = w.EventsRequest(3, key, end, Place(0), False, False, 0)
+    assert [each.key for each in application.ask(leader, watch, w.EventsAnswer).events] == visible

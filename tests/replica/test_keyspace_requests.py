@@ -8,7 +8,9 @@ from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.errors import DecodeError
 from raftudp.feature_level import KEYSPACE
 from raftudp.limits import KEY_BYTES_MAXIMUM, TOKEN_RECORD_PREFIX
+from raftudp.replica.keyspace_requests import RETRY_US, KeyspaceRequests, next_events
 from raftudp.store import keyspace_commands as k
+from raftudp.store.change_history import HistoryLimits
 from raftudp.store.changes import Place
 from raftudp.store.commands import Put, Transaction
 from raftudp.wire import client_messages as w
@@ -21,6 +23,8 @@ from tests.replica.in_memory_cluster import (
     Node,
     only,
 )
+from tests.store.applying import execute
+from tests.store.test_keyspace import enabled
 
 SECOND = 1_000_000
 GRANT = k.GrantLease(7, 10_000)
@@ -82,6 +86,14 @@ def test_a_repeated_command_gets_its_first_result(client: InMemoryClient, leader
     assert b"first" in first.data and client.get(leader, b"a") == b"second"
 
 
+def recover(client: InMemoryClient, survivor: Node) -> None:
+    """This replica continues alone in the next recovery epoch."""
+    client.cluster = CLUSTER._replace(epoch=2, epoch_id=b"2" * 16)
+    for action in (w.RecoverEpoch, w.OpenCluster):
+        client.command(survivor, action(client.cluster))
+        client.replicas.run(ELECTION_US)
+
+
 def test_revisions_advance_after_a_recovery(
     cluster: InMemoryCluster, client: InMemoryClient, leader: Node
 ) -> None:
@@ -92,16 +104,60 @@ def test_revisions_advance_after_a_recovery(
     cluster.cut_off.add(survivor.identity.name)
     lost = max(client.result(k.PlainAssign(b"a", b"")).revision for _ in range(20))
     cluster.cut_off = set(cluster.nodes) - cluster.cut_off
-    client.cluster = CLUSTER._replace(epoch=2, epoch_id=b"2" * 16)
-    client.command(survivor, w.RecoverEpoch(client.cluster))
-    cluster.run(ELECTION_US)
-    client.command(survivor, w.OpenCluster(client.cluster))
-    cluster.run(ELECTION_US)
+    recover(client, survivor)
     write = k.PlainAssign(b"b", b"")
     assert only(client.execute(write), w.WriteRefused).reason is w.RefusalReason.NOT_READY
     assert survivor.replica.last_applied < lost < client.result(write).revision
     watch = w.EventsRequest(1, b"a", b"", Place(lost), False, False, 0)
     assert client.ask(survivor, watch, w.EventsAnswer).failure is k.Failure.COMPACTED
+
+
+def test_a_recovery_ends_watches(
+    cluster: InMemoryCluster, client: InMemoryClient, leader: Node
+) -> None:
+    """Their revisions would mean other changes now. A new watch waits until the revisions have
+    advanced, which it causes itself.
+    """
+    watcher = InMemoryClient(cluster)
+    watch = w.EventsRequest(1, b"a", b"", Place(leader.replica.last_applied), False, False, 9_000)
+    assert not watcher.send(leader, watch)
+    cluster.cut_off = set(cluster.nodes) - {leader.name}
+    recover(client, leader)
+    assert only(watcher.take(leader), w.RequestRefused).reason is w.RefusalReason.OTHER_EPOCH
+    assert client.ask(leader, watch, w.RequestRefused).reason is w.RefusalReason.NOT_READY
+    assert client.ask(leader, watch, w.EventsAnswer).failure is k.Failure.COMPACTED
+
+
+def test_an_advance_is_proposed_again_only_after_a_pause() -> None:
+    """Many clients may repeat their requests until it is committed."""
+    requests = KeyspaceRequests(enabled(), int)
+    times_us = (0, RETRY_US - 1, RETRY_US)
+    assert [len(requests.core_inputs(now_us)) for now_us in times_us] == [1, 0, 1]
+
+
+def test_a_watch_is_told_where_the_history_begins() -> None:
+    """It gets no later changes in place of the dropped ones. From there on it can continue."""
+    machine = enabled(HistoryLimits(changes=4, block_changes=2))
+    execute(machine, *[Put(b"a", b"")] * 20)
+    watch = w.EventsRequest(1, b"a", b"", Place(3), False, False, 0)
+    told = next_events(machine, watch)
+    assert (told.failure, told.events) == (k.Failure.FORGOTTEN, ())
+    assert next_events(machine, watch._replace(place=Place(told.revision - 2))).failure
+    events = next_events(machine, watch._replace(place=Place(told.revision - 1))).events
+    assert [event.revision for event in events] == list(range(told.revision, 23))
+
+
+def test_a_late_repetition_gets_no_values_of_a_later_state() -> None:
+    """If the history no longer has what the command has read, its result lacks the page."""
+    machine = enabled(HistoryLimits(changes=4, block_changes=2))
+    read = k.Branches((), (k.Fetch(b"a", b"", None, False),), ())
+    execute(machine, Put(b"a", b"first"), read)
+    requests = KeyspaceRequests(machine, int)
+    first, (page,) = decode_result(requests.result_of(read, 4))
+    assert page is not None and page.keys == (b"a",)
+    execute(machine, *[Put(b"a", b"later")] * 20)
+    again, pages = decode_result(requests.result_of(read, 4))
+    assert (again, list(pages)) == (first, [None])
 
 
 @pytest.mark.parametrize(("count", "key_bytes"), [(10_000, 100), (3_000, KEY_BYTES_MAXIMUM)])
@@ -138,6 +194,8 @@ def test_a_full_store_refuses_only_what_adds_data() -> None:
     for operation in (GRANT, LEASED, k.PlainAssign(b"a", b"")):
         assert only(client.execute(operation), w.WriteRefused).reason is w.RefusalReason.STORE_FULL
     assert not receipt(client, k.Branches((), (k.Erase(b"a", b""),), LEASED.success)).failure
+    assert not receipt(client, k.DeletePrefix(b"a")).failure
+    assert receipt(client, k.RevokeLease(7)).failure is k.Failure.LEASE_NOT_FOUND
 
 
 def test_a_read_can_not_write() -> None:

@@ -9,6 +9,7 @@ import pytest
 from raftudp.consensus.inputs import CommandsProposed
 from raftudp.replica import lease_expiry
 from raftudp.store import ordered_records
+from raftudp.store.change_history import HistoryLimits
 from raftudp.store.commands import (
     CompareAndSet,
     ExpireLease,
@@ -19,6 +20,7 @@ from raftudp.store.commands import (
     PutLeased,
     RenewLease,
 )
+from raftudp.store.keyspace_commands import DeletePrefix
 from raftudp.wire.client_messages import (
     LifetimeAnswer,
     LifetimeRequest,
@@ -34,6 +36,8 @@ from tests.replica.in_memory_cluster import (
     InMemoryCluster,
     Node,
 )
+from tests.store.applying import execute
+from tests.store.test_keyspace import enabled
 
 SECOND = 1_000_000
 TTL_MS = 10_000
@@ -200,3 +204,16 @@ def test_a_token_is_at_least_the_time_of_day(
     client.result(LEASED._replace(token_minimum=2 * TIME_OF_DAY_US))
     item = stored(cluster.leader())
     assert item is not None and item.value == b"%d me" % (2 * TIME_OF_DAY_US)
+
+
+def test_a_new_key_that_is_deleted_with_a_large_range_does_not_expire() -> None:
+    """Both commands are applied in one iteration. Other keys still expire."""
+    machine = enabled(HistoryLimits(single_deletions=1))
+    expiry = lease_expiry.LeaseExpiry(machine)
+    expiry.lead()
+    assert expiry.core_inputs(0) == []
+    execute(machine, *(LEASED._replace(key=key) for key in (b"k1", b"k2", b"k3", b"other")))
+    execute(machine, DeletePrefix(b"k"))
+    expiry.note_renewals(0)
+    expired = [lease_expiry.leader_command(ExpireLease(b"other", 6))]
+    assert expiry.core_inputs(LATEST_US) == [CommandsProposed(lease_expiry.PROPOSAL, expired)]

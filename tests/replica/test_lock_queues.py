@@ -16,6 +16,7 @@ from raftudp.replica.lock_queues import (
 )
 from raftudp.replica.received import Origin
 from raftudp.replica.watch_requests import NEVER_US, TICK_US
+from raftudp.store.change_history import HistoryLimits
 from raftudp.store.commands import Delete, Put, PutLeased
 from raftudp.wire.client_messages import (
     WAITS_FOR_LOCK,
@@ -36,8 +37,8 @@ TAKEN, FREE = Put(KEY, b"1 me"), Delete(KEY)
 class Leader(WatchedStore):
     """A store with a lock that is taken, and with queues in place of watches."""
 
-    def __init__(self) -> None:
-        super().__init__()
+    def __init__(self, limits: HistoryLimits | None = None) -> None:
+        super().__init__(limits)
         self.watches = self.queues = LockQueues(self.machine, self.responses)
         self.change(TAKEN)
 
@@ -78,6 +79,14 @@ def test_a_client_is_told_at_once_if_the_lock_is_free() -> None:
     assert leader.wait(1, 1) == [LockTurn(1)]
     assert leader.wait(2, 2) == []
     assert leader.run_for(ATTEMPT_US + TICK_US) == [LockTurn(2)]
+
+
+def test_a_release_is_found_although_the_history_does_not_have_it() -> None:
+    """The history may have dropped it within one iteration."""
+    leader = Leader(HistoryLimits(changes=4, block_changes=2))
+    leader.wait(1, 1)
+    assert leader.change(*[Put(b"other", b"")] * 20) == []
+    assert leader.change(FREE, *[Put(b"other", b"")] * 20) == [LockTurn(1)]
 
 
 def test_the_next_client_is_told_before_the_release_is_committed() -> None:
@@ -185,3 +194,14 @@ def test_no_deadline_is_left_without_a_queue() -> None:
     leader.wait(1, 1, 100)
     leader.run_for(2 * SECOND)
     assert not leader.queues.is_active and leader.queues.next_deadline_us == NEVER_US
+
+
+def test_the_deadline_of_a_removed_queue_does_not_disturb_another_lock() -> None:
+    """The client has repeated its request with a shorter time."""
+    leader = Leader()
+    leader.change(Put(KEY + b"2", b"1 me"))
+    leader.watch(2, KEY + b"2", 1, 5_000)
+    leader.wait(1, 1, 3_000)
+    leader.wait(1, 1, 100)
+    assert leader.run_for(4 * SECOND) == [WatchAnswer(1, 0, 1, False, b"")]
+    assert leader.run_for(2 * SECOND) == [WatchAnswer(2, 0, 1, False, b"")]

@@ -4,23 +4,32 @@ processed.
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
 from raftudp.consensus.trace import Action
 from raftudp.replica.compaction import Compaction
-from raftudp.store.commands import Put
+from raftudp.store import own_machine
+from raftudp.store.commands import Call, Put
 from raftudp.wire.client_messages import (
+    Admin,
     GetRequest,
     GetResult,
     Read,
     ReadAnswer,
     RefusalReason,
+    RemoveMember,
+    RequestRefused,
+    StartMachine,
     Status,
     StatusAnswer,
+    WatchRequest,
     WriteAnswer,
     WriteRefused,
 )
-from tests.replica.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node
+from tests.replica.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node, only
+from tests.store.test_own_machine import Words
 
 
 @pytest.mark.parametrize("size", [1, 3, 5])
@@ -108,6 +117,28 @@ def test_old_entries_come_in_a_snapshot() -> None:
     assert len(digests) == 1
 
 
+def test_a_follower_waits_for_a_snapshot_until_the_machine_can_be_saved(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The leader serves its clients meanwhile."""
+    monkeypatch.setattr(own_machine, "COMMANDS_UNTIL_RETRY", 1)
+    cluster = InMemoryCluster(3, Compaction(entries=4), machine=Words).create_cluster()
+    client, behind = cluster.connect(), cluster.follower()
+    client.command(cluster.leader(), StartMachine())
+    with monkeypatch.context() as patch:
+        patch.setattr(Words, "save", Mock(side_effect=OSError))
+        cluster.cut_off.add(behind.name)
+        cluster.run(ELECTION_US)
+        client.execute(*[Call(b"a")] * 40)
+        cluster.cut_off.clear()
+        cluster.run(ELECTION_US)
+        client.execute(Put(b"k", b"v"))
+        assert (client.get(cluster.leader(), b"k"), client.get(behind, b"k")) == (b"v", None)
+    client.execute(Call(b"b"))
+    cluster.run(ELECTION_US)
+    assert client.get(behind, b"k") == b"v"
+
+
 def test_a_replica_that_was_replaced_starts_empty(cluster: InMemoryCluster) -> None:
     """While a replica was cut off, a second pod of the same name took its place.
 
@@ -131,6 +162,18 @@ def test_a_replica_that_was_replaced_starts_empty(cluster: InMemoryCluster) -> N
     assert Action.OVER in [event.action for event in old.watcher.events]
     assert old.replica.state(cluster.now_us) == "ready"
     assert peers == old.peers
+
+
+def test_a_removed_replica_sends_its_waiting_clients_away(
+    cluster: InMemoryCluster, client: InMemoryClient, leader: Node
+) -> None:
+    """They ask another replica at once, and not after their timeout."""
+    removed = cluster.follower()
+    assert client.send(removed, WatchRequest(1, b"a", leader.replica.last_applied, 10_000)) == []
+    client.send(leader, Admin(2, client.challenge(leader), RemoveMember(removed.name)))
+    cluster.run(ELECTION_US)
+    assert len(removed.watcher.lives) == 2
+    assert only(client.take(removed), RequestRefused).reason is RefusalReason.NOT_READY
 
 
 def test_a_lost_quorum_is_reported(cluster: InMemoryCluster, client: InMemoryClient) -> None:

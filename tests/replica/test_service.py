@@ -5,16 +5,21 @@ from __future__ import annotations
 import pytest
 
 from raftudp.consensus.vocabulary import Cluster, Membership
-from raftudp.limits import VALUE_BYTES_MAXIMUM
+from raftudp.limits import CHALLENGES_MAXIMUM, VALUE_BYTES_MAXIMUM
+from raftudp.replica import large_messages
 from raftudp.replica import read_requests as reads
 from raftudp.replica import write_requests as writes
 from raftudp.replica.admin_requests import CHALLENGE_VALID_US
 from raftudp.store.commands import CompareAndSet, Delete, Item, Outcome, Put
 from raftudp.wire.client_messages import (
+    AddressRequest,
     Admin,
     AdminAnswer,
     Answer,
+    Ask,
+    ChallengeRequest,
     CreateCluster,
+    DiagnosisRequest,
     GetRequest,
     Hello,
     HelloAnswer,
@@ -28,6 +33,7 @@ from raftudp.wire.client_messages import (
     ReadAnswer,
     RefusalReason,
     RemoveMember,
+    Request,
     RequestRefused,
     Stop,
     Transfer,
@@ -288,6 +294,11 @@ def test_pending_reads_are_limited(
     assert [(one.reason, one.requests) for one in refused] == [(RefusalReason.OVERLOADED, (2,))]
 
 
+def test_a_replica_without_a_machine_refuses_queries(client: InMemoryClient, leader: Node) -> None:
+    """The client can tell its user why."""
+    assert refused(RefusalReason.NO_MACHINE, client.send(leader, Ask(1, False, b"query")))
+
+
 def test_a_list_has_pages(client: InMemoryClient, leader: Node) -> None:
     """In order. Each page begins after the last key of the page before."""
     client.execute(*(Put(b"page%d" % number, b"v") for number in range(1, 6)))
@@ -362,10 +373,15 @@ def test_parts_that_come_again_do_not_write_again(client: InMemoryClient, leader
     assert client.send(leader, *parts) == [PartsReceived(1, len(parts), ())]
 
 
-def test_parts_within_parts_are_refused(client: InMemoryClient, leader: Node) -> None:
-    """The joined parts must be a complete request."""
+@pytest.mark.parametrize(
+    "joined", [Part(2, 0, 1, 1, b"x"), AddressRequest(1, "ss-0:6000"), DiagnosisRequest(1)]
+)
+def test_some_requests_are_refused_in_parts(
+    client: InMemoryClient, leader: Node, joined: Request
+) -> None:
+    """The joined parts must be a complete request, and none that the transport answers."""
     before = leader.replica.service.refusals["malformed"]
-    body = encode_request(Part(2, 0, 1, 1, b"x"))
+    body = encode_request(joined)
     assert only(client.send(leader, *OldOutgoing(1, body, 800).parts()), PartsReceived)
     assert leader.replica.service.refusals["malformed"] == before + 1
 
@@ -378,6 +394,22 @@ def test_a_page_larger_than_a_datagram_comes_in_parts(client: InMemoryClient, le
     assert isinstance(answer, ListAnswer)
     assert len(answer.items) == 5
     assert isinstance(answer.items[0], Item)
+
+
+def test_large_answers_go_to_a_limited_number_of_clients(
+    client: InMemoryClient, leader: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A further client gets no answer and asks again. It takes the place of one that is done."""
+    monkeypatch.setattr(large_messages, "TRANSFERS_MAXIMUM", 2)
+    client.execute(Put(b"large", bytes(3_000)))
+    read = Read(True, (GetRequest(1, b"large"),))
+    slow, quick, late = (InMemoryClient(client.replicas) for _ in range(3))
+    first_parts = [one.send(leader, read) for one in (slow, quick)]
+    assert late.send(leader, read) == []
+    body = receive_in_parts(quick, leader, first_parts[1], 100)
+    client.replicas.run(2_000)
+    assert receive_in_parts(late, leader, late.send(leader, read), 100) == body
+    assert receive_in_parts(slow, leader, first_parts[0], 2) == body
 
 
 # ---- administration
@@ -411,6 +443,14 @@ def test_a_challenge_expires(
     assert client.send(leader, early) == [AdminAnswer(1)]
     cluster.run(1)
     assert refused(RefusalReason.CHALLENGE, client.send(leader, late))
+
+
+def test_only_the_latest_challenges_are_kept(client: InMemoryClient, leader: Node) -> None:
+    """Clients that never use theirs can't fill the memory."""
+    oldest, kept = (Admin(n, client.challenge(leader), OpenCluster(CLUSTER)) for n in (1, 2))
+    client.send(leader, *map(ChallengeRequest, range(CHALLENGES_MAXIMUM - 1)))
+    assert refused(RefusalReason.CHALLENGE, client.send(leader, oldest))
+    assert client.send(leader, kept) == [AdminAnswer(2)]
 
 
 def test_a_challenge_is_valid_for_its_process(

@@ -111,3 +111,13 @@ def test_a_check_without_memory_ends_no_replica(
         patch.setattr(sessions.Sessions, method, Mock(side_effect=MemoryError))
         assert skip(cluster, w.SkipCommand(index)) is w.RefusalReason.CHANGES_KEYS
     assert skip(cluster, w.ForceSkip(index)) is None
+
+
+def test_a_follower_sends_the_administrator_to_the_leader(
+    cluster: InMemoryCluster, client: InMemoryClient
+) -> None:
+    """With and without force, although it has stopped at the same command."""
+    index = client.execute(Call(b"big"))[0].revision
+    cluster.run(ELECTION_US)
+    for action in (w.SkipCommand(index), w.ForceSkip(index)):
+        assert client.command(cluster.follower(), action).reason is w.RefusalReason.NOT_LEADER

@@ -2,24 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from random import Random
 from unittest import mock
 
 import pytest
 
-from raftudp.consensus.inputs import Input, SnapshotProduced
+from raftudp.consensus.inputs import Input, SnapshotArrived, SnapshotProduced
 from raftudp.consensus.messages import AddressedMessage, InstallSnapshot, TimeoutNow
-from raftudp.consensus.outputs import Outputs, PieceReceived
+from raftudp.consensus.outputs import Outputs, PieceReceived, PieceToSend
 from raftudp.consensus.server import Server, ServerConfiguration
 from raftudp.consensus.vocabulary import Member, Membership, ServerId, SnapshotHead
 from raftudp.limits import SNAPSHOT_BACKLOG_BYTES, SNAPSHOT_PAUSE_US
 from raftudp.replica.compaction import Compaction
+from raftudp.replica.snapshot_steps import OutgoingSnapshots
 from raftudp.replica.snapshot_work import SnapshotWork
 from raftudp.store import state_machine
 from raftudp.store.commands import Put
 from raftudp.store.state_machine import FrozenState, ReplicatedState
-from raftudp.wire.client_messages import Backup
+from raftudp.wire.client_messages import Backup, DigestRequest
 from tests.store.applying import empty_machine, execute, machine_with_session
 
 IDENTITY = ServerId("ss-0", b"i" * 16)
@@ -151,3 +152,107 @@ def test_pieces_that_wait_for_the_disk_are_limited() -> None:
     assert work.without_excess_pieces(addressed_messages) == addressed_messages[1:]
     disk.backlog_bytes = 0
     assert work.without_excess_pieces(addressed_messages) == addressed_messages
+
+
+def head_at(index: int) -> SnapshotHead:
+    return SnapshotHead(index, 1, MEMBERSHIP, 1, 1, None)
+
+
+class Scene:
+    """A store with one key, and files that record their calls."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        monkeypatch.setattr(Server, "snapshot_head", lambda _, index: head_at(index))
+        self.machine = machine_with_session()
+        execute(self.machine, Put(b"k", b"old"))
+        self.own, self.received = mock.Mock(backlog_bytes=0), mock.Mock(backlog_bytes=0)
+        self.files = mock.Mock(is_due=False)
+        self.files.begin_own.return_value = self.own
+        self.files.begin_received.return_value = self.received
+        self.work = work_for(self.machine, self.files)
+
+    def begin_saving(self) -> None:
+        self.files.is_due = True
+        self.work.compact(NOW_US)
+        self.files.is_due = False
+
+    def finish(self) -> list[Input]:
+        """Do all pending work."""
+        news: list[Input] = []
+        while self.work.is_pending:
+            news += self.work.continue_work(NOW_US, is_idle=True)
+        return news
+
+    def serve_follower(self) -> None:
+        news = self.work.handle_outputs(Outputs(wants_snapshot=True, serves_snapshot=True))
+        assert is_complete(news + self.finish())
+
+    def install(self) -> None:
+        """A leader sends its snapshot, in one piece."""
+        leaders = machine_with_session()
+        execute(leaders, Put(b"k", b"old"), Put(b"k", b"new"))
+        outgoing = OutgoingSnapshots(leaders, BODY_BYTES)
+        outgoing.begin(head_at(3))
+        while outgoing.is_producing:
+            outgoing.produce()
+        piece = outgoing.fill(PieceToSend(IDENTITY, InstallSnapshot(1, 1, 3, 1, 0, 1, b"")))
+        assert piece is not None
+        news = self.work.handle_outputs(Outputs(pieces_received=[PieceReceived(IDENTITY, piece)]))
+        assert news == [SnapshotArrived(IDENTITY, 1, head_at(3))]
+        self.work.handle_outputs(Outputs(installed=head_at(3)))
+        assert self.machine.digest() == leaders.digest()
+
+    def end_instance(self) -> None:
+        self.work.abandon()
+
+
+@pytest.fixture
+def scene(monkeypatch: pytest.MonkeyPatch) -> Scene:
+    return Scene(monkeypatch)
+
+
+INTERRUPTIONS = [Scene.serve_follower, Scene.install, Scene.end_instance]
+
+
+@pytest.mark.parametrize("interrupt", INTERRUPTIONS)
+def test_an_interrupted_snapshot_never_replaces_the_log(
+    scene: Scene, interrupt: Callable[[Scene], None]
+) -> None:
+    """Its file is dropped. The next snapshot is saved completely."""
+    scene.begin_saving()
+    scene.work.continue_work(NOW_US, is_idle=True)
+    interrupt(scene)
+    scene.finish()
+    assert [call[0] for call in scene.own.method_calls] == ["write", "abandon"]
+    scene.files.finish_own.assert_not_called()
+    scene.begin_saving()
+    scene.finish()
+    scene.files.finish_own.assert_called_once_with(scene.machine.last_applied)
+
+
+@pytest.mark.parametrize("interrupt", INTERRUPTIONS)
+def test_an_interrupted_digest_is_not_reported(
+    scene: Scene, interrupt: Callable[[Scene], None]
+) -> None:
+    """The client is told to name another index, and that digest is computed."""
+    digests = scene.work.digests
+    assert digests.answer(DigestRequest(1, 2), NOW_US).is_expected
+    scene.work.compact(NOW_US)
+    assert digests.is_computing
+    interrupt(scene)
+    execute(scene.machine, Put(b"other", b""))
+    assert not digests.answer(DigestRequest(2, 2), NOW_US).is_expected
+    again = DigestRequest(3, scene.machine.last_applied)
+    digests.answer(again, NOW_US)
+    scene.work.compact(NOW_US)
+    scene.finish()
+    assert digests.answer(again, NOW_US).keys_count == 2
+
+
+def test_the_file_of_an_incomplete_snapshot_is_dropped(scene: Scene) -> None:
+    """When another snapshot arrives in its place."""
+    piece = InstallSnapshot(1, 1, 9, 7, 0, 0, (2**20).to_bytes(4))
+    scene.work.handle_outputs(Outputs(pieces_received=[PieceReceived(IDENTITY, piece)]))
+    second = scene.files.begin_received.return_value = mock.Mock(backlog_bytes=0)
+    scene.install()
+    assert (scene.received.abandon.call_count, second.abandon.call_count) == (1, 0)

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from structlog.testing import capture_logs
 
+from raftudp.feature_level import KEYSPACE
 from raftudp.gateway.access.tokens import record_key
 from raftudp.runtime.telemetry import LINES_PER_SECOND, Telemetry
 from raftudp.store.commands import CompareAndSet, Delete, Put, Transaction
+from raftudp.store.keyspace_commands import Assign, Branches, Erase
+from raftudp.wire.client_messages import RaiseLevel
 from tests.replica.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node
 
 KEY = record_key("reports")
@@ -43,6 +46,18 @@ def test_each_change_has_one_line(cluster: InMemoryCluster, client: InMemoryClie
     ]
     assert (lines[0]["keys"], lines[0]["address"]) == ([KEY.decode()], "10.0.0.9")
     assert "hash" not in repr(lines)
+
+
+def test_transactions_of_etcd_change_no_token_and_have_no_line(
+    cluster: InMemoryCluster, client: InMemoryClient, leader: Node
+) -> None:
+    """The store hides the tokens from them."""
+    client.command(leader, RaiseLevel(KEYSPACE))
+    client.execute(Put(KEY, b"hash"))
+    assert len(audit_lines(cluster)) == 1
+    for step in (Assign(KEY, b"other", 0, False, False), Erase(KEY, b"")):
+        client.execute(Branches((), (step,), ()))
+    assert (client.get(leader, KEY), audit_lines(cluster)) == (b"hash", [])
 
 
 def test_no_line_is_suppressed(cluster: InMemoryCluster, client: InMemoryClient) -> None:

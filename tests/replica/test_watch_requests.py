@@ -55,6 +55,15 @@ def test_a_watch_that_is_behind_is_answered_at_once() -> None:
     assert changes_in(answer) == [(b"a", b"2", 3), (b"a", b"3", 4)]
 
 
+def test_a_change_is_found_at_the_end_of_a_long_history() -> None:
+    """The search takes several iterations. The watch gets no answer without changes meanwhile."""
+    store = WatchedStore(HistoryLimits(block_changes=2))
+    store.change(*[Put(b"b", b"")] * 100, Put(b"a", b"1"))
+    assert store.watch(1, b"a", 1) == []
+    (answer,) = store.run_for(SECOND // 10)
+    assert changes_in(answer) == [(b"a", b"1", 102)]
+
+
 def test_a_quiet_watch_learns_that_nothing_changed() -> None:
     """So a client can continue from there, even if the old changes are dropped meanwhile."""
     store = WatchedStore()

@@ -23,8 +23,8 @@ from raftudp.limits import (
 )
 from raftudp.simulation.keyspace_model import select
 from raftudp.simulation.witness import Model
+from raftudp.store import keyspace, ordered_records
 from raftudp.store import keyspace_commands as k
-from raftudp.store import ordered_records
 from raftudp.store.change_history import ChangesMissing, HistoryLimits
 from raftudp.store.changes import Place
 from raftudp.store.commands import Delete, Operation, Outcome, Put, PutLeased
@@ -212,6 +212,73 @@ def test_large_previous_values_do_not_shorten_the_history() -> None:
     assert len(read_events(*arguments, with_previous=False, bytes_maximum=1_000)[0]) == 2
     with pytest.raises(ChangesMissing):
         read_events(*arguments, with_previous=True, bytes_maximum=1_000)
+
+
+def test_an_earlier_state_is_not_read_without_the_previous_values() -> None:
+    """The answer would lack a key. Ranges without such a key can still be read."""
+    machine = enabled(HistoryLimits(size_bytes=10_000))
+    machine.store.put(b"a", bytes(20_000), 2)
+    execute(machine, Put(b"b", b""), Delete(b"a"), Delete(b"b"))
+    with pytest.raises(ChangesMissing):
+        read_page(machine.store, k.Fetch(*ALL, None, False), Place(3), 1_000)
+    page = read_page(machine.store, k.Fetch(b"b", b"\0", None, False), Place(3), 1_000)
+    assert page.keys == (b"b",)
+
+
+def test_watches_get_all_changes_before_a_range_that_is_not_kept() -> None:
+    """And no part of its revision. Only their next request learns that changes are missing."""
+    machine = enabled(HistoryLimits(changes=5, single_deletions=1))
+    for number in range(10):
+        machine.store.records.put(b"k%d" % number, (2).to_bytes(8))
+    steps = (k.Assign(b"b", b"", 0, False, False), k.Erase(b"k", b"l"))
+    execute(machine, Put(b"a", b""), k.Branches((), steps, ()))
+    store = cleaned(machine).store
+    assert machine.history.read(b"", 2, 1_000, 4) == ([(b"a", b"", 3)], 3)
+    events, place = read_events(store, ALL, Place(2), with_previous=False, bytes_maximum=1_000)
+    assert ([event.key for event in events], place) == ([b"a"], Place(3))
+    with pytest.raises(ChangesMissing):
+        read_events(store, ALL, place, with_previous=False, bytes_maximum=1_000)
+
+
+def test_only_the_latest_receipts_are_kept(monkeypatch: pytest.MonkeyPatch) -> None:
+    """At least as many as the limit, so that a repeated command gets its answer."""
+    monkeypatch.setattr(keyspace, "RECEIPT_NUMBERS_KEPT", 10)
+    machine = enabled()
+    for index in range(3, 40):
+        execute(machine, k.Branches((), (), ()))
+        latest = range(max(3, index - 4), index + 1)
+        assert not any(machine.keyspace.receipt_at(each).failure for each in latest)
+    assert machine.keyspace.receipt_at(3).failure is k.Failure.FORGOTTEN
+
+
+@pytest.mark.parametrize("keeps_lease", [False, True])
+def test_a_write_can_keep_the_time_to_live_of_a_key(keeps_lease: bool) -> None:
+    """For etcd's clients, the time to live of a single key is like a lease."""
+    machine = enabled()
+    write_again = k.Branches((), (k.Assign(b"a", b"new", 0, False, keeps_lease),), ())
+    execute(machine, PutLeased(b"a", b"old", 1_000, None, None), write_again)
+    assert items_of(machine)[b"a"].value == b"new"
+    assert machine.leases.get(b"a") == ((4, 1_000) if keeps_lease else None)
+
+
+@pytest.mark.parametrize(
+    ("created", "version", "lease", "restored"),
+    [
+        (2, 9, 7, KeyValue(b"a", b"saved", 2, 5, 9, 7)),
+        (500, 1, 0, KeyValue(b"a", b"saved", 5, 5, 1, 0)),
+        (2, 9, 8, None),
+    ],
+    ids=["with its numbers", "from a higher revision", "lease has expired"],
+)
+def test_a_restored_key_replaces_the_expected_one(
+    created: int, version: int, lease: int, restored: KeyValue | None
+) -> None:
+    """It is never created in the future, and it does not outlive its lease."""
+    machine = enabled()
+    restore = k.RestoreKey(b"a", b"present", b"saved", created, version, lease)
+    execute(machine, k.GrantLease(7, 1_000), Put(b"a", b"present"), restore)
+    assert machine.keyspace.receipt_at(5).failure is k.Failure.NONE
+    assert items_of(machine).get(b"a") == restored
 
 
 def test_a_repeated_command_is_not_executed_again_after_a_snapshot() -> None:

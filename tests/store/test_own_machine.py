@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from hashlib import sha256
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -12,7 +13,7 @@ from raftudp import Rejected
 from raftudp.encoding.records import decode_command
 from raftudp.errors import MachineError
 from raftudp.feature_level import MACHINES
-from raftudp.limits import CALL_RESULT_BYTES_MAXIMUM
+from raftudp.limits import CALL_RESULT_BYTES_MAXIMUM, MACHINE_NAME_BYTES_MAXIMUM
 from raftudp.store import sessions as sessions_module
 from raftudp.store.commands import (
     CHANGED,
@@ -237,6 +238,16 @@ def test_a_command_without_memory_is_undone(word_bytes: int) -> None:
     assert runners[0].save() == runners[1].save()
 
 
+def test_a_query_without_memory_fails_only_for_its_client(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It is in no log, so the replica continues."""
+    store = in_use()
+    store.call(1, b"a")
+    monkeypatch.setattr(Words, "read", Mock(side_effect=MemoryError("too large")))
+    assert store.machine.own_machine.read(b"") == (FAILED, b"MemoryError")
+    assert store.found == ["too large"]
+    assert store.call(2, b"b") == (DONE, b"2")
+
+
 def test_a_cancellation_is_an_exception_like_others() -> None:
     """It is no subclass of Exception."""
     assert MachineRunner(Words()).apply(b"cancel") == (FAILED, b"CancelledError")
@@ -261,6 +272,15 @@ def test_calls_need_the_feature_level(level: int) -> None:
     store.apply(opening(CLIENT))
     assert store.apply(Command(CLIENT, 3, 1, 1, Call(b"a"))).outcome is Outcome.INVALID
     assert store.machine.own_machine.in_use is None
+
+
+@pytest.mark.parametrize("operation", [Call(b"a"), RestoreMachine("Words", 0, 0, b"", b"x")])
+@pytest.mark.parametrize("machine", [None, Words])
+def test_calls_are_invalid_until_the_log_uses_a_machine(
+    machine: type[Words] | None, operation: Call | RestoreMachine
+) -> None:
+    """On replicas with and without the class, so that they stay equal."""
+    assert Store(machine).apply(Command(CLIENT, 2, 1, 1, operation)).outcome is Outcome.INVALID
 
 
 @pytest.mark.parametrize(
@@ -308,6 +328,23 @@ def test_a_version_is_a_positive_number(version: object) -> None:
     machine = type("Words", (Words,), {"version": version})
     with pytest.raises(MachineError, match="Use a whole number"):
         MachineRunner(machine())
+
+
+def test_the_name_of_the_class_has_a_limit() -> None:
+    """It counts bytes, not characters."""
+    longest = "ä" * (MACHINE_NAME_BYTES_MAXIMUM // 2)
+    assert MachineRunner(type(longest, (), {"version": 1})()).latest == (longest, 1)
+    with pytest.raises(MachineError, match="Use a shorter one"):
+        MachineRunner(type(longest + "a", (), {"version": 1})())
+
+
+def test_a_replica_stops_if_it_cannot_change_the_version(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It would execute the next commands with the wrong version."""
+    store = in_use(LaterWords)
+    monkeypatch.setattr(LaterWords, "use_version", Mock(side_effect=ValueError("not yet")))
+    with pytest.raises(MachineError, match=r"Words\.use_version failed with ValueError: not yet"):
+        store.use(version=2)
+    assert store.machine.own_machine.in_use == ("Words", 1)
 
 
 class Forgetful(Words):
@@ -395,6 +432,22 @@ def test_pieces_of_two_restores_are_not_mixed() -> None:
     answer = store.machine.call_answer(store.apply(Command(CLIENT, 2, 2, 2, last)).revision)
     assert answer == (REJECTED, b"another restore ran at the same time")
     assert store.call(3, b"first") == (DONE, b"1")
+
+
+def test_a_restore_ends_if_one_of_its_pieces_is_skipped() -> None:
+    """Its next piece is rejected, and a new restore succeeds."""
+    store = in_use()
+
+    def send(sequence: int, number: int) -> CallAnswer | None:
+        piece = RestoreMachine("Words", number, 0, b"", b"x ")
+        result = store.apply(Command(CLIENT, 2, sequence, sequence, piece))
+        return store.machine.call_answer(result.revision)
+
+    assert send(1, 0) == (DONE, RESTORED)
+    with store.machine.skipping_next():
+        assert send(2, 1) == (FAILED, b"MemoryError")
+    assert send(3, 1) == (REJECTED, b"another restore has begun")
+    assert restored(store) == (DONE, RESTORED)
 
 
 def test_a_restore_overwrites_only_the_expected_state() -> None:
@@ -500,3 +553,32 @@ def test_a_state_that_cannot_be_saved_stops_no_replica() -> None:
         store.call(sequence, b"a")
     assert not store.machine.own_machine.is_savable()
     assert store.found == ["bad"] * 2
+
+
+def test_a_command_cannot_be_undone_after_a_failed_save() -> None:
+    """The earlier commands were dropped to free memory. The machine must not continue without
+    them, or with half of the command.
+    """
+    runner = MachineRunner(Unsavable())
+    runner.apply(b"bad")
+    assert runner.apply(bytes(BYTES_MINIMUM)) == (DONE, b"2")
+    for command in (b"memory", b"a"):
+        with pytest.raises(MachineOutOfMemory):
+            runner.apply(command)
+    assert runner.read(b"") == (FAILED, b"MemoryError")
+    with pytest.raises(MachineError, match=r"can't be undone: Words\.save has failed"):
+        runner.save()
+
+
+def test_a_command_can_be_undone_again_when_a_later_save_succeeds(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The state has the commands that were dropped."""
+    runner = MachineRunner(Words())
+    with monkeypatch.context() as patch:
+        patch.setattr(Words, "save", Mock(side_effect=OSError))
+        runner.apply(b"a" * BYTES_MINIMUM)
+    runner.apply(b"b" * BYTES_MINIMUM)
+    with pytest.raises(MachineOutOfMemory):
+        runner.apply(b"memory")
+    assert runner.apply(b"c") == (DONE, b"3")

@@ -1,0 +1,17 @@
+"""Only a few paths of one uplink start at a time."""
+
+from __future__ import annotations
+
+from raftudp.congestion.path import Path
+from raftudp.congestion.shared_uplink import STARTING_MAXIMUM, TURN_US, SharedUplink
+from tests.congestion.streams import DATAGRAM_BYTES
+
+
+def test_silent_receivers_do_not_keep_their_places() -> None:
+    """The earliest one loses it to a path that waits, and must wait itself then."""
+    uplink, waiting = SharedUplink(), Path(DATAGRAM_BYTES)
+    silent = [Path(DATAGRAM_BYTES) for _ in range(STARTING_MAXIMUM)]
+    assert all(uplink.admits(path, now_us) for now_us, path in enumerate(silent))
+    assert not uplink.admits(waiting, TURN_US - 1)
+    assert uplink.admits(waiting, TURN_US)
+    assert [path for path in silent if not uplink.admits(path, TURN_US)] == silent[:1]
