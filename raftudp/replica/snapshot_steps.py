@@ -262,6 +262,10 @@ class IncomingSnapshots:
         """Whether `work` has something to do."""
         return bool(self._retired) or (self._transfer is not None and self._transfer.has_work)
 
+    def is_overtaken(self, last_applied: Index) -> bool:
+        """Whether a snapshot is held that has nothing after this index."""
+        return self._transfer is not None and self._transfer.index <= last_applied
+
     @property
     def is_congested(self) -> bool:
         """Whether too many bytes wait for the disk."""

@@ -153,6 +153,10 @@ class SnapshotWork:
         """The part of a long log that the core should drop. The log on disk is shortened by saving
         a snapshot.
         """
+        if self._incoming.is_overtaken(self._state_machine.last_applied):
+            # Another leader has sent the entries. The core never installs this snapshot now.
+            self._incoming.abandon()
+            self._update_has_work()
         self._save_if_due()
         if self.backups.is_active:
             self._back_up(now_us)

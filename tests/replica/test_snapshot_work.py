@@ -256,3 +256,18 @@ def test_the_file_of_an_incomplete_snapshot_is_dropped(scene: Scene) -> None:
     second = scene.files.begin_received.return_value = mock.Mock(backlog_bytes=0)
     scene.install()
     assert (scene.received.abandon.call_count, second.abandon.call_count) == (1, 0)
+
+
+def test_an_incomplete_snapshot_is_dropped_when_entries_overtake_it(scene: Scene) -> None:
+    """A new leader has sent entries in its place. The loaded keys would stay in memory, and the
+    file on the disk, until another snapshot arrives.
+    """
+    piece = InstallSnapshot(1, 1, 4, 7, 0, 0, (2**20).to_bytes(4))
+    scene.work.handle_outputs(Outputs(pieces_received=[PieceReceived(IDENTITY, piece)]))
+    for is_overtaken in (False, True):
+        execute(scene.machine, Put(b"k", b"new"))
+        scene.work.compact(NOW_US)
+        assert scene.received.abandon.called == scene.work.is_pending == is_overtaken
+    scene.finish()
+    scene.work.compact(NOW_US)
+    assert not scene.work.is_pending
