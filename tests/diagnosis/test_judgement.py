@@ -84,6 +84,13 @@ def test_skip_counts_no_majority_of_another_cluster(difference: dict[str, object
     assert "different clusters or recovery epochs" in str(judge(evidence, SkipIndex(5)))
 
 
+@pytest.mark.parametrize(("index", "is_safe"), [(4, True), (5, False)])
+def test_a_removed_server_may_be_wiped_unless_it_has_more(index: int, is_safe: bool) -> None:
+    """The cluster has no majority, but that server is no member."""
+    situation = Situation(f"data silent data,removed,index={index} | members=2")
+    assert (judge(Evidence(situation.status()), Wipe(["ss-2"])) is None) == is_safe
+
+
 def test_a_name_that_runs_twice() -> None:
     """Each address has a line of its own. The empty process does not hide the member."""
     reports = Situation("leader data stopped").status()

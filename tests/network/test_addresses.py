@@ -243,6 +243,16 @@ def test_a_slow_look_up_is_not_asked_twice(names: Names, book: AddressBook) -> N
     assert len(names.waiting) == 1
 
 
+def test_a_late_answer_for_an_old_host_name_is_ignored(names: Names, book: AddressBook) -> None:
+    """The server has moved while its old name was being resolved."""
+    names.addresses |= {"old.example": FIRST, "10.0.0.2": SECOND}
+    book.learn([("a", "old.example:6000")], 0)
+    book.learn([("a", "10.0.0.2:6000")], 1)
+    names.run()
+    book.refresh(2)
+    assert book.address_of(A) == SECOND
+
+
 def test_authenticated_mail_from_a_new_address_is_answered_there_at_once(
     names: Names, book: AddressBook
 ) -> None:
