@@ -2,26 +2,27 @@
 
 from __future__ import annotations
 
-import json
 import os
 import subprocess
 import sys
+from ast import literal_eval
 from pathlib import Path
 
 from tests.deployment.manifests import ROOT
 
+# A script starts these dozens of times. They import nothing, which would take most of their time.
 _STAND_IN = """#!{python} -S
-import json, pathlib, sys
-home, name, words = pathlib.Path({home!r}), {name!r}, sys.argv[1:]
+import sys
+home, name, words = {home!r}, {name!r}, sys.argv[1:]
 text = sys.stdin.read() if "-" in words or "--config=-" in words or "-i" in words else ""
 if words[:1] == ["kustomize"]:
-    text = pathlib.Path(words[1], "kustomization.yaml").read_text()
-with (home / "calls").open("a") as calls:
-    calls.write(json.dumps([name, *words]) + "\\n")
+    text = open(words[1] + "/kustomization.yaml").read()
+with open(home + "/calls", "a") as calls:
+    print(repr([name, *words]), file=calls)
 if text:
-    with (home / "texts").open("a") as texts:
-        texts.write(json.dumps(text) + "\\n")
-for beginning, (status, answer) in json.loads((home / "answers").read_text()).items():
+    with open(home + "/texts", "a") as texts:
+        print(repr(text), file=texts)
+for beginning, (status, answer) in eval(open(home + "/answers").read()).items():
     if " ".join([name, *words]).startswith(beginning):
         print(answer, end="", file=sys.stderr if status else sys.stdout)
         sys.exit(status)
@@ -49,7 +50,7 @@ class StandIns:
 
     def run(self, script: str, *words: str) -> subprocess.CompletedProcess[str]:
         """Run a script of deploy/ with these programs."""
-        (self._home / "answers").write_text(json.dumps(self._answers))
+        (self._home / "answers").write_text(repr(self._answers))
         for name in ("calls", "texts"):
             (self._home / name).write_text("")
         environment = {**os.environ, "PATH": f"{self._home / 'bin'}:{os.environ['PATH']}"}
@@ -67,12 +68,12 @@ class StandIns:
     def calls(self) -> list[str]:
         """The calls in the latest run, in order."""
         lines = (self._home / "calls").read_text().splitlines()
-        return [" ".join(json.loads(line)) for line in lines]
+        return [" ".join(literal_eval(line)) for line in lines]
 
     @property
     def texts(self) -> list[str]:
         """The texts that they got on standard input, or as values for manifests."""
-        return [json.loads(line) for line in (self._home / "texts").read_text().splitlines()]
+        return [literal_eval(line) for line in (self._home / "texts").read_text().splitlines()]
 
     def called(self, beginning: str) -> bool:
         """Whether there was such a call."""

@@ -46,7 +46,7 @@ def refusal(values: str, *present: dict[str, Any], as_aliases: bool = False) -> 
                 template.unlink()
         if as_aliases:
             chart = str(parent_chart(Path(work, "parent"), Path(chart)))
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
         done = run(
             *("helm", "template", "raftudp", chart, f"--set={values}", "--dry-run=server"),
             *("--kubeconfig=/dev/null", f"--kube-apiserver=http://127.0.0.1:{server.server_port}"),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import subprocess
 import sys
@@ -29,7 +30,8 @@ def user_python(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The interpreter of a new environment that has the built wheel, and not this checkout."""
     directory = tmp_path_factory.mktemp("user")
     build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(directory)]
-    subprocess.run(build, cwd=ROOT, check=True, capture_output=True)
+    without_compiler = {**os.environ, "CC": "false"}  # faster, and the types are the same
+    subprocess.run(build, cwd=ROOT, env=without_compiler, check=True, capture_output=True)
     environment = directory / "environment"
     venv.create(environment, symlinks=True)
     places = {"base": str(environment), "platbase": str(environment)}
@@ -42,10 +44,11 @@ def user_python(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def errors_in(examples: list[str], user_python: Path, directory: Path) -> str:
     """What `mypy --strict` says of these programs in the user's environment; '' if nothing."""
     for number, example in enumerate(examples):
-        (directory / f"example_{number}.py").write_text(example)
+        (directory / f"{directory.name}_{number}.py").write_text(example)
     check = [sys.executable, "-m", "mypy", "--strict", "--python-executable", str(user_python)]
+    shared_cache = user_python.parent / "cache"  # so raftudp itself is analysed only once
     checked = subprocess.run(
-        [*check, "--no-error-summary", "."],
+        [*check, f"--cache-dir={shared_cache}", "--no-error-summary", "."],
         cwd=directory,
         capture_output=True,
         text=True,
