@@ -6,6 +6,8 @@ import ast
 import re
 from pathlib import Path
 
+import pytest
+
 from raftudp.cli.main import COMMANDS
 from raftudp.cli.serve import serve
 from raftudp.common.program import variable
@@ -13,6 +15,8 @@ from raftudp.consensus.trace import Action
 from raftudp.runtime.health import DESCRIPTIONS
 from raftudp.runtime.telemetry import snake_case
 from raftudp_shell.command_table import command_tree
+
+pytestmark = pytest.mark.thorough
 
 ROOT = Path(__file__).resolve().parent.parent
 REPLICAS = (ROOT / "raftudp/docs/replicas.md").read_text()

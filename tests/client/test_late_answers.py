@@ -14,6 +14,8 @@ from raftudp.errors import ClientError
 from raftudp.store.commands import CompareAndSet, Delete, Put
 from tests.client.world import CLUSTER, MS, World
 
+pytestmark = pytest.mark.thorough
+
 OPERATIONS = 150
 DISTURBED_SHARE = 0.1
 """How often something happens before an operation."""

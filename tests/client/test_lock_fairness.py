@@ -27,6 +27,8 @@ from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import LeaderHint, LockTurn, WatchAnswer, WatchRequest
 from tests.client.world import CLUSTER, MS, SECOND
 
+pytestmark = pytest.mark.thorough
+
 KEY = key_of("nightly")
 DURATION_US = 60 * SECOND
 HEARTBEAT_US = 50 * MS

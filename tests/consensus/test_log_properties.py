@@ -4,6 +4,7 @@ written.
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
@@ -11,6 +12,8 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from raftudp.consensus.log import Log, entry_bytes
 from raftudp.consensus.vocabulary import Cluster, Entry, EntryKind, Member, Membership, ServerId
 from tests.consensus.one_server import head_of
+
+pytestmark = pytest.mark.thorough
 
 MEMBERSHIPS = [
     Membership(tuple(Member(name, f"{name}:1", name.encode() * 16) for name in names))

@@ -14,6 +14,8 @@ from raftudp.store.commands import Command, OpenSession, Outcome, Put, Result
 from raftudp.store.state_machine import ReplicatedState
 from tests.consensus.network import RandomNetwork
 
+pytestmark = pytest.mark.thorough
+
 SECOND_US = 1_000_000
 CLIENT_ID = b"the-only-client!"
 

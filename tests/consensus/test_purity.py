@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.thorough
+
 ROOT = Path(__file__).resolve().parent.parent.parent
 CORE = sorted((ROOT / "raftudp" / "consensus").glob("*.py"))
 STORE = sorted((ROOT / "raftudp" / "store").glob("*.py"))

@@ -24,6 +24,8 @@ from raftudp.consensus.vocabulary import Role
 from raftudp.simulation.schedules.scripted_cluster import ScriptedCluster, opened
 from tests.consensus.network import RandomNetwork
 
+pytestmark = pytest.mark.thorough
+
 SECOND_US = 1_000_000
 
 

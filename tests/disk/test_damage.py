@@ -122,6 +122,7 @@ def test_each_changed_byte_is_detected(name: str, change: int) -> None:
         assert holds(came_back, KEPT), f"{name}, byte {place}"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", DAMAGED)
 def test_each_cleared_byte_is_detected(name: str) -> None:
     """A zero byte never makes a sector look unwritten."""
@@ -163,6 +164,7 @@ def test_a_written_sector_with_a_cleared_byte_is_not_all_zero(batch: bytes, at: 
     assert not any(spoilt.is_zero(number) for number in range(len(spoilt)))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", DAMAGED)
 def test_each_truncated_file_is_detected(name: str) -> None:
     """Truncated at each byte."""
@@ -269,6 +271,7 @@ def changes(draw: st.DrawFn) -> Change:
     return draw(st.sampled_from([flip, flip, cut, lengthen, lose, take_for_another]))
 
 
+@pytest.mark.thorough
 @settings(deadline=None, max_examples=300)
 @given(st.lists(changes(), min_size=1, max_size=4))
 def test_a_server_resumes_with_everything_or_not_at_all(mixture: list[Change]) -> None:

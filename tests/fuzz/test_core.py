@@ -30,6 +30,8 @@ from tests.consensus.one_server import OneServer, identity
 from tests.fuzz import false_messages
 from tests.fuzz.false_messages import FalseMessages
 
+pytestmark = pytest.mark.thorough
+
 ROUNDS = 25
 """Messages and other events in one run."""
 

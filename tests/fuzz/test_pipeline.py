@@ -152,6 +152,7 @@ def test_a_replica_survives_any_datagrams(which: str, seed: int) -> None:
         access.replicas.now_us += random.choice([0, 1_000, 100_000])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("which", ["leader", "follower"])
 @few
 @seeds

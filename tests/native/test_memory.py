@@ -47,6 +47,7 @@ def growth_bytes(work: Callable[[], object]) -> int:
         tracemalloc.stop()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "message"), COMMON)
 def test_codec(kind: Kind, message: Any) -> None:
     """Valid messages, and messages that are cut at each byte or have an additional one."""

@@ -143,6 +143,7 @@ def test_a_replay_writes_the_whole_run(tmp_path: Path) -> None:
     assert json.loads(result.stdout)["seeds"] == 1
 
 
+@pytest.mark.thorough
 def test_faults_are_chosen_by_name() -> None:
     """Without faults no message is lost. For an unknown fault, the error lists the known ones."""
     clean = json.loads(run("--seeds", "3", "--faults", "none", "--json").stdout)
@@ -175,6 +176,7 @@ def test_a_planted_bug_is_caught_and_named() -> None:
     assert result.stdout == "half-is-a-quorum caught by election at seed 0 after 1 seeds\n"
 
 
+@pytest.mark.thorough
 def test_options_come_from_the_environment_too() -> None:
     """The command line has priority. RAFTUDP_SERVERS is ignored if it is a list of addresses."""
     settings = {"RAFTUDP_SEEDS": "2", "RAFTUDP_SERVERS": "1", "RAFTUDP_JSON": "1"}
