@@ -5,9 +5,10 @@ from __future__ import annotations
 from raftudp.client.requests import Get
 from raftudp.client.results import Found, Written
 from raftudp.client.session.member_discovery import ENOUGH_SERVERS
+from raftudp.errors import NoAnswer
 from raftudp.store.commands import Put
-from raftudp.wire.client_messages import Status
-from tests.client.world import SECOND, World, expect
+from raftudp.wire.client_messages import Read, RefusalReason, Status, Write
+from tests.client.world import SECOND, World, expect, refuses
 
 
 def without_the_given_server() -> World:
@@ -54,3 +55,53 @@ def test_a_client_that_knows_enough_servers_does_not_ask() -> None:
     world.ask(Put(b"a", b"1"))
     world.run_for(SECOND)
     assert not world.received(Status)
+
+
+def test_a_stale_read_avoids_a_server_without_data() -> None:
+    """It answers, but only with refusals."""
+    for empty in ("ss-0", "ss-1"), ("ss-0", "ss-2"), ("ss-1", "ss-2"):
+        world = World()
+        world.change(*empty, script=refuses(RefusalReason.EMPTY, Read))
+        expect(world.ask(Get(b"a", stale=True)), Found)
+
+
+def test_a_stale_read_ends_at_once_if_the_data_is_lost() -> None:
+    """Only an administrator can help then."""
+    world = World()
+    world.change(script=refuses(RefusalReason.TOTAL_LOSS, Read))
+    expect(world.ask(Get(b"a", stale=True)), NoAnswer, reason="total-loss")
+    assert len(world.received(Read)) == 1
+
+
+def after_an_outage() -> World:
+    """No server has answered for long. The client knows the leader, ss-1, only from a hint."""
+    world = World(configured=("host-0:6000",))
+    world.state.leader = "ss-1"
+    expect(world.ask(Put(b"a", b"1")), Written)
+    world.stop_all()
+    expect(world.ask(Get(b"a"), 5 * SECOND), NoAnswer)
+    return world
+
+
+def test_a_leader_that_was_silent_for_long_is_still_known() -> None:
+    """So the client understands its refusal after a restart, and does not flood it."""
+    world = after_an_outage()
+    world["ss-1"].is_up = True
+    expect(world.ask(Put(b"a", b"2")), Written)
+    world.run_for(SECOND)
+    world["ss-1"].restart()
+    before = len(world.received(Write))
+    expect(world.ask(Put(b"a", b"3")), Written)
+    assert len(world.received(Write)) - before == 2
+
+
+def test_a_former_leader_that_stays_silent_is_forgotten() -> None:
+    """It may have left the cluster. Servers that the user has named are always asked."""
+    world = after_an_outage()
+    world["ss-0"].is_up = True
+    world.state.leader = "ss-0"
+    expect(world.ask(Get(b"a")), Found)
+    world.run_for(SECOND // 2)  # no answer is on its way then
+    world.stop_all()
+    outcome = expect(world.ask(Get(b"a")), NoAnswer, "host-0:6000")
+    assert "host-1" not in str(outcome)

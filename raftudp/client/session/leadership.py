@@ -72,6 +72,7 @@ class LeaderSearch:
         """Called if no leader is possible, according to all answers since the given time."""
         self.leader: KnownServer | None = None
         """The leader, if known. It may not be open to clients yet."""
+        roster.is_leader = lambda server: server is self.leader
         self._is_doubted = False
         self._asked: OrderedDict[int, _PendingHello] = OrderedDict()
         self._round_trips = RoundTrips()

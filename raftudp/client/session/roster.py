@@ -13,7 +13,9 @@ from raftudp.limits import MEMBERS_MAXIMUM
 from raftudp.wire.client_messages import HelloAnswer, LeaderHint, RefusalReason
 
 UNANSWERED_MAXIMUM: Final = 8
-"""A server that was only named by a hint is dropped after this many unanswered questions."""
+"""A server that was only named by a hint is dropped after this many unanswered questions, unless it
+is the leader.
+"""
 
 
 class Source(NamedTuple):
@@ -76,6 +78,8 @@ class Roster:
         """Why a server's name can't be resolved. Empty if it can. Set by the object that resolves
         names.
         """
+        self.is_leader: Callable[[KnownServer], bool] = lambda _server: False
+        """Whether requests for the leader go to this server. Set by the search for the leader."""
         self._is_lost = False
         """Whether the servers reported that all data of the cluster is lost. Only an administrator
         can create another cluster then.
@@ -241,6 +245,8 @@ class Roster:
                 self.server_at(address)
 
     def _drop(self, server: KnownServer) -> None:
+        if self.is_leader(server):
+            return  # it is still asked, so its answers must be recognized
         self.forget_process(server)
         self.servers.pop(server.address, None)
 
