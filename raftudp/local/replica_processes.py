@@ -202,7 +202,8 @@ class ReplicaProcesses:
         """
         for name in (name for group in groups for name in group):
             self.find(name)
-        running = {name: self._processes[name] for name in self.running()}
+        # Paused replicas too: they keep their filter when they continue.
+        running = {name: one for name, one in self._processes.items() if self.is_running(name)}
         self._call(lambda: self._partition.change(groups, running))
 
     def set_aside(self) -> list[str]:

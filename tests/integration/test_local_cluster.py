@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from raftudp import ConfigurationError, LocalCluster
+from raftudp import ConfigurationError, LocalCluster, RaftudpError
+from tests.integration.replicas import wait_until
 from tests.integration.up_process import environment, replicas_of, wait_until_gone
 
 pytest_plugins = ["raftudp.testing"]
@@ -80,3 +81,34 @@ def test_a_directory_is_used_once(tmp_path: Path) -> None:
     with pytest.raises(ConfigurationError, match="use an empty directory"):
         cluster.__enter__()
     assert [path.name for path in tmp_path.iterdir()] == ["marker"]
+
+
+def test_a_partition_ends_also_for_a_paused_replica(raftudp_cluster: LocalCluster) -> None:
+    """It hears the others again when it continues."""
+    cluster = raftudp_cluster
+    cluster.partition("ss-0")
+    cluster.pause("ss-0")
+    cluster.heal()
+    cluster.resume("ss-0")
+    with cluster.client(timeout=30) as client:
+        client.put("a", "1")
+        wait_until(lambda: bool(client.store("ss-0").items))
+
+
+def test_what_cannot_be_done_is_refused(tmp_path: Path) -> None:
+    """The errors say why."""
+    for replicas in (0, 8):
+        with pytest.raises(ConfigurationError, match="use 1 to 7"):
+            LocalCluster(replicas)
+    with pytest.raises(ConfigurationError, match=r"directory: .* contains a variable"):
+        LocalCluster(directory=tmp_path / "$DATA")
+    with LocalCluster(1) as cluster:
+        with pytest.raises(ConfigurationError, match="no replica 'ss-1'; use one of ss-0"):
+            cluster.kill("ss-1")
+        with pytest.raises(RaftudpError, match="ss-0 is already running"):
+            cluster.start("ss-0")
+        cluster.kill("ss-0")
+        with pytest.raises(RaftudpError, match="ss-0 is not running; start it first"):
+            cluster.pause("ss-0")
+        with pytest.raises(RaftudpError, match="for a leader; see the logs"):
+            cluster.leader(timeout=0.01)

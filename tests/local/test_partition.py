@@ -9,6 +9,8 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
@@ -87,3 +89,31 @@ def test_a_system_that_does_not_permit_it(
             cut.change([["a"]], {"a": process})
     cut.include("a", process)
     assert len(heard(sockets)) == 6
+
+
+def test_a_partition_holds_for_a_replica_that_starts_later(sockets: Sockets) -> None:
+    """It applies as soon as the new process has its socket."""
+    address = sockets["a"].getsockname()
+    cut = Partition({name: one.getsockname()[1] for name, one in sockets.items()})
+    cut.change([["a"]], dict.fromkeys("bc", ThisProcess()))
+    assert heard(sockets) == {"bc", "cb", "ba", "ca"}
+    old, polls = sockets["a"], iter(range(9))
+
+    def bind_late() -> None:
+        if next(polls) == 2:
+            sockets["a"].bind(address)
+
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sockets["a"]:
+        sockets["a"].setblocking(False)
+        old.close()
+        starting: Any = SimpleNamespace(pid=os.getpid(), poll=bind_late)
+        cut.include("a", starting)
+        assert heard(sockets) == {"bc", "cb"}
+
+
+def test_other_systems_have_no_partitions(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The error names what works there. Ending a partition is no error."""
+    monkeypatch.setattr(partition, "IS_LINUX", False)
+    with pytest.raises(RaftudpError, match=r"needs Linux\. Use `pause`"):
+        Partition({}).change([["a"]], {})
+    Partition({}).change([], {})
