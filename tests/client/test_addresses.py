@@ -8,7 +8,12 @@ from typing import Any
 
 import pytest
 
-from raftudp.client.connection.server_addresses import LOOK_UP_US, ServerAddresses, parse_servers
+from raftudp.client.connection.server_addresses import (
+    LOOK_UP_US,
+    SERVERS_REMEMBERED_MAXIMUM,
+    ServerAddresses,
+    parse_servers,
+)
 from raftudp.errors import ConfigurationError
 from raftudp.network.addresses import look_up_for
 from raftudp.network.udp import SocketAddress
@@ -201,3 +206,17 @@ def test_a_look_up_that_can_not_start_is_an_error() -> None:
     addresses = ServerAddresses(look_up_for(socket.AF_INET), lambda: None, refuse)
     assert addresses.address_of("one:6000", 0) is None
     assert addresses.resolution_problem("one:6000") == "can't create new thread"
+
+
+def test_the_oldest_of_very_many_servers_is_forgotten() -> None:
+    """So hints can't fill the memory. It is looked up again when it is needed."""
+    addresses = ScriptedAddresses({"one": [("10.0.0.1", 6000)]})
+    addresses.address_of("one:6000", 0)
+    addresses.end_all()
+    for port in range(1, SERVERS_REMEMBERED_MAXIMUM + 1):
+        assert addresses.server_of(("10.0.0.1", 6000)) == "one:6000"
+        addresses.address_of(f"other:{port}", 0)
+    assert addresses.server_of(("10.0.0.1", 6000)) == ""
+    assert addresses.address_of("one:6000", 0) is None
+    addresses.end_all()
+    assert addresses.address_of("one:6000", 0) == ("10.0.0.1", 6000)

@@ -12,7 +12,7 @@ from raftudp.errors import ClientError, InvalidRequest, NotDone
 from raftudp.limits import CALL_BYTES_MAXIMUM
 from raftudp.store.commands import CHANGED, RESTORED, Call, RestoreMachine
 from raftudp.wire.client_messages import Admin, LeaderHint, RefusalReason
-from tests.client.world import World, expect, ignores, refuses
+from tests.client.world import RECOVERED, SECOND, World, expect, ignores, refuses
 
 
 def result(outcome: Value | ClientError) -> bytes:
@@ -73,3 +73,15 @@ def test_a_state_is_restored_in_pieces() -> None:
     assert [result(world.ask(piece)) for piece in pieces] == [RESTORED] * 2
     assert result(world.ask(calls.call("1"))) == b"13"
     assert [result(world.ask(piece)) for piece in pieces] == [RESTORED, CHANGED]
+
+
+def test_a_call_that_waits_for_a_leader_runs_once_after_a_recovery() -> None:
+    """It was never sent, and names no revision of the old epoch."""
+    world = World()
+    assert result(world.ask(calls.call("2"))) == b"2"
+    world.state.leader = None
+    handle = world.submit(calls.call("3"))
+    world.run_for(SECOND)
+    world.change(cluster=RECOVERED)
+    world.state.leader = "ss-1"
+    assert result(world.outcome(handle)) == b"5"

@@ -10,7 +10,7 @@ from raftudp.client.inspection.comparison import Comparison, ComparisonProgress
 from raftudp.client.results import ServerReport
 from raftudp.errors import NoAnswer
 from raftudp.wire.client_messages import DigestAnswer
-from tests.shell.fakes import ADDRESSES, FakeCluster
+from tests.shell.fakes import ADDRESSES, CLUSTER, FakeCluster
 
 SERVERS = list(ADDRESSES.values())
 TIMEOUT_US = 10_000_000
@@ -119,3 +119,13 @@ def test_no_server_has_data() -> None:
     """There is nothing to compare."""
     with pytest.raises(NoAnswer, match="no server that has data answers; 'why' shows"):
         begin(FakeCluster(silent=set(ADDRESSES)).status())
+
+
+def test_a_server_of_another_cluster_is_not_compared() -> None:
+    """The same index means other data there."""
+    cluster = FakeCluster(answers={"ss-2": {"cluster": CLUSTER._replace(epoch=0)}})
+    progress = begin(cluster.status())
+    assert list(asked(progress)) == SERVERS[:2]
+    found = progress.receive(answers(*[(4, True, GOOD)] * 3), 1)
+    assert found is not None and found.equal is None
+    assert "older recovery epoch" in found.servers[2].error

@@ -7,11 +7,14 @@ import signal
 import subprocess
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from raftudp import AsyncClient, AsyncHeld, Client, LockLost
+from raftudp import AsyncClient, AsyncHeld, Client, LockLost, NotDone, OutcomeUnknown
 from raftudp.client.locks import leader_loop
+from raftudp.client.locks.presence import RETRY_S, Presence
+from raftudp.client.results import Renewed, Written
 from tests.integration.scripted_servers import KEY, ScriptedServers
 
 pytestmark = pytest.mark.timeout(60)
@@ -144,3 +147,92 @@ def test_a_process_that_ends_keeps_the_key_of_its_successor(servers: ScriptedSer
             ending.__exit__(None, None, None)
             assert new.get("workers/7")
         assert new.get("workers/7") is None
+
+
+def test_a_key_that_cannot_be_renewed_is_reported_once(caplog: pytest.LogCaptureFixture) -> None:
+    """The next attempt comes soon. After a success, the next failure is reported again."""
+    presence = Presence("k", "v", 600)
+    renewal, usual_s = presence.request, presence.pause_s
+    presence.begin(Written(5, "id"))
+    for times in (1, 2):
+        for _ in range(3):
+            presence.receive(NotDone("no leader"))
+            assert (presence.request, presence.pause_s) == (renewal, RETRY_S)
+        presence.receive(Renewed(True, 6, "id"))
+        assert presence.pause_s == usual_s
+        assert caplog.text.count("the key b'k' can't be renewed: no leader") == times
+
+
+def test_a_key_that_may_have_been_created_again_is_deleted_by_its_value() -> None:
+    """Its revision is not known then. After an unknown renewal, it is still known."""
+    presence = Presence("k", "v", 600)
+    presence.begin(Written(5, "id"))
+    presence.receive(OutcomeUnknown("of the renewal", "id"))
+    assert presence.last.expected == ((b"k", b"v"), (b"k", 5))
+    presence.receive(Renewed(False, 6, "id"))
+    presence.receive(OutcomeUnknown("of the creation", "id"))
+    assert presence.last.expected == ((b"k", b"v"),)
+
+
+def test_a_cancelled_worker_keeps_its_lock_until_it_has_stopped(servers: ScriptedServers) -> None:
+    """Also if it is cancelled again meanwhile. Otherwise two workers could run at once."""
+    leads, stops, may_end = asyncio.Event(), asyncio.Event(), asyncio.Event()
+
+    async def work(_held: AsyncHeld) -> None:
+        leads.set()
+        try:
+            await asyncio.Future()
+        finally:
+            stops.set()
+            await may_end.wait()
+
+    async def run() -> None:
+        async with AsyncClient(servers.addresses, key=KEY) as client:
+            task = asyncio.create_task(client.run_as_leader("n", work, ttl=600, owner="me"))
+            for event in (leads, stops):
+                await event.wait()
+                task.cancel()
+            for _ in range(3):
+                assert (await client.holder("n")).owner == "me"
+            may_end.set()
+            with pytest.raises(asyncio.CancelledError):
+                await task
+            assert await client.holder("n") is None
+
+    asyncio.run(run())
+
+
+def test_a_worker_for_asyncio_can_run_in_another_thread(servers: ScriptedServers) -> None:
+    """Only the main thread may handle signals, so it does without."""
+
+    async def work(_held: AsyncHeld) -> object:
+        return signal.getsignal(signal.SIGTERM)
+
+    async def run() -> object:
+        async with AsyncClient(servers.addresses, key=KEY) as client:
+            return await client.run_as_leader("n", work, ttl=600)
+
+    with ThreadPoolExecutor() as pool:
+        assert pool.submit(asyncio.run, run()).result() is signal.getsignal(signal.SIGTERM)
+
+
+FORKING = """
+import os, signal
+from raftudp import Client
+
+def work(held):
+    if not (child := os.fork()):
+        signal.raise_signal(signal.SIGTERM)
+        os._exit(0)
+    print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), held.lost.is_set())
+
+with Client({servers!r}, key={key!r}) as client:
+    client.run_as_leader("n", work, ttl=600)
+"""
+
+
+def test_sigterm_ends_a_child_of_a_worker_as_usual(servers: ScriptedServers) -> None:
+    """`multiprocessing` stops its processes in this way. The worker keeps its lock."""
+    code = FORKING.format(servers=servers.addresses, key=KEY)
+    printed = subprocess.check_output([sys.executable, "-c", code], text=True)
+    assert printed == f"{-signal.SIGTERM} False\n"

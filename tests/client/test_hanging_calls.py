@@ -195,3 +195,17 @@ def test_the_error_of_a_real_timeout_can_be_pickled(silent_server: str) -> None:
         "silent",
         raised.value.finding,
     )
+
+
+def test_a_client_begins_anew_when_its_thread_runs_again(
+    servers: ScriptedServers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """`begin_anew` says so, and does not wait for ever."""
+    with Client(servers.addresses, key=KEY) as client:
+        session = client.put("a", "1").request_id.partition("-")[0]
+        with thread_paused(monkeypatch):
+            with pytest.raises(NoAnswer, match="thread does not run"):
+                client.get("a", timeout=0.01)
+            with pytest.raises(ClientError, match="will begin anew later"):
+                client.begin_anew()
+        assert not client.put("a", "2").request_id.startswith(session)

@@ -12,12 +12,23 @@ from raftudp.errors import NotDone, OutcomeUnknown
 from raftudp.wire.client_messages import (
     Admin,
     Answer,
+    ChallengeRequest,
     CreateCluster,
     ForceSkip,
     RefusalReason,
     SkipCommand,
 )
-from tests.client.world import CLUSTER, MS, RECOVERED, SECOND, World, expect, for_kind, refusal_of
+from tests.client.world import (
+    CLUSTER,
+    MS,
+    RECOVERED,
+    SECOND,
+    World,
+    expect,
+    for_kind,
+    ignores,
+    refusal_of,
+)
 
 ADD, REMOVE = calls.add_member("ss-2"), calls.remove_member("ss-2")
 TRANSFER = calls.transfer("ss-2")
@@ -227,3 +238,45 @@ def test_a_skip_that_fails_its_check_is_not_done() -> None:
     refusing(world, "ss-0", RefusalReason.CHANGES_KEYS)
     outcome = world.outcome(handle)
     assert isinstance(outcome, NotDone) and "--force" in str(outcome)
+
+
+@pytest.mark.parametrize(("operation", "kind"), [(TRANSFER, OutcomeUnknown), (ADD, Administered)])
+def test_only_a_transfer_is_not_repeated_after_a_recovery(
+    operation: Administer, kind: type
+) -> None:
+    """The leader of the old epoch got the request, and did not answer."""
+    world = World()
+    refusing(world, "ss-0", None)
+    handle = world.submit(operation)
+    world.run_for(OPEN_ATTEMPT_MS * MS)
+    world.change(cluster=RECOVERED, script=lambda _: None)
+    world.state.leader = "ss-1"
+    world.ask(calls.get("a", stale=True))  # the session learns of the recovery
+    expect(world.outcome(handle), kind)
+    assert len(world["ss-1"].actions) == (kind is Administered)
+
+
+def test_a_request_that_was_not_sent_is_done_after_a_recovery() -> None:
+    """The leader of the old epoch gave no challenge, so it can't have transferred anything."""
+    world = World()
+    world["ss-0"].script = ignores(ChallengeRequest)
+    handle = world.submit(TRANSFER)
+    world.run_for(OPEN_ATTEMPT_MS * MS)
+    world.change(cluster=RECOVERED)
+    world.state.leader = "ss-1"
+    assert world.outcome(handle) == Administered("host-1:6000")
+
+
+def test_a_transfer_that_was_accepted_and_lost_is_unknown() -> None:
+    """The next leader is not asked: it may lead because of this request."""
+    world = World()
+    handle = ask_two_leaders(world, TRANSFER, RefusalReason.PENDING_LOST, RefusalReason.NO_TARGET)
+    expect(world.outcome(handle), OutcomeUnknown)
+    assert world["ss-1"].actions == []
+
+
+def test_no_refusal_proves_that_a_skip_was_done() -> None:
+    """Unlike for a change of the members."""
+    world, skip = World(), Administer(None, SkipCommand(7))
+    handle = ask_two_leaders(world, skip, RefusalReason.PENDING_LOST, RefusalReason.CHANGES_KEYS)
+    expect(world.outcome(handle), OutcomeUnknown)

@@ -222,3 +222,11 @@ def test_a_watch_has_each_change_once_in_spite_of_losses() -> None:
             else:
                 seen.append((change.key, change.value[:2] if change.value else None))
     assert [key for key, _ in seen] == [b"k%d" % (number % 3) for number in range(12)]
+
+
+def test_lost_changes_are_reported_also_if_the_time_ends_first() -> None:
+    """Two replicas lack them, and the third one is silent. Asking again would not help."""
+    world = changed()
+    world.change(knows_after=2)
+    world["ss-2"].is_up = False
+    expect(world.ask(read(), SECOND // 2), ChangesLost, begins_after=2)

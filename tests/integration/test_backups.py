@@ -202,3 +202,26 @@ def test_what_can_not_be_is_one_line(tmp_path: Path) -> None:
         assert why in done.stderr and "Traceback" not in done.stderr
         assert done.stdout == ""
     assert not any(tmp_path.iterdir())
+
+
+def test_fencing_tokens_grow_after_a_restore(tmp_path: Path) -> None:
+    """The new cluster has a shorter log. A resource that has seen an old token accepts new ones."""
+    file = str(tmp_path / "backup")
+    for name in ("old", "new"):
+        (tmp_path / name).mkdir()
+    with RealCluster(tmp_path / "old", 1) as old, old.client(timeout=TIMEOUT_S) as client:
+        for _ in range(100):
+            client.put("a", "1")
+        with client.lock("job", ttl=600) as held:
+            token = held.token
+        assert on(old, "backup", file).returncode == 0
+    assert f"0 keys; latest token {token}\n" in raftudp("inspect", file).stdout
+    new = RealCluster(tmp_path / "new", 1)
+    new.marker_file.unlink(missing_ok=True)
+    try:
+        new.start("ss-0")
+        assert answer(on(new, "restore", file, "--marker", str(new.marker_file)))["is_new"]
+        with new.client(timeout=TIMEOUT_S) as client, client.lock("job", ttl=600) as held:
+            assert held.token > token
+    finally:
+        new.end()

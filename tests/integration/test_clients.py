@@ -26,6 +26,7 @@ from raftudp import (
     NoAnswer,
     NotDone,
     OutcomeUnknown,
+    StoreFull,
 )
 from raftudp.client import calls
 from raftudp.client.connection.session_thread import ResultQueue
@@ -43,7 +44,7 @@ from raftudp.wire.client_messages import (
     Stop,
     Write,
 )
-from tests.client.world import CLUSTER, NOBODY
+from tests.client.world import CLUSTER, NOBODY, refuses
 from tests.integration.scripted_servers import KEY, ScriptedServers
 from tests.network.test_binding import has_ipv6
 
@@ -585,3 +586,38 @@ def test_an_async_client_that_is_closed_says_so(servers: ScriptedServers) -> Non
             await client.get("a")
 
     asyncio.run(work())
+
+
+def test_an_async_client_finds_servers_by_their_names(servers: ScriptedServers) -> None:
+    """Another thread looks up the host, and the servers tell their own names."""
+    named = [address.replace("127.0.0.1", "localhost") for address in servers.addresses]
+
+    async def work() -> None:
+        async with AsyncClient(named, key=KEY) as client:
+            await client.put("a", "1")
+            assert [item.key for item in (await client.store("ss-2")).items] == [b"a"]
+            item = await client.get("a")
+            assert await client.update("a", lambda value: value) == item == await client.get("a")
+
+    asyncio.run(work())
+
+
+def test_an_async_client_asks_some_servers_for_their_status(servers: ScriptedServers) -> None:
+    """The others are not asked."""
+    wanted = servers.addresses[1:]
+
+    async def work() -> None:
+        async with AsyncClient(servers.addresses, key=KEY) as client:
+            outcomes = await client.ask_status(wanted, timeout=30)
+        assert [outcomes[address].answer.name for address in wanted] == ["ss-1", "ss-2"]
+        assert list(outcomes) == wanted
+
+    asyncio.run(work())
+
+
+def test_many_changes_end_with_the_first_error(servers: ScriptedServers, client: Client) -> None:
+    """A restore or an import must not take the change for done."""
+    client.put("a", "1")
+    servers.replicas["ss-0"].script = refuses(RefusalReason.STORE_FULL, Write)
+    with pytest.raises(StoreFull):
+        next(client.change_all([ConditionalChange(b"a", b"1", b"2")], timeout=30))

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
+from typing import Any
 
 import pytest
 
-from raftudp import AsyncClient, LocalCluster
+from raftudp import AsyncClient, LocalCluster, NoAnswer, OutcomeUnknown
 from raftudp.client.keyspace import (
     Compacted,
     Compare,
@@ -31,7 +32,10 @@ from raftudp.client.keyspace import (
     Txn,
     TxnResult,
 )
+from raftudp.client.requests import Operation, Question
 from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
+from raftudp.store.keyspace_commands import Failure
+from raftudp.wire.client_messages import RangeRequest
 
 ALL = (b"\0", b"\0")
 Check = Callable[[Keyspace, AsyncClient], Awaitable[None]]
@@ -132,6 +136,8 @@ def test_reads_in_a_transaction_see_its_earlier_steps(cluster: LocalCluster) -> 
             await space.txn(Txn((), (PutKey(b"b"), Range(b"a", revision=new + 10**6))))
         assert await space.compact(new) == new
         with pytest.raises(Compacted):
+            await space.compact(-1)
+        with pytest.raises(Compacted):
             await space.txn(Txn((), (PutKey(b"b"), Range(b"a", revision=old))))
         with pytest.raises(Compacted) as raised:
             await space.watch(b"a", after=old - 1).read()
@@ -185,5 +191,91 @@ def test_results_can_be_larger_than_a_message(cluster: LocalCluster) -> None:
         assert (await space.range(Range(*ALL, revision=revision))).items == items
         events = await events_of(watch, 1 + len(items))
         assert tuple(event.previous for event in events[1:]) == items
+
+    run(cluster, check)
+
+
+def test_an_async_client_deletes_a_prefix(cluster: LocalCluster) -> None:
+    """All its keys are deleted at one revision, and no other key."""
+
+    async def check(space: Keyspace, client: AsyncClient) -> None:
+        await client.transact(put=dict.fromkeys(("a", "a/1", "a/2", "a0"), "v"))
+        deleted = await client.delete_prefix("a/")
+        assert deleted[:2] == (2, await space.revision())
+        assert [item.key for item in await client.list()] == [b"a", b"a0"]
+
+    run(cluster, check)
+
+
+def test_the_keys_of_a_lease_are_read_in_pages(cluster: LocalCluster) -> None:
+    """Each key comes once."""
+
+    async def check(space: Keyspace, _: AsyncClient) -> None:
+        lease = (await space.grant(600)).lease
+        keys = [(b"%04d" % number).ljust(KEY_BYTES_MAXIMUM, b".") for number in range(1_500)]
+        for some in (keys[:750], keys[750:]):
+            await space.txn(Txn((), tuple(PutKey(key, lease=lease) for key in some)))
+        assert list((await space.time_to_live(lease, with_keys=True)).keys) == keys
+        await space.revoke(lease)
+
+    run(cluster, check)
+
+
+class Forgetful:
+    """A client whose replicas no longer have the revision of a further page, so many `times`."""
+
+    def __init__(self, client: AsyncClient, times: int) -> None:
+        self._client = client
+        self._times = times
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._client, name)
+
+    async def _result_of(self, operation: Operation, timeout_s: float) -> Any:
+        request = operation.message if isinstance(operation, Question) else None
+        answer = await self._client._result_of(operation, timeout_s)
+        if isinstance(request, RangeRequest) and request.revision and self._times:
+            self._times -= 1
+            await self._client.put("changed", "")
+            return answer._replace(failure=Failure.FORGOTTEN)
+        return answer
+
+
+async def write_pages(space: Keyspace) -> list[bytes]:
+    """Write more than one answer can have. Returns the keys."""
+    keys = [b"k1", b"k2", b"k3"]
+    for key in keys:
+        await space.put(PutKey(key, bytes(VALUE_BYTES_MAXIMUM)))
+    return keys
+
+
+def test_a_read_begins_again_if_its_revision_is_lost(cluster: LocalCluster) -> None:
+    """All pages are of one revision. It does not begin again for ever."""
+
+    async def check(space: Keyspace, client: AsyncClient) -> None:
+        keys, wanted = await write_pages(space), Range(b"k", b"l")
+        found = await Keyspace(Forgetful(client, 1)).range(wanted)
+        assert [item.key for item in found.items] == keys
+        assert found.revision == await space.revision()
+        (in_txn,) = (await Keyspace(Forgetful(client, 1)).txn(Txn((), (wanted,)))).results
+        assert in_txn.items == found.items
+        busy = Keyspace(Forgetful(client, 99))
+        for read in (busy.range(wanted), busy.txn(Txn((), (wanted,)))):
+            with pytest.raises(NoAnswer, match="Read a smaller range"):
+                await read
+
+    run(cluster, check)
+
+
+def test_a_write_whose_result_is_lost_is_not_repeated(cluster: LocalCluster) -> None:
+    """It was executed, so the error must not say "not done"."""
+
+    async def check(space: Keyspace, client: AsyncClient) -> None:
+        await write_pages(space)
+        txn = Txn((), (PutKey(b"once"), DeleteRange(b"k", b"l", with_previous=True)))
+        with pytest.raises(OutcomeUnknown, match="the write was committed"):
+            await Keyspace(Forgetful(client, 1)).txn(txn)
+        items = (await space.range(Range(b"k", b"p"))).items
+        assert [(item.key, item.version) for item in items] == [(b"once", 1)]
 
     run(cluster, check)
