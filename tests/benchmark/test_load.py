@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from contextlib import closing
+import resource
+from contextlib import closing, suppress
 from itertools import islice
 from pathlib import Path
 
 import pytest
 
-from raftudp.benchmark.load import Level, Load
+from raftudp.benchmark.load import OTHER_DESCRIPTORS, Level, Load
 from raftudp.benchmark.workload import Workload
+from raftudp.errors import ConfigurationError
 from tests.integration.scripted_servers import KEY, ScriptedServers
 
 
@@ -32,3 +34,27 @@ def test_each_operation_runs_once(tmp_path: Path, clients: int, outstanding: int
                 assert level.writes.latencies.count + level.reads.latencies.count == operations
                 before += level.writes.latencies.count
                 assert servers.state.machine.last_applied == before
+
+
+def test_servers_can_have_host_names(tmp_path: Path) -> None:
+    """Another thread looks them up."""
+    key_file = tmp_path / "key"
+    key_file.write_text(KEY.hex())
+    with ScriptedServers() as servers:
+        named = [address.replace("127.0.0.1", "localhost") for address in servers.addresses]
+        with closing(Load(named, key_file, clients=2, timeout_us=30_000_000)) as load:
+            assert load.open(iter(Workload(16, 8, 0.5, 100).puts()), lambda: None) is None
+
+
+def test_the_limit_of_open_files_is_raised() -> None:
+    """As far as the system allows. More clients are refused before a socket is opened."""
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    try:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (OTHER_DESCRIPTORS, limits[1]))
+        with pytest.raises(ConfigurationError, match="choose fewer --clients, or raise `ulimit"):
+            Load(["127.0.0.1:9"], None, clients=2**40, timeout_us=1)
+        with suppress(ConfigurationError):  # this process may have many other files open
+            Load(["127.0.0.1:9"], None, clients=100, timeout_us=1).close()
+        assert resource.getrlimit(resource.RLIMIT_NOFILE)[0] == OTHER_DESCRIPTORS + 100
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)

@@ -91,3 +91,11 @@ def test_durations_have_a_unit_that_suits_them() -> None:
     assert [report.duration(us) for us in (0, 999, 1_000, 12_345, 999_000, 1_500_000)] == [
         *("0 µs", "999 µs", "1 ms", "12.3 ms", "999 ms", "1.5 s")
     ]
+
+
+def test_the_last_bar_has_no_upper_end() -> None:
+    """An operation can take any time."""
+    latencies = Latencies()
+    latencies.record(3_600_000_000)
+    (bar,) = report.histogram(latencies.bars())
+    assert "s or longer 100.00%" in bar

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+import sys
 from pathlib import Path
 
 import click
@@ -83,3 +84,25 @@ def test_help_explains_a_subcommand(
         program()
     assert not ended.value.code
     assert capsys.readouterr().out.startswith(f"Usage: raftudp {name} ")
+
+
+@pytest.mark.parametrize(
+    ("line", "text"),
+    [
+        ("qqqqqq", "No such command 'qqqqqq'"),
+        ("keygen --key-file key", "--key-file needs --application"),
+        ("keygen --application new", "--application needs the cluster key"),
+        ("keygen --application --key-file key secret:a/b", "--application writes no Secret"),
+        ("up --no-shell -c status", "--no-shell and -c can't be used together"),
+        ("up --machine no_module:Bank", "--machine: "),
+    ],
+)
+def test_wrong_usage_creates_nothing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, line: str, text: str
+) -> None:
+    """The error says what is wrong."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("sys.path", [*sys.path])  # `--machine` adds the working directory
+    done = CommandRunner().invoke(main, line.split())
+    assert done.exit_code == 2 and text in done.stderr
+    assert not done.stdout and not any(tmp_path.iterdir())

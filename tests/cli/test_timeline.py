@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import json
 from pathlib import Path
 
@@ -158,3 +159,23 @@ def test_options_that_do_not_fit(options: list[str]) -> None:
     """They are refused before anything runs."""
     done = CommandRunner().invoke(main, ["simulate", *options])
     assert done.exit_code == 2 and "Error: " in done.stderr
+
+
+def test_a_compressed_log_that_breaks_off_is_used(tmp_path: Path) -> None:
+    """A note says that its end is missing."""
+    log = tmp_path / "log.gz"
+    log.write_bytes(gzip.compress(f"{json.dumps(LINE)}\n".encode() * 3)[:-4])
+    done = CommandRunner().invoke(main, ["timeline", str(log), "--output", str(tmp_path / "out")])
+    assert done.exit_code == 0 and f"{log}: the end is missing" in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("log", "output", "told"),
+    [("missing", "out", "missing can't be read"), ("log", "no/out", "the page can't be written")],
+)
+def test_a_wrong_file_name(tmp_path: Path, log: str, output: str, told: str) -> None:
+    """The error has the reason that the system gave."""
+    (tmp_path / "log").write_text(json.dumps(LINE))
+    words = ["timeline", str(tmp_path / log), "--output", str(tmp_path / output)]
+    done = CommandRunner().invoke(main, words)
+    assert done.exit_code == 1 and told in done.stderr and "No such file" in done.stderr

@@ -13,6 +13,7 @@ from raftudp import native
 from raftudp.cli import up
 from raftudp.common.connection import Connection
 from raftudp_shell.output import Output
+from tests.command_runner import CommandRunner
 
 
 @pytest.mark.parametrize(
@@ -57,3 +58,14 @@ def test_the_command_for_a_second_terminal(monkeypatch: pytest.MonkeyPatch) -> N
         *("/my venv/bin/raftudp-shell", "--servers", "127.0.0.1:6000,127.0.0.1:6001"),
         *("--key-file", "/a b/key", "--marker", "/a b/marker"),
     ]
+
+
+def test_a_temporary_directory_that_cannot_be_created(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The error names the place, and says how to choose another one."""
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "missing"))
+    done = CommandRunner().invoke(up.up, ["-c", "exit"])
+    assert done.exit_code == 1
+    assert f"(No such file or directory: {tmp_path}/missing" in done.stderr
+    assert "set TMPDIR" in done.stderr

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from raftudp import Client, LocalCluster
+from raftudp import Client, LocalCluster, OutcomeUnknown
 from raftudp.limits import (
     HISTORY_BYTES_MAXIMUM,
     KEY_MEMORY_BYTES,
@@ -302,3 +302,40 @@ def test_the_keys_of_a_backup(cluster: LocalCluster, client: Client) -> None:
     subprocess.run([*program, "backup", *options, "f"], check=True)
     lines = subprocess.check_output([*program, "inspect", "f", "--keys", "--json"]).splitlines()
     assert [(each["key"], each["value"]) for each in map(json.loads, lines[1:])] == [("a", "1")]
+
+
+def test_revert_keeps_a_write_of_another_client(
+    client: Client, capsys: Captured, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It comes after the history was read."""
+    transact, first = client.transact, client.put("r", "1").revision
+
+    def late(*arguments: Any) -> Any:
+        client.put("r", "other")
+        return transact(*arguments)
+
+    monkeypatch.setattr(client, "transact", late)
+    assert shell(client, "history never", f"revert r {first}") == 1
+    out, error = capsys.readouterr()
+    assert "never is absent, and no change of it is known" in out
+    assert "another client has just changed r" in error
+    assert contents(client) == {b"r": b"other"}
+
+
+def test_an_import_that_fails_can_be_continued(
+    client: Client, capsys: Captured, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It says how far it came."""
+    change_all = client.change_all
+
+    def failing(changes: list[Any], **options: Any) -> Any:
+        yield from change_all(changes[:1], **options)
+        raise OutcomeUnknown("no answer", "")
+
+    Path("f").write_text("a=1\nb=2")
+    with monkeypatch.context() as patched:
+        patched.setattr(client, "change_all", failing)
+        assert shell(client, "import f --yes") == 3
+    assert "1 of 2 changes are confirmed. One change failed: no answer" in capsys.readouterr().err
+    assert shell(client, "import f --yes") == 0
+    assert contents(client) == {b"a": b"1", b"b": b"2"}

@@ -210,3 +210,27 @@ def test_settings_of_the_environment_do_not_reach_the_replicas(tmp_path: Path) -
     )
     assert done.returncode == 0, done.stderr
     assert json.loads(done.stdout)["found"] is False
+
+
+def test_a_lost_quorum_is_recovered_in_the_shell(tmp_path: Path) -> None:
+    """Stopped replicas without disks count as gone. `init` keeps a cluster that has data."""
+    with started_up(tmp_path, "--gateway-port", "0", "--json") as process:
+        assert process.stdin is not None and process.stdout is not None
+        process.stdin.write("init\n")
+        process.stdin.flush()
+        created = json.loads(process.stdout.readline())
+        assert not created["is_new"]
+        lines = ["put a 1", "compare", "stop ss-1 ss-2 --yes"]
+        lines += [f"recover ss-0 --yes {created['cluster_id']}", "get a"]
+        out, err = process.communicate("\n".join(lines), timeout=DEADLINE_S)
+    assert process.returncode == 0, err
+    assert json.loads(out.splitlines()[-1])["value"] == "1"
+
+
+def test_without_a_shell_a_dead_replica_is_reported_at_once(tmp_path: Path) -> None:
+    """With its log."""
+    with started_up(tmp_path, "--gateway-port", "0", "--no-shell") as process:
+        os.kill(wait_for_creation(process)[0], signal.SIGKILL)
+        assert process.stderr is not None
+        line = next(line for line in process.stderr if "was killed (signal 9)" in line)
+        assert Path(line.partition("its log is ")[2].strip()).exists()

@@ -47,3 +47,11 @@ def test_for_programs(capsys: Captured) -> None:
         "keys": 1_200,
         "error": None,
     }
+
+
+def test_servers_that_all_differ(capsys: Captured) -> None:
+    """None of them is known to be right, so no data must be deleted."""
+    cluster = FakeCluster(digests={f"ss-{n}": f"0{n}" * 32 for n in range(3)})
+    assert run(cluster, "compare") is ExitStatus.FAILED
+    head, *servers = capsys.readouterr().out.splitlines()
+    assert (head, len(servers)) == ("All servers hold different data at index 4.", 3)

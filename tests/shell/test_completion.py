@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from raftudp_shell.command_table import command_tree
@@ -79,3 +81,23 @@ def test_of_many_keys_some_are_offered() -> None:
     assert len(words) == 51
     assert words[0] == "key-0000 "
     assert words[-1] == "key-… "
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("import dat", ["data/", "date "]),
+        ("put k --file data/", ["'data/a b' "]),
+        ("export --format e", ["env ", "etcd "]),
+        ("put k v --ttl ", []),
+    ],
+)
+def test_files_and_values_of_options_are_offered(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, line: str, expected: list[str]
+) -> None:
+    """No space follows a directory."""
+    monkeypatch.chdir(tmp_path)
+    Path("data").mkdir()
+    for name in ("date", "data/a b"):
+        Path(name).touch()
+    assert sorted(offered(line)) == expected

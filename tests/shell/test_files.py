@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import io
 from pathlib import Path
 
 import pytest
 
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp_shell.command_results import ExitStatus
+from raftudp_shell.shell_session import run_shell
 from raftudp_shell.value_files import as_utf8, paths_beginning
 from tests.shell.fakes import Captured, FakeCluster, run
 
@@ -90,3 +92,24 @@ def test_the_exact_bytes_of_a_file_can_be_stored(
     assert cluster.values[b"k"][0] == data
     assert capsys.readouterr().err == ""
     assert run(cluster, "put k v --exact") is ExitStatus.WRONG_USAGE
+
+
+def test_standard_input_is_read_once(capsys: Captured, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A second command would get nothing from it, and would empty its key."""
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"new")))
+    cluster = FakeCluster(values={b"b": (b"old", 1)})
+    lines = ("put a --file -", "put b --file -")
+    assert run_shell(cluster, named={}, commands=lines, as_json=False) is ExitStatus.FAILED
+    assert "was read by an earlier command" in capsys.readouterr().err
+    assert (cluster.values[b"a"][0], cluster.values[b"b"][0]) == (b"new", b"old")
+
+
+@pytest.mark.parametrize("line", ["get k --raw", "export --format env"])
+def test_no_control_character_reaches_a_terminal(
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch, line: str
+) -> None:
+    """Another user's value could otherwise control it."""
+    monkeypatch.setenv("FORCE_COLOR", "1")  # as at a terminal
+    run(FakeCluster(values={b"k": (b"a\x1b[2Jb", 1)}), line)
+    out = capsys.readouterr().out
+    assert "a\\x1b[2Jb" in out and "\x1b" not in out

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
 from raftudp.cli.dispatch import is_for_shell
@@ -161,3 +163,12 @@ def test_the_error_without_a_quorum_is_short(capsys: Captured) -> None:
     lost.failure.finding = Finding("quorum-lost", "Quorum lost.")
     run(lost, "get a", processes=FakeProcessManager())
     assert capsys.readouterr().err.endswith("are refused. Next, run:\nrecover ss-0\n")
+
+
+def test_a_hint_is_left_out_if_the_cluster_fails(
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The command itself has succeeded."""
+    monkeypatch.setattr(FakeCluster, "list", Mock(side_effect=NoAnswer("no", "slow")))
+    assert run(cluster(), "del app/") is ExitStatus.DONE
+    assert not capsys.readouterr().err

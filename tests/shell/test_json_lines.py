@@ -171,6 +171,13 @@ NO_SUBMIT = dict.fromkeys(("operation", "key", "value", "revision")) | {"outcome
         ("leader", NOBODY),
         ("leader nonsense", NOBODY),
         ("status nobody", {"name": "nobody"}),
+        ("compare more", dict.fromkeys(("equal", "index", "different", "servers"))),
+        ("locks", dict.fromkeys(("name", "owner", "token", "left_s"))),
+        (
+            "unlock a",
+            dict.fromkeys(("owner", "token", "found"))
+            | {"operation": "unlock", "name": "a", "outcome": "not done"},
+        ),
         ("nonsense", {}),
         ("help nonsense", {}),
         ("'", {}),

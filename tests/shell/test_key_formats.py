@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import json
 import os
 from contextlib import suppress
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from raftudp.errors import NoAnswer
+from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp.store.commands import Item
 from raftudp_shell.commands import key_import
 from raftudp_shell.key_files.formats import FORMATS, lines_in, read_keys
@@ -255,3 +259,63 @@ def test_export_without_the_prefix(capsys: Captured) -> None:
     assert run(cluster, "export app --strip-prefix") == 0
     assert "Warning: the names begin with /. To remove it too" in capsys.readouterr().err
     assert run(cluster, "export --strip-prefix") == 2
+
+
+@pytest.mark.parametrize(
+    ("name", "error"), [(".", "is not a regular file"), ("no/f.json", "can't be written (No such")]
+)
+def test_an_export_needs_a_place(tmp_path: Path, capsys: Captured, name: str, error: str) -> None:
+    """It leaves no file behind."""
+    assert run(FakeCluster(), f"export --file {tmp_path / name} --yes") == 1
+    assert error in capsys.readouterr().err and not any(tmp_path.iterdir())
+
+
+def test_an_export_that_breaks_off_keeps_the_old_file(tmp_path: Path, capsys: Captured) -> None:
+    """The error is that of the cluster."""
+    (file := tmp_path / "f.json").write_text("old")
+    cluster = FakeCluster(values={b"a": (b"1", 1), b"b": (b"2", 2)}, page_keys=1)
+    cluster.failure_after_page = NoAnswer("nobody leads", "no-leader")
+    assert run(cluster, f"export --file {file} --yes") == 1
+    assert capsys.readouterr().err == "line 1: nobody leads\n"
+    assert [one.read_text() for one in tmp_path.iterdir()] == ["old"]
+
+
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [
+        ("[]", "the format json is one object"),
+        (json.dumps({"a": "v" * (VALUE_BYTES_MAXIMUM + 1)}), "the value has 1,048,577 bytes"),
+    ],
+    ids=["list", "large value"],
+)
+def test_a_file_that_does_not_fit_is_refused(
+    tmp_path: Path, capsys: Captured, text: str, error: str
+) -> None:
+    """The error says what is expected."""
+    (file := tmp_path / "f").write_text(text)
+    assert run(FakeCluster(), f"import {file} --format json --yes") == 1
+    assert error in capsys.readouterr().err
+
+
+def test_an_interrupted_import_is_checked_by_a_dry_run(
+    tmp_path: Path, capsys: Captured, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The command has the same options, and can be run as it is."""
+    monkeypatch.chdir(tmp_path)
+    Path("a file").write_text("k=1")
+    interrupted = FakeCluster(failure=KeyboardInterrupt())
+    for more in ("--yes", "--dry-run"):
+        run(interrupted, f"import 'a file' --prefix 'my app/' {more}")
+        check = capsys.readouterr().err.partition("To check, run: ")[2].strip()
+        assert run(FakeCluster(), check) == 0
+        assert "would change this cluster:\n- add 1 key: my app/k" in capsys.readouterr().out
+
+
+def test_an_import_works_with_a_leader_that_tells_no_times(
+    tmp_path: Path, capsys: Captured, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Version 0.3.0 does not answer that question. A warning says what that means."""
+    monkeypatch.setattr(FakeCluster, "lifetimes", Mock(side_effect=NoAnswer("no", "slow")))
+    (file := tmp_path / "f").write_text("k=1")
+    assert run(FakeCluster(values={b"k": (b"1", 1)}), f"import {file}") == 0
+    assert "Unchanged keys keep theirs" in capsys.readouterr().err

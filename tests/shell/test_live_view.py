@@ -103,3 +103,11 @@ def test_it_fits_the_terminal(columns: int, rows: int) -> None:
     assert 0 < len(lines) <= rows
     assert max(map(len, lines)) <= columns
     assert not any("\x1b" in line for line in lines)
+
+
+def test_a_server_that_is_ready_again_is_an_event() -> None:
+    """It has answered all the time."""
+    view = LiveView()
+    update(view, FakeCluster(empty={"ss-1"}), 0)
+    update(view, FakeCluster(), 2)
+    assert any(line.endswith("ss-1 is ready again") for line in shown(view))

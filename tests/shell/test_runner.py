@@ -87,6 +87,7 @@ def test_failures_are_one_line_and_a_status(
         ("del a --prefix", "ls a"),
         ("revert a 3", "get a"),
         ("member add ss-1", "status"),
+        ("unlock a --yes", "locks"),
     ],
 )
 def test_an_interrupted_change_names_the_command_that_shows_its_outcome(
@@ -362,3 +363,38 @@ def test_a_failed_watch_has_the_same_fields(capsys: Captured) -> None:
         **dict.fromkeys(("key", "value", "revision", "more")),
         "error": "nobody leads",
     }
+
+
+@pytest.mark.parametrize(
+    ("line", "error"),
+    [
+        ("ls --keys --count", "give only one of --keys, --values and --count"),
+        ("export --format yaml", "not 'yaml'"),
+        ("import f --encoding klingon", "--encoding: 'klingon' is unknown"),
+        ("submit x?", "nothing here begins with 'x'"),
+        ("nonsense | head", "'nonsense' is unknown"),
+    ],
+)
+def test_wrong_usage_is_explained(capsys: Captured, line: str, error: str) -> None:
+    """Nothing is asked of the cluster."""
+    assert run(FakeCluster(failure=AssertionError()), line) is ExitStatus.WRONG_USAGE
+    assert error in capsys.readouterr().err
+
+
+def test_a_lack_of_memory_is_not_called_a_bug(capsys: Captured) -> None:
+    """A write may have been sent before."""
+    assert run(FakeCluster(failure=MemoryError()), "put a 1") is ExitStatus.UNKNOWN
+    assert "too little memory. Check `ulimit -v`" in capsys.readouterr().err
+
+
+def test_a_transfer_to_the_leader_changes_nothing(capsys: Captured) -> None:
+    """So a script can repeat it."""
+    cluster = FakeCluster()
+    assert run(cluster, "leader transfer ss-0") is ExitStatus.DONE
+    assert capsys.readouterr().out == "ss-0 is the leader already, in term 2\n"
+    assert not cluster.elected
+
+
+def test_help_explains_the_value_of_an_option(capsys: Captured) -> None:
+    """And only that: nothing else can follow."""
+    assert printed(capsys, FakeCluster(), "export --format ?").startswith("FORMAT ")
