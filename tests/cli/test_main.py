@@ -9,10 +9,12 @@ from pathlib import Path
 import click
 import pytest
 
+from raftudp.cli.administration import destination
 from raftudp.cli.dispatch import is_for_shell, program
 from raftudp.cli.main import COMMANDS, main
 from raftudp.common.connection import recorded
 from raftudp.common.program import run
+from raftudp_shell.entry import WrongSettings
 from raftudp_shell.shell_program import main as shell_command
 from tests.command_runner import CommandRunner
 
@@ -106,3 +108,10 @@ def test_wrong_usage_creates_nothing(
     done = CommandRunner().invoke(main, line.split())
     assert done.exit_code == 2 and text in done.stderr
     assert not done.stdout and not any(tmp_path.iterdir())
+
+
+def test_no_backup_is_written_to_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A restore would save the previous data where nobody can get it back."""
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    with pytest.raises(WrongSettings, match="not done: standard output is a terminal"):
+        destination(Path("-"), "not done")

@@ -88,3 +88,11 @@ def test_a_replica_logs_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
     started, warning = map(json.loads, lines)
     assert started["data_directory"] == str(tmp_path)
     assert warning["event"] == "doubtful_setting" and "RAFTUDP_KEY_FILE" in warning["message"]
+
+
+def test_commands_of_the_shell_warn_too(monkeypatch: pytest.MonkeyPatch) -> None:
+    """They start in another way than the subcommands."""
+    monkeypatch.setenv("RAFTUDP_KEYFILE", "key")
+    command = [sys.executable, "-m", "raftudp", "help", "get"]
+    done = subprocess.run(command, capture_output=True, text=True, check=True)
+    assert done.stderr.endswith("did you mean RAFTUDP_KEY_FILE?\n") and "get KEY" in done.stdout

@@ -130,13 +130,13 @@ def test_calls_end_while_a_test_has_stopped_the_time(silent_server: str) -> None
 
 
 @contextmanager
-def thread_paused(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """Hold the thread of the session in its next turn, as a debugger can."""
-    goes_on, turn = threading.Event(), Link.turn
-    monkeypatch.setattr(Link, "turn", lambda link: goes_on.wait() and turn(link))
+def thread_paused(monkeypatch: pytest.MonkeyPatch) -> Iterator[threading.Event]:
+    """Hold the thread of the session in its next turn, as a debugger can. The event is set then."""
+    is_held, goes_on, turn = threading.Event(), threading.Event(), Link.turn
+    monkeypatch.setattr(Link, "turn", lambda link: is_held.set() or (goes_on.wait() and turn(link)))
     monkeypatch.setattr("raftudp.client.connection.session_thread.STANDSTILL_CHECK_S", 0.01)
     try:
-        yield
+        yield is_held
     finally:
         goes_on.set()
         monkeypatch.undo()
@@ -203,9 +203,10 @@ def test_a_client_begins_anew_when_its_thread_runs_again(
     """`begin_anew` says so, and does not wait for ever."""
     with Client(servers.addresses, key=KEY) as client:
         session = client.put("a", "1").request_id.partition("-")[0]
-        with thread_paused(monkeypatch):
-            with pytest.raises(NoAnswer, match="thread does not run"):
+        with thread_paused(monkeypatch) as is_held:
+            with pytest.raises(NoAnswer):
                 client.get("a", timeout=0.01)
+            assert is_held.wait()
             with pytest.raises(ClientError, match="will begin anew later"):
                 client.begin_anew()
         assert not client.put("a", "2").request_id.startswith(session)

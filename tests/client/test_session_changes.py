@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
 from raftudp.client.keyspace.watches import EventProgress
@@ -12,9 +14,11 @@ from raftudp.errors import ChangesLost, DecodeError, NoAnswer, NotDone
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp.store.changes import KeyChange
 from raftudp.store.commands import Delete, Put
+from raftudp.store.keyspace_commands import Failure
 from raftudp.wire.client_messages import (
     WAITS_FOR_LOCK,
     Answer,
+    EventsAnswer,
     EventsRequest,
     LockTurn,
     RefusalReason,
@@ -230,3 +234,16 @@ def test_lost_changes_are_reported_also_if_the_time_ends_first() -> None:
     world.change(knows_after=2)
     world["ss-2"].is_up = False
     expect(world.ask(read(), SECOND // 2), ChangesLost, begins_after=2)
+
+
+def test_a_watch_of_etcd_learns_where_the_changes_begin() -> None:
+    """All replicas are asked. The one that reaches back furthest counts."""
+    world = changed()
+    request = EventProgress(b"a", b"", 3, with_previous=False).next_request(CLUSTER, 1_000)
+
+    def forgotten(first: int, asked: EventsRequest) -> list[Answer]:
+        return [EventsAnswer(asked.request, Failure.FORGOTTEN, first, asked.place, ())]
+
+    for first, replica in enumerate(world.replicas.values(), 7):
+        replica.script = for_kind(EventsRequest, partial(forgotten, first))
+    expect(world.ask(request), ChangesLost, begins_after=6)

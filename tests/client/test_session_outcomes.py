@@ -528,3 +528,16 @@ def test_a_full_store_is_reported_at_once() -> None:
     began_us = world.now_us
     expect(outcome_of(world), StoreFull, "Delete keys", "--data-bytes-maximum")
     assert world.now_us - began_us < SHORT, "it is not sent again"
+
+
+def test_a_command_that_the_replicas_reject_is_not_done() -> None:
+    """It is not repeated, because every copy would be rejected."""
+    world = opened()
+
+    def reject(write: Write) -> list[Answer]:
+        command = decode_command(write.commands[0])
+        result = messages.WriteResult(command.sequence, Outcome.INVALID, 3)
+        return [messages.WriteAnswer(command.client_id, (result,))]
+
+    world["ss-0"].script = for_kind(Write, reject)
+    expect(world.ask(Put(b"a", b"1")), NotDone, "the replicas rejected the command")

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from raftudp.client.requests import Get
 from raftudp.client.results import Deleted, Found, Swapped, Written
+from raftudp.client.session import request_transport
 from raftudp.encoding.records import decode_command
 from raftudp.errors import ClientError, InvalidRequest, NotDone
 from raftudp.limits import KEY_BYTES_MAXIMUM, MIB, SESSION_OUTSTANDING_MAXIMUM, VALUE_BYTES_MAXIMUM
@@ -22,7 +23,17 @@ from raftudp.wire.client_messages import (
     Write,
     WriteResult,
 )
-from tests.client.world import MS, SECOND, World, expect, for_kind, ignores, once, refusal_of
+from tests.client.world import (
+    MS,
+    SECOND,
+    World,
+    expect,
+    for_kind,
+    ignores,
+    once,
+    opened,
+    refusal_of,
+)
 
 
 def test_results_of_writes() -> None:
@@ -314,3 +325,14 @@ def test_a_late_answer_of_another_kind_is_ignored() -> None:
     found = world.ask(Get(b"k"))
     assert isinstance(found, Found) and found.item is not None
     assert found.item.value == b"new"
+
+
+def test_large_writes_wait_for_room(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Small ones pass them meanwhile. Each one is executed once."""
+    monkeypatch.setattr(request_transport, "TRANSFER_BYTES_PER_PEER_MAXIMUM", 40_000)
+    world = opened()
+    puts = [*(Put(b"%d" % number, bytes(30_000)) for number in range(5)), Put(b"small", b"")]
+    handles = [world.submit(put) for put in puts]
+    *large, small = (expect(world.outcome(handle), Written).revision for handle in handles)
+    assert large == sorted(large) and small < large[-1]
+    assert sorted(command.operation for command in world.state.applied[2:]) == puts

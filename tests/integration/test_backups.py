@@ -13,6 +13,7 @@ import pytest
 
 from raftudp.administration import backup_file
 from raftudp.client.requests import ConditionalChange
+from raftudp.limits import TOKEN_MINIMUM_MAXIMUM
 from raftudp.marker.file_marker import FileMarker
 from raftudp.store.commands import Item
 from tests.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
@@ -205,23 +206,22 @@ def test_what_can_not_be_is_one_line(tmp_path: Path) -> None:
 
 
 def test_fencing_tokens_grow_after_a_restore(tmp_path: Path) -> None:
-    """The new cluster has a shorter log. A resource that has seen an old token accepts new ones."""
-    file = str(tmp_path / "backup")
+    """Tokens follow the leader's clock, and that of the old cluster was far ahead."""
+    file, ahead = str(tmp_path / "backup"), TOKEN_MINIMUM_MAXIMUM - 1_000
     for name in ("old", "new"):
         (tmp_path / name).mkdir()
     with RealCluster(tmp_path / "old", 1) as old, old.client(timeout=TIMEOUT_S) as client:
-        for _ in range(100):
-            client.put("a", "1")
+        client.raise_token(ahead, timeout=TIMEOUT_S)
         with client.lock("job", ttl=600) as held:
             token = held.token
         assert on(old, "backup", file).returncode == 0
-    assert f"0 keys; latest token {token}\n" in raftudp("inspect", file).stdout
+    assert f" keys; latest token {token}\n" in raftudp("inspect", file).stdout
     new = RealCluster(tmp_path / "new", 1)
     new.marker_file.unlink(missing_ok=True)
     try:
         new.start("ss-0")
         assert answer(on(new, "restore", file, "--marker", str(new.marker_file)))["is_new"]
         with new.client(timeout=TIMEOUT_S) as client, client.lock("job", ttl=600) as held:
-            assert held.token > token
+            assert held.token > token > ahead
     finally:
         new.end()

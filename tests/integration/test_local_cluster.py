@@ -5,6 +5,7 @@ from __future__ import annotations
 import signal
 import subprocess
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -112,3 +113,15 @@ def test_what_cannot_be_done_is_refused(tmp_path: Path) -> None:
             cluster.pause("ss-0")
         with pytest.raises(RaftudpError, match="for a leader; see the logs"):
             cluster.leader(timeout=0.01)
+
+
+def test_a_shared_cluster_that_does_not_work_is_replaced(
+    raftudp_cluster_source: Callable[[], LocalCluster], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """All its replicas run, but a test has wiped them."""
+    monkeypatch.setattr("raftudp.testing.READY_TIMEOUT_S", 0.1)
+    lost = raftudp_cluster_source()
+    lost.wipe(*lost.names)
+    with raftudp_cluster_source().client(timeout=30) as client:
+        assert client.put("a", "1")
+    assert not lost.processes.running()
