@@ -227,6 +227,7 @@ def test_all_writes_end_exactly_once_on_a_bad_network(seed: int, loss: float) ->
     assert {item.revision for item in items} == revisions
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("loss", [0.0, 0.05])
 def test_the_largest_value(loss: float) -> None:
     """A value of 1 MiB is written and read in parts, with losses in both directions."""
