@@ -16,6 +16,8 @@ def request_link(url: str, token: str) -> str:
     """A link that works once. Raises RaftudpError. The token goes to no proxy or other address."""
     try:
         parts = urlsplit(url)
+        if not parts.hostname or parts.port == 0:  # `port` raises ValueError above 65,535
+            raise ValueError(url)
         connect = {"http": HTTPConnection, "https": HTTPSConnection}[parts.scheme]
         connection = connect(parts.netloc, timeout=HTTP_TRANSFER_TIMEOUT_S)
     except (ValueError, KeyError, HTTPException):
@@ -30,7 +32,7 @@ def request_link(url: str, token: str) -> str:
             f"{url} can't be reached ({error.strerror or error}): start the gateway, or give its"
             " address with --url"
         ) from None
-    except (ValueError, OverflowError, HTTPException):
+    except (ValueError, OverflowError, RecursionError, HTTPException):
         answer = None
     match answer:
         case {"code": str(code)} if code.isalnum():

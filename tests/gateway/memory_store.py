@@ -164,7 +164,7 @@ class Pause:
         self._resumed.set()
 
 
-def failing(error: ClientError, applies: Callable[[Any], bool]) -> Fault:
+def failing(error: Exception, applies: Callable[[Any], bool]) -> Fault:
     """A fault that raises an error for some requests."""
 
     async def fault(operation: Any) -> None:

@@ -25,6 +25,7 @@ from raftudp.gateway.access.tokens import (
 from raftudp.gateway.app import Application
 from raftudp.gateway.connections import Connections
 from raftudp.gateway.gateway_settings import GatewaySettings
+from raftudp.gateway.http_server import NewConnections
 from raftudp.gateway.shared_state import Gateway
 from raftudp.runtime.telemetry import new_logger
 from raftudp.store.commands import Put
@@ -32,6 +33,11 @@ from tests.gateway.memory_store import MemoryClient, MemoryStore
 
 ADMINISTRATOR_TOKEN = "a" * 16
 STEPS_MAXIMUM = 60_000
+NARROW_BYTES = 65_536
+
+
+def own_api(gateway: Gateway) -> Connections:
+    return Connections(Application(gateway, ()))
 
 
 class World:
@@ -43,7 +49,7 @@ class World:
         self.loop = stack.enter_context(asyncio.Runner()).get_loop()
         self.store = MemoryStore()
         self.log_file = directory / "log"
-        self.log = new_logger("json", "info", stack.enter_context(self.log_file.open("w")).fileno())
+        self.log = new_logger("json", "info", stack.enter_context(self.log_file.open("a")).fileno())
         self.loop.set_exception_handler(lambda _, told: self.log.error("http_failed", told=told))
 
     def run(self, work: Coroutine[Any, Any, Any]) -> Any:
@@ -60,6 +66,12 @@ class World:
         lines = map(json.loads, self.log_file.read_text().splitlines())
         return [line for line in lines if line["event"] == event]
 
+    def take_failure(self) -> str:
+        """The log's only line about a bug. It is removed, so that the test does not fail for it."""
+        (line,) = self.lines("http_failed")
+        self.log_file.write_text("")
+        return str(line)
+
     def add_token(
         self,
         name: str,
@@ -72,11 +84,13 @@ class World:
         self.store.write(Put(record_key(name), encode_record(record)))
         return token
 
-    def gateway(self, token: str = ADMINISTRATOR_TOKEN, **settings: Any) -> Served:
+    def gateway(
+        self, token: str = ADMINISTRATOR_TOKEN, api: NewConnections = own_api, **settings: Any
+    ) -> Served:
         token_file = self.directory / f"token-{token}"
         token_file.write_text(token)
         served = Served(self, token)
-        self.run(served.start(GatewaySettings((), None, token_file, **settings)))
+        self.run(served.start(GatewaySettings((), None, token_file, **settings), api))
         self.stack.callback(lambda: self.run(served.stop()))
         return served
 
@@ -88,10 +102,10 @@ class Served:
         self._world = world
         self._token = token
 
-    async def start(self, settings: GatewaySettings) -> None:
+    async def start(self, settings: GatewaySettings, api: NewConnections) -> None:
         self.client = MemoryClient(self._world.store, settings.timeout_s)
         self.gateway = Gateway(settings, self.client, self._world.log)
-        self.connections = Connections(Application(self.gateway, ()))
+        self.connections = api(self.gateway)
         self._server = await self._world.loop.create_server(self.connections.new, "127.0.0.1", 0)
 
     async def stop(self) -> None:
@@ -100,9 +114,21 @@ class Served:
         await self.gateway.close()
         await self.client.close()
 
-    def connect(self, data: bytes) -> Call:
-        connection = socket.create_connection(self._server.sockets[0].getsockname())
-        call = Call(self._world, self._world.stack.enter_context(connection))
+    def new_socket(self, *, is_narrow: bool = False) -> socket.socket:
+        """A connection. A narrow one has small buffers at both ends, so that it is soon full."""
+        listener = self._server.sockets[0]
+        connection = self._world.stack.enter_context(socket.socket())
+        if is_narrow:
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, NARROW_BYTES)
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, NARROW_BYTES)
+        connection.connect(listener.getsockname())
+        return connection
+
+    def has_full_socket(self) -> bool:
+        return any(not each.writable.is_set() for each in self.connections.open)
+
+    def connect(self, data: bytes, *, is_narrow: bool = False) -> Call:
+        call = Call(self._world, self.new_socket(is_narrow=is_narrow))
         call.send(data)
         return call
 
