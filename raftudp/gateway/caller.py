@@ -55,7 +55,7 @@ class Caller:
         gateway: Gateway,
         identity: ValidToken,
         address: str,
-        connection: Connection | None = None,
+        connection: Connection,
     ) -> None:
         """The token was checked just now. No change begins after `connection` has ended."""
         self._gateway = gateway
@@ -167,8 +167,7 @@ class Caller:
             outcome = UNKNOWN if is_unknown or isinstance(error, OutcomeUnknown) else NOT_DONE
             raise
         finally:
-            if self._connection is not None:
-                self._connection.task_to_cancel = None
+            self._connection.task_to_cancel = None
             self.may_have_changed |= outcome != NOT_DONE
             self.audit(operation, outcome, keys=[*map(text_or_base64, keys)], bytes=size_bytes)
 
@@ -176,8 +175,6 @@ class Caller:
         """A caller that has gone may have repeated its request elsewhere, and made later changes.
         So its change does not begin, and one that has begun is not sent to the cluster again.
         """
-        if self._connection is None:
-            return
         if not self._connection.is_connected():
             raise ClientDisconnect
         if not self.finishes_changes:

@@ -9,6 +9,7 @@ import pytest
 
 from raftudp.gateway import connections, shared_state
 from raftudp.limits import HTTP_HEAD_BYTES_MAXIMUM, HTTP_SMALL_BYTES, VALUE_BYTES_MAXIMUM
+from raftudp.store.commands import Put
 from tests.gateway.memory_store import Pause
 from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
 
@@ -155,3 +156,64 @@ def test_damaged_requests_cause_no_failure(http: Served, world: World) -> None:
         call.socket.close()
         probe.socket.close()
     world.until(lambda: not http.connections.open and not http.connections.tasks)
+
+
+LARGE = bytes(range(256)) * (VALUE_BYTES_MAXIMUM // 256)
+GET_LARGE = b"GET /v1/keys/large HTTP/1.1\r\n" + HEAD + b"\r\n"
+
+
+def test_the_next_request_waits_until_an_answer_is_read(http: Served, world: World) -> None:
+    """So a caller that reads nothing has only one answer in the gateway's memory."""
+    world.store.write(Put(b"large", LARGE))
+    put = b"PUT /v1/keys/a HTTP/1.1\r\n" + HEAD + b"Content-Length: 1\r\n\r\n1"
+    slow = http.connect(GET_LARGE + put, is_narrow=True)
+    world.until(http.has_full_socket)
+    assert [http("GET /v1/keys/a").status for _ in range(3)] == [404] * 3
+    assert slow.answer().body == LARGE
+    assert slow.answer().status == 200
+
+
+def test_unread_answers_have_a_limit(
+    http: Served, world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The caller that has not read for the longest time loses its connection."""
+    monkeypatch.setattr(connections, "HTTP_BUFFER_BYTES_MAXIMUM", 1)
+    world.store.write(Put(b"large", LARGE))
+    http.connect(GET_LARGE, is_narrow=True)
+    world.until(http.has_full_socket)
+    (first,) = http.connections.open
+    second = http.connect(GET_LARGE, is_narrow=True)
+    world.until(first.closed.done)
+    assert second.answer().body == LARGE
+
+
+def test_a_caller_that_never_reads_is_closed(
+    http: Served, world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its answer does not stay in memory."""
+    world.store.write(Put(b"large", LARGE))
+    slow = http.connect(b"", is_narrow=True)
+    world.until(lambda: http.connections.open)
+    monkeypatch.setattr(connections, "HTTP_TRANSFER_TIMEOUT_S", 0)
+    slow.send(GET_LARGE)
+    world.until(lambda: not http.connections.open)
+
+
+def test_a_stop_does_not_wait_for_a_caller_that_does_not_read(http: Served, world: World) -> None:
+    """Its connection is closed when the time is over. Later ones are closed at once."""
+    world.store.write(Put(b"large", LARGE))
+    http.connect(GET_LARGE, is_narrow=True)
+    world.until(http.has_full_socket)
+    world.run(http.connections.close(0))
+    assert not http.connections.open
+    late = http.connect(b"")
+    late.until(lambda: late.is_closed)
+
+
+def test_a_body_that_is_cut_off_is_not_stored(http: Served, world: World) -> None:
+    """Its caller has gone."""
+    call = http.begin("PUT /v1/keys/a", b"half", {"Content-Length": "8"})
+    world.until(lambda: http.connections.tasks)
+    call.socket.close()
+    world.until(lambda: not http.connections.tasks)
+    assert world.store.value(b"a") is None

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from raftudp.client.requests import Question
-from raftudp.errors import NotDone, OutcomeUnknown
+from raftudp.client.requests import Get, Question
+from raftudp.errors import NotDone, OutcomeUnknown, StoreFull
 from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES
 from raftudp.store.commands import Delete, Put
 from tests.gateway.memory_store import Pause, failing, no_fault
@@ -160,3 +160,34 @@ def test_a_write_is_given_up_when_its_caller_goes(http: Served, world: World) ->
     world.until(lambda: world.lines("audit"))
     pause.resume()
     assert http("GET /v1/keys/a").status == 404
+
+
+def test_a_full_store_refuses_the_record(http: Served, world: World) -> None:
+    """That is certain, so the caller gets 507, and may use the same key later."""
+    http.client.before = failing(StoreFull("full"), lambda _: True)
+    answer = http("PUT /v1/keys/a", b"1", NAMED)
+    assert (answer.status, answer["outcome"]) == (507, "not done")
+    http.client.before = no_fault
+    assert http("PUT /v1/keys/a", b"1", NAMED).status == 200
+    assert world.store.value(b"a") == b"1"
+
+
+def test_a_waiting_attempt_runs_after_the_first_has_failed(http: Served, world: World) -> None:
+    """The first one has certainly changed nothing."""
+    pause, other = Pause(is_put), world.gateway()
+
+    async def refuse_late(operation: Any) -> None:
+        await pause(operation)
+        await failing(NotDone("no leader"), is_put)(operation)
+
+    http.client.before = refuse_late
+    first = http.begin("PUT /v1/keys/a", b"1", NAMED)
+    world.until(lambda: pause.is_reached)
+    reading = other.client.before = Pause(lambda each: isinstance(each, Get))
+    second = other.begin("PUT /v1/keys/a", b"1", NAMED)
+    world.until(lambda: reading.is_reached)
+    pause.resume()
+    assert first.answer().status == 503
+    reading.resume()
+    assert second.answer().status == 200
+    assert world.store.value(b"a") == b"1"

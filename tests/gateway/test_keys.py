@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 
+from raftudp.client.requests import Get
 from raftudp.errors import StoreFull
+from raftudp.limits import TRANSACTION_KEYS_MAXIMUM
 from raftudp.store.commands import Put
-from tests.gateway.memory_store import failing
+from tests.gateway.memory_store import CLUSTER, failing, no_fault
 from tests.gateway.world import Served, World
 
 
@@ -90,3 +94,65 @@ def test_the_log_names_who_has_filled_the_store(http: Served, world: World) -> N
     assert answer.status == 507 and b"large" not in answer.body
     (line,) = world.lines("http_refused")
     assert (line["top_token_name"], line["top_token_use"]) == ("large", 1_000)
+
+
+@pytest.mark.parametrize(
+    ("body", "text"),
+    [
+        ({"put": "a"}, "write put as {KEY: VALUE}"),
+        ({"expect": [{"key": "a"}]}, "write expect as {KEY: VALUE}"),
+        ({"delete": "b"}, "delete is a list"),
+        ({"delete": [*map(str, range(TRANSACTION_KEYS_MAXIMUM + 1))]}, "send fewer"),
+        ({"expect": {"a": {"etag": "new"}}}, "the etag for 'a' is not valid"),
+    ],
+)
+def test_a_transaction_of_the_wrong_form(http: Served, world: World, body: Any, text: str) -> None:
+    """The error says what to write, and the valid part is not executed."""
+    answer = http("POST /v1/transaction", {"put": {"a": "1"}, **body})
+    assert (answer.status, world.store.value(b"a")) == (400, None)
+    assert text in answer["error"]
+
+
+def test_a_key_may_be_required_not_to_have_a_version(http: Served, world: World) -> None:
+    """`If-None-Match` with an ETag refuses only that version."""
+    condition = {"If-None-Match": http("PUT /v1/keys/a", b"1").headers["etag"]}
+    assert http("PUT /v1/keys/a", b"2", condition).status == 412
+    http("PUT /v1/keys/a", b"3")
+    assert http("PUT /v1/keys/a", b"4", condition).status == 200
+    assert world.store.value(b"a") == b"4"
+
+
+def test_a_condition_on_a_key_that_always_changes(http: Served, world: World) -> None:
+    """The request gives up, and says that it has changed nothing."""
+
+    async def change_after_read(operation: Any) -> None:
+        if isinstance(operation, Get):
+            world.store.write(Put(b"a", b"other"))
+
+    http("PUT /v1/keys/a", b"1")
+    http.client.after = change_after_read
+    answer = http("PUT /v1/keys/a", b"2", {"If-Match": "*"})
+    assert (answer.status, answer["outcome"]) == (503, "not done")
+    assert world.store.value(b"a") == b"other"
+
+
+def test_a_read_during_a_recovery_is_repeated(http: Served, world: World) -> None:
+    """A value of the old epoch must not get an ETag of the new one."""
+
+    async def recover(_operation: Any) -> None:
+        http.client.cluster, http.client.after = CLUSTER._replace(epoch=2), no_fault
+        world.store.write(Put(b"a", b"new"))
+
+    http("PUT /v1/keys/a", b"old")
+    http.client.after = recover
+    first, second = http("GET /v1/keys/a"), http("GET /v1/keys/a")
+    assert (first.body, first.headers["etag"]) == (b"new", second.headers["etag"])
+
+
+def test_a_bug_gives_an_unknown_outcome(http: Served, world: World) -> None:
+    """The write may have been made. Only the log has the exception, and the gateway goes on."""
+    http.client.after = failing(KeyError("detail"), lambda each: isinstance(each, Put))
+    answer = http("PUT /v1/keys/a", b"1")
+    assert (answer.status, answer["outcome"]) == (500, "unknown")
+    assert b"detail" not in answer.body and "detail" in world.take_failure()
+    assert http("GET /v1/keys/a").body == b"1"

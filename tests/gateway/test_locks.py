@@ -9,7 +9,7 @@ import pytest
 
 from raftudp.client.requests import Get, Release
 from raftudp.errors import NoAnswer, NotDone, OutcomeUnknown
-from raftudp.store.commands import PutLeased, RenewLease
+from raftudp.store.commands import Put, PutLeased, RenewLease, Transaction
 from tests.gateway.memory_store import Pause, failing
 from tests.gateway.world import Served, World
 
@@ -97,3 +97,46 @@ def test_a_short_wait_does_not_limit_a_slow_cluster(http: Served) -> None:
     """A free lock is taken, although the answers need longer than `wait`."""
     http.client.before = lambda _: asyncio.sleep(0.01)
     assert http("POST /v1/locks/job?wait=0.001").status == 200
+
+
+def test_a_late_release_leaves_the_next_holder_alone(http: Served, world: World) -> None:
+    """Its gateway is paused after it has read the lock."""
+    token, paused = http("POST /v1/locks/job")["token"], world.gateway()
+    pause = paused.client.before = Pause(lambda each: isinstance(each, Transaction))
+    late = paused.begin(f"DELETE /v1/locks/job?token={token}")
+    world.until(lambda: pause.is_reached)
+    http(f"DELETE /v1/locks/job?token={token}")
+    following = http("POST /v1/locks/job")["token"]
+    pause.resume()
+    assert late.answer().status == 409
+    assert [lock["token"] for lock in http("GET /v1/locks")["locks"]] == [following]
+
+
+def test_a_lock_without_a_time_to_live_is_not_renewed(http: Served, world: World) -> None:
+    """Somebody has written its key by hand."""
+    http("POST /v1/locks/job")
+    world.store.write(Put(KEY, world.store.value(KEY)))
+    (lock,) = http("GET /v1/locks")["locks"]
+    assert http(f"PUT /v1/locks/job?token={lock['token']}&ttl=5").status == 409
+
+
+def test_a_renewal_that_others_always_overtake(http: Served, world: World) -> None:
+    """It gives up, but does not say that the lock is lost."""
+    token, other = http("POST /v1/locks/job")["token"], world.gateway()
+
+    async def renew_first(operation: Any) -> None:
+        if sets_a_ttl(operation):
+            await other.gateway.keys.extend(await other.gateway.keys.get(KEY), 5)
+
+    http.client.before = renew_first
+    answer = http(f"PUT /v1/locks/job?token={token}&ttl=600")
+    assert (answer.status, answer["outcome"]) == (503, "not done")
+
+
+def test_the_key_of_the_lock_is_no_second_condition(http: Served, world: World) -> None:
+    """One of the two conditions would be ignored."""
+    lock = {"name": "job", "token": http("POST /v1/locks/job")["token"]}
+    body = {"put": {"a": "1"}, "expect": {KEY.decode(): None}, "lock": lock}
+    answer = http("POST /v1/transaction", body)
+    assert (answer.status, world.store.value(b"a")) == (400, None)
+    assert "remove it from expect" in answer["error"]

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 import pytest
 
 from raftudp.errors import ConfigurationError
 from raftudp.gateway import authentication, caller, shared_state
+from raftudp.gateway.access.management import rights_from
 from raftudp.gateway.access.tokens import hash_of, record_key
 from raftudp.gateway.app import ROUTES
 from raftudp.gateway.gateway_settings import parse_token_limits
-from raftudp.store.commands import Delete
+from raftudp.limits import KEY_BYTES_MAXIMUM, TOKEN_PREFIXES_MAXIMUM
+from raftudp.store.commands import Delete, Put
 from tests.gateway.world import Served, World
 
 
@@ -128,3 +131,44 @@ def test_a_wrong_limit(text: str) -> None:
     """The error has an example."""
     with pytest.raises(ConfigurationError, match="100,reports=500"):
         parse_token_limits("--watches-per-token", text)
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [{"tokens": [{}]}, {"tokens": [{"sha256": "x", "expires_s": None}]}, {"read": [1]}, None],
+)
+def test_a_damaged_record_allows_nothing(
+    http: Served, world: World, token: str, damage: dict[str, Any] | None
+) -> None:
+    """Its token is refused like an unknown one."""
+    key = record_key("reports")
+    value = json.dumps(json.loads(world.store.value(key)) | damage) if damage else "{"
+    world.store.write(Put(key, value.encode()))
+    assert http("PUT /v1/keys/reports/1", token=token).status == 401
+
+
+@pytest.mark.parametrize(
+    ("prefixes", "text"),
+    [
+        (["a"] * (TOKEN_PREFIXES_MAXIMUM + 1), "use fewer"),
+        (["\udcff"], "is not UTF-8"),
+        (["é" * KEY_BYTES_MAXIMUM], "a prefix has at most"),
+    ],
+)
+def test_wrong_prefixes(prefixes: list[str], text: str) -> None:
+    """No token gets them."""
+    with pytest.raises(ConfigurationError, match=text):
+        rights_from(prefixes, [], [])
+
+
+def test_the_last_valid_token_file_stays_in_use(http: Served, world: World) -> None:
+    """The log says so once. A valid file then replaces it."""
+    file = http.gateway.settings.token_file
+    file.write_text("short")
+    for _ in range(2):
+        http.gateway.reload()
+    assert http("GET /v1/keys").status == 200
+    assert len(world.lines("token_file_invalid")) == 1
+    file.write_text("b" * 16)
+    http.gateway.reload()
+    assert [http("GET /v1/keys", token=each).status for each in ("", "b" * 16)] == [401, 200]

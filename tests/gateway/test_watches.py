@@ -8,8 +8,9 @@ import pytest
 
 from raftudp.client.requests import ListKeys
 from raftudp.errors import NoAnswer
+from raftudp.store.commands import Put
 from tests.gateway.memory_store import Pause, failing
-from tests.gateway.world import Served, World
+from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
 
 
 def contents_of(events: list[dict[str, str]]) -> dict[str, str]:
@@ -61,3 +62,18 @@ def test_a_browser_gets_an_event_instead_of_503(http: Served) -> None:
     assert http("GET /v1/watch").status == 503
     watch = http.begin("GET /v1/watch", headers={"Accept": "text/event-stream"})
     assert [event["event"] for event in watch.events(b"data")] == ["unavailable"]
+
+
+def test_a_slow_reader_gets_every_change(http: Served, world: World) -> None:
+    """Its socket is full meanwhile. That does not hold up another watch."""
+    head = f"Host: localhost\r\nAuthorization: Bearer {ADMINISTRATOR_TOKEN}\r\n\r\n"
+    slow = http.connect(f"GET /v1/watch HTTP/1.1\r\n{head}".encode(), is_narrow=True)
+    fast = http.begin("GET /v1/watch")
+    for watch in (slow, fast):
+        watch.events(b"ready")
+    values = {f"key-{number}": str(number) * 200_000 for number in range(5)} | {"last": ""}
+    for key, value in values.items():
+        world.store.write(Put(key.encode(), value.encode()))
+    assert contents_of(fast.events(b"last")) == values
+    world.until(http.has_full_socket)
+    assert [*contents_of(slow.events(b"last")).items()] == [*values.items()]

@@ -1,0 +1,287 @@
+"""gRPC and JSON on real sockets, with callers that are slow, divide their bytes, or break off.
+
+No cluster answers here. The list of members needs none, and is as large as a test wants.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import struct
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Any
+
+import pytest
+from jh2 import events
+from jh2.connection import H2Connection
+from jh2.settings import SettingCodes
+
+from raftudp.errors import NoAnswer
+from raftudp.etcd import api, grpc_connection
+from raftudp.etcd.etcd_settings import EtcdSettings
+from raftudp.etcd.loading import etcd_api
+from raftudp.etcd.messages import pb
+from raftudp.gateway import connections
+from raftudp.gateway.access.tokens import new_token
+from raftudp.gateway.gateway_settings import parse_networks
+from raftudp.limits import HTTP_SMALL_BYTES, MIB
+from tests.gateway.memory_store import failing
+from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
+
+EMPTY = bytes(5)
+"""A message without fields."""
+LARGE_URL = "x" * (MIB // 2)
+MEMBERS = "Cluster/MemberList"
+
+
+@pytest.fixture
+def world(tmp_path: Path) -> Iterator[World]:
+    with ExitStack() as stack:
+        world = World(tmp_path, stack)
+        yield world
+    assert not world.lines("http_failed")
+
+
+def serve(world: World, url: str = "http://one.test:2379", **settings: Any) -> Served:
+    serving = etcd_api(EtcdSettings(advertise_urls=(url,)))
+
+    def without_cluster(gateway: Any) -> connections.Connections:
+        gateway.client.before = failing(NoAnswer("no answer", "silent"), lambda _: True)
+        return serving(gateway)
+
+    return world.gateway(api=without_cluster, **settings)
+
+
+def framed(message: Any) -> bytes:
+    return struct.pack(">BI", 0, message.ByteSize()) + message.SerializeToString()
+
+
+class Http2:
+    """A caller that reads only while a test waits for it. HTTP/2's windows are never full."""
+
+    def __init__(self, world: World, server: Served) -> None:
+        self._world = world
+        self.socket = server.new_socket(is_narrow=True)
+        self.socket.setblocking(False)
+        self.http2: Any = H2Connection()
+        self.http2.initiate_connection()
+        self.http2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 2**30})
+        self.http2.increment_flow_control_window(2**30)
+        self.headers: dict[int, dict[bytes, bytes]] = defaultdict(dict)
+        self.bodies: dict[int, bytes] = defaultdict(bytes)
+        self.is_closed = False
+
+    def begin(
+        self, name: str, body: bytes = EMPTY, *, ends: bool = True, headers: Any = None
+    ) -> int:
+        call: int = self.http2.get_next_available_stream_id()
+        fields = {":method": "POST", ":scheme": "http", ":authority": "localhost"}
+        fields |= {":path": f"/etcdserverpb.{name}", "content-type": "application/grpc"}
+        self.http2.send_headers(call, [*(fields | (headers or {})).items()])
+        self.send(call, body, ends=ends)
+        return call
+
+    def send(self, call: int, body: bytes, *, ends: bool = True) -> None:
+        self.http2.send_data(call, body, end_stream=ends)
+        self.socket.sendall(self.http2.data_to_send())
+
+    def until(self, condition: Callable[[], object]) -> None:
+        def is_met() -> object:
+            with suppress(BlockingIOError):
+                data = self.socket.recv(MIB)
+                self.is_closed = not data
+                for event in self.http2.receive_data(data):
+                    if isinstance(event, events.ResponseReceived | events.TrailersReceived):
+                        self.headers[event.stream_id] |= dict(event.headers)
+                    elif isinstance(event, events.DataReceived):
+                        self.bodies[event.stream_id] += event.data
+            assert condition() or not self.is_closed, "the server has closed the connection"
+            return condition()
+
+        self._world.until(is_met)
+
+    def status(self, call: int) -> tuple[int, str]:
+        headers = self.headers[call]
+        self.until(lambda: b"grpc-status" in headers)
+        return int(headers[b"grpc-status"]), headers.get(b"grpc-message", b"").decode()
+
+    def urls(self, call: int) -> list[str]:
+        assert self.status(call) == (0, "")
+        return [*pb.MemberListResponse.FromString(self.bodies[call][5:]).members[0].clientURLs]
+
+
+def test_a_slow_reader_gets_all_answers(world: World) -> None:
+    """Meanwhile they don't pile up, its next calls wait, and other callers are served."""
+    server = serve(world, LARGE_URL)
+    slow = Http2(world, server)
+    calls = [slow.begin(MEMBERS) for _ in range(3)]
+    world.until(server.has_full_socket)
+    (connection,) = server.connections.open
+    refused = slow.begin("KV/Put")
+    fast = Http2(world, server)
+    assert fast.urls(fast.begin(MEMBERS)) == [LARGE_URL]
+    assert connection.transport.get_write_buffer_size() < 2 * HTTP_SMALL_BYTES
+    assert not world.lines("http_refused")
+    assert [slow.urls(call) for call in calls] == [[LARGE_URL]] * 3
+    assert slow.status(refused) == (3, "etcdserver: user name is empty")
+    assert world.lines("http_refused")
+
+
+def test_a_slow_reader_that_goes_away_leaves_nothing(world: World) -> None:
+    """The server does not read from its socket at that time, but notices it."""
+    server = serve(world, LARGE_URL)
+    server("GET /livez", headers={"Connection": "close"})
+    tasks, slow = asyncio.all_tasks(world.loop), Http2(world, server)
+    slow.begin(MEMBERS)
+    world.until(server.has_full_socket)
+    slow.socket.close()
+    world.until(lambda: not server.connections.open and asyncio.all_tasks(world.loop) <= tasks)
+
+
+def test_a_slow_reader_of_json(world: World) -> None:
+    """It gets both of its answers."""
+    server = serve(world, LARGE_URL)
+    request = b"POST /v3/cluster/member/list HTTP/1.1\r\nHost: localhost\r\n\r\n"
+    slow = server.connect(2 * request, is_narrow=True)
+    world.until(server.has_full_socket)
+    assert [slow.answer()["members"][0]["clientURLs"] for _ in range(2)] == [[LARGE_URL]] * 2
+
+
+def test_bytes_may_arrive_one_by_one(world: World) -> None:
+    """The first byte of HTTP/2 is also that of POST."""
+    server = serve(world)
+    caller, call = Http2(world, server), server.connect(b"P")
+    for byte in caller.http2.data_to_send()[:30]:
+        caller.socket.send(bytes([byte]))
+        server("GET /livez")
+    call.send(b"OST /v3/cluster/member/list HTTP/1.1\r\nHost: localhost\r\n\r\n")
+    assert call.answer().status == 200
+    caller.until(lambda: caller.http2.remote_settings.max_concurrent_streams < 2**30)
+
+
+@pytest.mark.parametrize(
+    ("body", "code", "text"),
+    [
+        (b"", 3, "raftudp: this call takes one request"),
+        (2 * EMPTY, 3, "raftudp: this call takes one request"),
+        (b"\0\0", 13, "unexpected EOF"),
+        (b"\0\0\0\0\2\x08", 13, "unexpected EOF"),
+        (b"\1\0\0\0\0", 12, "raftudp: switch compression off in the client"),
+    ],
+)
+def test_an_invalid_request_ends_only_its_call(
+    world: World, body: bytes, code: int, text: str
+) -> None:
+    """The next call on the connection works."""
+    caller = Http2(world, serve(world))
+    assert caller.status(caller.begin(MEMBERS, body)) == (code, text)
+    assert caller.urls(caller.begin(MEMBERS))
+
+
+def test_a_request_that_stalls(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its call ends after the time for a transfer."""
+    monkeypatch.setattr(grpc_connection, "HTTP_TRANSFER_TIMEOUT_S", 0)
+    caller = Http2(world, serve(world))
+    call = caller.begin(MEMBERS, b"\0\0\0\0\2\x08", ends=False)
+    assert caller.status(call) == (4, "raftudp: the request stalled")
+
+
+def test_json_needs_http_1(world: World) -> None:
+    """The status of HTTP says so, because such a caller does not read that of gRPC."""
+    caller = Http2(world, serve(world))
+    call = caller.begin(MEMBERS, b"{}", headers={"content-type": "application/json"})
+    assert caller.status(call) == (3, "raftudp: send JSON with HTTP/1.1")
+    assert caller.headers[call][b":status"] == b"505"
+
+
+def test_a_wrong_method_of_http(world: World) -> None:
+    """The answer names the right one."""
+    answer = serve(world)("GET /v3/kv/range")
+    assert (answer.status, answer.headers["allow"]) == (405, "POST")
+
+
+def test_a_caller_that_says_goodbye(world: World) -> None:
+    """The server closes the connection."""
+    caller = Http2(world, serve(world))
+    caller.urls(caller.begin(MEMBERS))
+    caller.http2.close_connection()
+    caller.socket.sendall(caller.http2.data_to_send())
+
+    def is_closed() -> bool:
+        with suppress(BlockingIOError):
+            return not caller.socket.recv(MIB)
+        return False
+
+    world.until(is_closed)
+
+
+def test_only_an_idle_connection_makes_room(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """One with a running call stays, although it is older."""
+    monkeypatch.setattr(connections, "HTTP_CONNECTIONS_MAXIMUM", 2)
+    server = serve(world)
+    busy, idle = Http2(world, server), Http2(world, server)
+    call = busy.begin(MEMBERS, b"", ends=False)
+    for caller in (busy, idle):
+        caller.urls(caller.begin(MEMBERS))
+    assert server("GET /livez").status == 200
+    idle.until(lambda: idle.is_closed)
+    busy.send(call, EMPTY)
+    assert busy.urls(call)
+
+
+@pytest.mark.parametrize(("proxy", "address"), [("127.0.0.1", "192.0.2.7"), ("::1", "127.0.0.1")])
+def test_only_a_trusted_proxy_names_the_caller(world: World, proxy: str, address: str) -> None:
+    """The log has that address."""
+    caller = Http2(world, serve(world, trusted_proxies=parse_networks("", proxy)))
+    caller.status(caller.begin("KV/Put", headers={"x-forwarded-for": "192.0.2.7"}))
+    assert [line["address"] for line in world.lines("http_refused")] == [address]
+
+
+def test_a_password_is_not_called_wrong_without_a_cluster(world: World) -> None:
+    """Clients try again after this code, but not after that of a wrong password."""
+    caller = Http2(world, serve(world))
+    request = pb.AuthenticateRequest(name="app", password=new_token("app"))
+    call = caller.begin("Auth/Authenticate", framed(request))
+    assert caller.status(call) == (14, "etcdserver: no leader")
+
+
+def test_the_log_says_once_why_the_server_waits(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The server keeps asking the cluster."""
+    monkeypatch.setattr(api, "INTERVAL_S", 0)
+    server, attempts = serve(world), []
+    server.client.before = failing(
+        NoAnswer("no answer", "silent"), lambda _: not attempts.append(1)
+    )
+    world.until(lambda: len(attempts) > 3)
+    assert [line["error"] for line in world.lines("etcd_waiting")] == ["no answer"]
+
+
+def test_a_bug_ends_only_its_call(world: World) -> None:
+    """Only the log has the exception."""
+    server = serve(world)
+    caller = Http2(world, server)
+    caller.urls(caller.begin(MEMBERS))
+    silent = server.client.before
+
+    async def fail_for_the_key(operation: Any) -> None:
+        await failing(KeyError("detail"), lambda each: "unlucky" in repr(each))(operation)
+        await silent(operation)
+
+    server.client.before = fail_for_the_key
+    request, token = framed(pb.PutRequest(key=b"unlucky")), {"token": ADMINISTRATOR_TOKEN}
+    status = caller.status(caller.begin("KV/Put", request, headers=token))
+    assert status == (13, "raftudp: a bug. Report it with the server's log")
+    assert "detail" in world.take_failure()
+    assert caller.urls(caller.begin(MEMBERS))
+
+
+def test_an_endless_object_in_a_json_stream(world: World) -> None:
+    """It is refused before it takes much memory."""
+    headers = {"Authorization": ADMINISTRATOR_TOKEN, "Content-Length": str(MIB)}
+    answer = serve(world)("POST /v3/watch", b'{"a": "' + b"a" * HTTP_SMALL_BYTES, headers)
+    assert json.loads(answer.body)["message"] == "etcdserver: request is too large"
