@@ -16,12 +16,13 @@ def request_link(url: str, token: str) -> str:
     """A link that works once. Raises RaftudpError. The token goes to no proxy or other address."""
     try:
         parts = urlsplit(url)
-        if not parts.hostname or parts.port == 0:  # `port` raises ValueError above 65,535
-            raise ValueError(url)
+        is_valid = parts.hostname and parts.port != 0  # `port` raises ValueError above 65,535
         connect = {"http": HTTPConnection, "https": HTTPSConnection}[parts.scheme]
         connection = connect(parts.netloc, timeout=HTTP_TRANSFER_TIMEOUT_S)
     except (ValueError, KeyError, HTTPException):
-        raise ConfigurationError(f"--url {url!r} is not valid: write http://HOST:PORT") from None
+        is_valid = False
+    if not is_valid:
+        raise ConfigurationError(f"--url {url!r} is not valid: write http://HOST:PORT")
     try:
         with closing(connection):
             path = f"{parts.path.rstrip('/')}/v1/codes"

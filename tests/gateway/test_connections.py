@@ -217,3 +217,10 @@ def test_a_body_that_is_cut_off_is_not_stored(http: Served, world: World) -> Non
     call.socket.close()
     world.until(lambda: not http.connections.tasks)
     assert world.store.value(b"a") is None
+
+
+def test_a_gateway_without_a_replica_is_live_but_not_ready(http: Served) -> None:
+    """The answer says what to check."""
+    answer = http("GET /readyz")
+    assert (http("GET /livez").status, answer.status) == (200, 503)
+    assert b"--servers" in answer.body

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import json
+from typing import Any
 
 import pytest
 
 from raftudp.client.requests import ListKeys
 from raftudp.errors import NoAnswer
 from raftudp.store.commands import Put
-from tests.gateway.memory_store import Pause, failing
+from tests.gateway import memory_store
+from tests.gateway.memory_store import CLUSTER, Pause, failing
 from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
 
 
@@ -77,3 +79,19 @@ def test_a_slow_reader_gets_every_change(http: Served, world: World) -> None:
     assert contents_of(fast.events(b"last")) == values
     world.until(http.has_full_socket)
     assert [*contents_of(slow.events(b"last")).items()] == [*values.items()]
+
+
+def test_the_contents_are_those_of_one_epoch(
+    http: Served, world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After a recovery between the reads of two prefixes, both are read again."""
+
+    async def recover(operation: Any) -> None:
+        if isinstance(operation, ListKeys) and operation.prefix == b"c/":
+            monkeypatch.setattr(memory_store, "CLUSTER", CLUSTER._replace(epoch=2))
+
+    http("POST /v1/transaction", {"put": {"a/1": "", "c/1": ""}})
+    http.client.before = recover
+    watch = http.begin("GET /v1/watch", token=world.add_token("app", read=["a/", "c/"]))
+    assert [*contents_of(watch.events(b"ready"))] == ["a/1", "c/1"]
+    assert world.store.listed == [b"a/1", b"c/1"] * 2

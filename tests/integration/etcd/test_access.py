@@ -19,7 +19,10 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from raftudp import LocalCluster
+from raftudp.errors import ConfigurationError
 from raftudp.gateway.access.management import add_token, remove_token, rights_from
+from raftudp.gateway.certificate import Certificate
+from raftudp.gateway.gateway_settings import GatewaySettings
 from tests.integration.etcd.clients import BY_NAME, Grpc, Json
 from tests.integration.etcd.servers import administrator_token, etcdctl, log_of, server
 
@@ -116,6 +119,12 @@ def test_a_lease_with_foreign_keys_is_protected(app: Grpc, administrator: Grpc) 
     with app.stream("LeaseKeepAlive") as stream, pytest.raises(grpc.RpcError, match=DENIED):
         stream.ask(ID=lease)
     assert administrator("Range", key=b"foreign").count == 1
+
+
+def test_a_lease_that_does_not_exist_is_no_matter_of_rights(app: Grpc) -> None:
+    """Clients need this error to notice that their lease has ended."""
+    not_found = "etcdserver: requested lease not found"
+    assert app.error("Put", key=b"own/a", lease=5) == app.error("LeaseRevoke", ID=5) == not_found
 
 
 @pytest.mark.usefixtures("token")
@@ -226,3 +235,13 @@ def test_a_client_certificate_names_the_token(
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), https)
         with opener.open(f"https://127.0.0.1:{port}/v3/kv/range", b'{"key": "b3duL2E="}') as answer:
             assert json.load(answer)["count"] == "1"
+
+
+def test_an_invalid_file_of_authorities_is_explained(tmp_path: Path) -> None:
+    """Here it has a key in place of a certificate."""
+    certificate, key = Authority(tmp_path, "authority").issue("server")
+    settings = GatewaySettings(
+        (), None, tmp_path / "token", tls_key_file=key, tls_client_ca_file=key
+    )
+    with pytest.raises(ConfigurationError, match="can't be used to check clients"):
+        Certificate(certificate, settings)

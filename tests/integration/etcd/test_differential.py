@@ -204,3 +204,25 @@ def test_requests_at_the_limits(etcd_port: int, client: Grpc, name: str, fields:
     with Grpc(etcd_port) as etcd:
         theirs, ours = (each.fields(name, **fields) | {"header": 0} for each in (etcd, client))
     assert ours == theirs
+
+
+def test_a_key_that_one_transaction_puts_and_deletes(etcd_port: int, port: int) -> None:
+    """Only nested transactions may do that. Both events have the value from before them."""
+    put, delete = {"key": b"twice", "value": b"new"}, {"key": b"twice"}
+    steps = ({"request_put": put}, {"request_delete_range": delete})
+    for each in (etcd_port, port):
+        with Grpc(each) as client, client.stream("Watch") as watch:
+            client("Put", key=b"twice", value=b"old")
+            watch.ask(create_request={"key": b"twice", "prev_kv": True})
+            client("Txn", success=[{"request_txn": {"success": [step]}} for step in steps])
+            found = [(event.type, event.prev_kv.value) for event in watch.events(2)]
+            assert found == [(0, b"old"), (1, b"old")]
+
+
+def test_watch_ids_that_the_caller_has_taken_are_skipped(etcd_port: int, port: int) -> None:
+    """A request without a kind is ignored."""
+    for each in (etcd_port, port):
+        with Grpc(each) as client, client.stream("Watch") as watch:
+            watch.send()
+            created = [watch.ask(create_request={"key": b"a", "watch_id": n}) for n in (1, 0, 0)]
+            assert [response.watch_id for response in created] == [1, 0, 2]

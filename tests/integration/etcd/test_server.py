@@ -120,6 +120,32 @@ def test_invalid_grpc_is_refused(client: Grpc, port: int) -> None:
     assert client.error("Range", key=b"a") is None
 
 
+def test_invalid_requests_are_explained(client: Grpc) -> None:
+    """A stream goes on after a watch was refused."""
+    for order in ({"sort_order": 3}, {"sort_target": -1}):
+        assert client.error("Range", key=b"a", **order) == "etcdserver: invalid sort option"
+    for comparison in ({"target": 9}, {"result": -1}):
+        assert "unknown kind" in client.error("Txn", compare=[{"key": b"a", **comparison}])
+    assert "begin and end by themselves" in client.error("Alarm", action="ACTIVATE")
+    with client.stream("Watch") as stream:
+        assert "too large" in stream.ask(create_request={"key": b"k" * 1_025}).cancel_reason
+        assert not stream.ask(create_request={"key": b"k" * 1_024}).canceled
+
+
+def test_progress_is_reported_after_all_earlier_events(client: Grpc) -> None:
+    """The watch begins in the past, and the requests arrive together with it."""
+    first = client("Put", key=b"past", value=bytes(MIB)).header.revision
+    last = [client("Put", key=b"past", value=bytes(MIB)) for _ in range(3)][-1].header.revision
+    with client.stream("Watch") as stream:
+        stream.send(create_request={"key": b"past", "start_revision": first})
+        for _ in range(20):
+            stream.send(progress_request={})
+        events = []
+        while (response := stream.receive()).watch_id != -1:
+            events += response.events
+        assert len(events) == 4 and response.header.revision >= last
+
+
 def test_probes_and_metrics(client: Grpc, port: int) -> None:
     """The server has etcd's and the gateway's, but not the gateway's other paths."""
     client("Range", key=b"a")
@@ -165,6 +191,7 @@ def test_without_a_quorum() -> None:
                 streams[1].receive()
             assert error.value.code() is grpc.StatusCode.UNAVAILABLE
             assert Json(port).answer("/health")[0] == 503
+            until(lambda: client.fields("Status").get("errors") == ["etcdserver: no leader"])
             until(lambda: client.fields("Range", key=b"a", serializable=True).get("count") == "1")
             for name in followers:
                 cluster.resume(name)

@@ -198,3 +198,13 @@ def test_the_command_prints_a_link(gateway: LocalGateway) -> None:
     )
     assert url == gateway.url
     assert Http(gateway.port)("POST /v1/session", {"code": code})["administrator"]
+
+
+def test_only_a_readable_record_is_rotated(access: Access, client: Client) -> None:
+    """A damaged one stays as it is, and can be removed."""
+    assert "'damaged'" in access("rotate damaged", 1)
+    assert client.get(record_key("damaged")) is None
+    client.put(record_key("damaged"), "{")
+    assert "remove the token and add it again" in access("rotate damaged", 1)
+    assert client.get(record_key("damaged")).value == b"{"
+    access("remove damaged")
