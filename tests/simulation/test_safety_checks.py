@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from raftudp.consensus import membership
+from raftudp.consensus.inputs import MemberRemovalRequested, OpenRequested, ReadRequested
 from raftudp.consensus.messages import AddressedMessage, RequestVoteResponse
 from raftudp.consensus.outputs import Outputs, ReadGrant
 from raftudp.consensus.trace import Action, TraceEvent
@@ -20,7 +21,12 @@ from raftudp.consensus.vocabulary import (
     ServerId,
 )
 from raftudp.simulation.checks.epoch_record import EpochRecord
-from raftudp.simulation.checks.membership_rules import MembershipChecks, check_vacated
+from raftudp.simulation.checks.member_calls import MemberCalls
+from raftudp.simulation.checks.membership_rules import (
+    HEARD_US_MAXIMUM,
+    MembershipChecks,
+    check_vacated,
+)
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.planted_bugs.all_bugs import find_planted_bug
 from raftudp.simulation.planted_bugs.planting import planted
@@ -76,6 +82,45 @@ def test_a_missing_last_instance_is_found(before: Membership, after: Membership)
     """A member without a running replica keeps the ID of its last instance."""
     with pytest.raises(Violation, match="loses its last instance"):
         check_vacated(before, after)
+
+
+def test_a_change_that_counts_on_dead_members_is_found() -> None:
+    """A leader may not know of a death for a short time, but not for longer."""
+    cluster, now_us = opened(), 0
+    state, checks = (
+        cluster.machines["a"].state,
+        MembershipChecks(lambda _: 0, lambda: now_us, rules=True),
+    )
+    checks.died(cluster.machines["b"].identity)
+    entry = Entry(
+        2,
+        EntryKind.MEMBERSHIP,
+        membership.vacated(state.membership, cluster.machines["c"].identity),
+    )
+    appended = cluster.checks.newest, state, state.log.last_index + 1, entry
+    now_us = HEARD_US_MAXIMUM
+    checks.check_appended(*appended)
+    now_us += 1
+    with pytest.raises(Violation, match="guard"):
+        checks.check_appended(*appended)
+
+
+def test_a_replaced_instance_that_is_appended_again_is_found() -> None:
+    """That is found before the entry is committed."""
+    cluster = opened()
+    state, old = cluster.machines["a"].state, cluster.machines["c"].identity
+    whole = state.membership
+    cluster.crash("c")
+    cluster.start("c")
+    cluster.advance(3_000)
+    cluster.step("a", MemberRemovalRequested("remove", "c"))
+    cluster.advance(1_000)
+    assert old in cluster.checks.newest.vacated and state.membership.member("c") is None
+    entry = Entry(2, EntryKind.MEMBERSHIP, whole)
+    with pytest.raises(Violation, match="is a member again"):
+        cluster.checks.membership_checks.check_appended(
+            cluster.checks.newest, state, state.log.last_index + 1, entry
+        )
 
 
 def test_allowed_membership_changes_pass() -> None:
@@ -197,6 +242,84 @@ def test_a_read_of_uncommitted_entries_is_found() -> None:
     seen.reads["token"] = cluster.checks.moment()
     with pytest.raises(Violation, match="read index"):
         cluster.checks.after_step(state, Outputs(reads=[ReadGrant("token", None, 99)]))
+
+
+def test_a_truncation_of_committed_entries_is_found() -> None:
+    """Also in a step that commits nothing. Entries after the committed ones may go."""
+    cluster = opened()
+    committed, state = len(committed_log(cluster)), cluster.machines["b"].state
+    allowed, wrong = (TraceEvent(Action.TRUNCATE, 2, kept) for kept in (committed, committed - 1))
+    cluster.checks.after_step(state, Outputs(trace=(allowed,)))
+    with pytest.raises(Violation, match="committed truncated"):
+        cluster.checks.after_step(state, Outputs(trace=(wrong,)))
+
+
+@pytest.mark.parametrize(
+    ("name", "outputs", "check"),
+    [
+        ("b", Outputs(trace=(TraceEvent(Action.BECOME_LEADER, 2, 2),)), "one leader"),
+        ("a", Outputs(truncate_after=2), "leader append-only"),
+        ("b", Outputs(entries=[Entry(2, EntryKind.COMMAND, b"x")], first_index=9), "leader append"),
+    ],
+)
+def test_a_step_against_the_rules_for_leaders_is_found(
+    name: str, outputs: Outputs, check: str
+) -> None:
+    """A term has one leader. Only it makes entries, and it never removes any."""
+    cluster = opened()
+    with pytest.raises(Violation) as caught:
+        cluster.checks.after_step(cluster.machines[name].state, outputs)
+    assert caught.value.check == check
+
+
+def test_a_leader_that_is_no_member_is_found() -> None:
+    """Its votes don't matter then."""
+    cluster = opened()
+    state = cluster.machines["b"].state
+    state.role, state.current_term = Role.LEADER, 3
+    state.log.append([Entry(2, EntryKind.MEMBERSHIP, membership_of("ac"))])
+    with pytest.raises(Violation, match="leads, but is no member"):
+        cluster.checks.after_step(state, Outputs(trace=(TraceEvent(Action.BECOME_LEADER, 3, 3),)))
+
+
+def test_a_term_that_is_led_before_it_is_durable_is_found() -> None:
+    """After a crash, the server could lead the same term again."""
+    cluster = opened()
+    cluster.propose("a", "x")
+    sent = cluster.take("a", "b")[0]
+    with pytest.raises(Violation, match="leads term 3 before it is durable"):
+        cluster.checks.before_send(sent._replace(message=sent.message._replace(term=3)))
+
+
+def test_a_return_to_an_earlier_epoch_is_found() -> None:
+    """The epoch of an instance only rises."""
+    cluster = opened()
+    state = cluster.machines["a"].state
+    before = state.cluster
+    cluster.recover("a")
+    state.cluster = before
+    with pytest.raises(Violation, match="one cluster"):
+        cluster.checks.after_step(state, Outputs())
+
+
+def test_a_read_in_an_earlier_epoch_is_found() -> None:
+    """The old leader lacks what the new epoch has committed."""
+    cluster = opened()
+    state = cluster.machines["a"].state
+    cluster.cut_off("a", "c")
+    cluster.recover("b")
+    cluster.time_out("b")
+    cluster.step("b", OpenRequested("open"))
+    cluster.checks.before_step(state.identity, ReadRequested("token"))
+    with pytest.raises(Violation, match="old epoch"):
+        cluster.checks.after_step(state, Outputs(reads=[ReadGrant("token", None, 2)]))
+
+
+def test_a_removal_that_was_only_reported_is_found() -> None:
+    """The member is still in the committed membership."""
+    calls = MemberCalls(opened().checks)
+    with pytest.raises(Violation, match="but never was"), calls.watching("c", removes=True):
+        pass
 
 
 # ---- planted bugs in a whole cluster

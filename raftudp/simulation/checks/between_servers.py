@@ -212,7 +212,9 @@ class Checks:
             case Action.SNAPSHOT_INSTALLED:
                 self.installed += 1
             case Action.TRUNCATE:
-                if event.index < outputs.first_committed - 1:
+                # `first_committed` is set only in a step that commits entries.
+                before = self._instances[state.identity].commit_index
+                if event.index < max(before, outputs.first_committed - 1):
                     raise Violation("committed truncated", f"{state.identity} after {event.index}")
             case _:
                 pass
