@@ -7,7 +7,7 @@ from typing import NamedTuple, TypeAlias
 from raftudp.consensus.messages import AddressedMessage, AppendEntries, AppendEntriesResponse
 from raftudp.consensus.trace import TraceEvent
 from raftudp.simulation.network import EncryptedPacket
-from raftudp.simulation.transport import AnswerPacket, RequestPacket
+from raftudp.simulation.transport import RequestPacket
 
 
 class Incident(NamedTuple):
@@ -42,10 +42,8 @@ def _tell(what: object) -> str:
         is_mail, size = isinstance(what.content, AddressedMessage), f"{len(what.data)} bytes"
         held = _tell(what.content) if is_mail else _from(what.source, what.content)
         return f"{held}, {size}"
-    if isinstance(what, RequestPacket):
-        return _from(str(what.request.origin.address[0]), what.request.request)
-    assert isinstance(what, AnswerPacket)
-    return _from(what.source.server, what.answer)
+    assert isinstance(what, RequestPacket), "only the packets for replicas are events"
+    return _from(str(what.request.origin.address[0]), what.request.request)
 
 
 def _from(source: str, what: object) -> str:

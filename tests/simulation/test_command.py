@@ -15,7 +15,7 @@ from raftudp.cli.simulate import simulate
 from raftudp.simulation import runner
 from raftudp.simulation.checks.violations import Stuck
 from raftudp.simulation.planted_bugs.all_bugs import find_planted_bug
-from raftudp.simulation.planted_bugs.planting import planted
+from raftudp.simulation.planted_bugs.planting import Missed, planted
 from raftudp.simulation.settings import FAULTS
 from raftudp.simulation.world import RunResult, World
 from tests.command_runner import CommandRunner
@@ -161,6 +161,7 @@ def test_wrong_usage_says_what_to_do() -> None:
     assert run("--servers", "8").exit_code == 2
     assert "--replay" in run("--trace", "x").stderr
     assert run("--replay", "1", "--plant", "all").exit_code == 2
+    assert "can't be used together" in run("--machine", "a:B", "--plant", "all").stderr
     unknown = run("--plant", "no-such-bug")
     assert unknown.exit_code == 2
     assert "vote-not-kept" in unknown.stderr
@@ -174,6 +175,25 @@ def test_a_planted_bug_is_caught_and_named() -> None:
     result = run("--plant", "half-is-a-quorum")
     assert result.exit_code == 0
     assert result.stdout == "half-is-a-quorum caught by election at seed 0 after 1 seeds\n"
+
+
+def test_a_planted_bug_in_json() -> None:
+    """The line has the same facts."""
+    report = json.loads(run("--plant", "half-is-a-quorum", "--json").stdout)
+    assert [*report] == ["plant", "caught", "check", "seed", "seeds"] and report["caught"] is True
+
+
+def test_a_missed_bug_is_a_failure(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """No page is written for it."""
+    missed, page = Missed(1, ()), tmp_path / "page.html"
+    monkeypatch.setattr(command, "run_planted_bugs", lambda bugs, *_: [(bugs[0], missed)])
+    monkeypatch.setattr(command, "catch", lambda *_: missed)
+    for options in ((), ("--timeline", str(page))):
+        result = run("--plant", "half-is-a-quorum", *options)
+        assert (result.exit_code, result.stdout) == (1, "half-is-a-quorum MISSED\n")
+    assert not page.exists()
+    report = json.loads(run("--plant", "half-is-a-quorum", "--json").stdout)
+    assert report == {"plant": "half-is-a-quorum", "caught": False}
 
 
 @pytest.mark.thorough

@@ -12,11 +12,16 @@ import pytest
 
 from raftudp import Rejected
 from raftudp.cli.simulate import simulate
+from raftudp.client.requests import AskMachine
+from raftudp.client.results import Replied
 from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients import Done
+from raftudp.simulation.machine_replay import MachineReplay
 from raftudp.simulation.machine_trial import try_machine
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.tested_machine import find_tested_machine
 from raftudp.simulation.world import World
+from raftudp.store.commands import Call, CallStatus
 from tests.command_runner import CommandRunner
 
 NUMBERS: Iterator[int] = count()
@@ -183,9 +188,19 @@ class ReturnsNothing(Counter):
         return None  # type: ignore[return-value]  # the mistake
 
 
+class StatesDiffer(Counter):
+    """Only the states differ."""
+
+    def apply(self, command: bytes) -> bytes:
+        """Add another number in each object."""
+        self.total += next(NUMBERS)
+        return command
+
+
 @pytest.mark.parametrize(
     ("machine", "told"),
     [
+        (StatesDiffer, "deterministic: StatesDiffer.apply(b'6') led to another state in another"),
         (LoadsNothing, "save and load: LoadsNothing saves another state after it loaded one: "),
         (SavesTooLittle, "save and load: SavesTooLittle.apply(b'"),
         (ReturnsNothing, "exception: ReturnsNothing.apply(b'6') returned None instead of bytes"),
@@ -200,6 +215,35 @@ def test_most_mistakes_are_found_without_a_cluster(machine: type[Counter], told:
     """The text names the method, and what differed."""
     with pytest.raises(Violation) as caught:
         try_machine(find_tested_machine(f"{__name__}:{machine.__name__}"))
+    assert told in str(caught.value)
+
+
+def answered(operation: Call | AskMachine, data: bytes, revision: int, before: int = 0) -> Done:
+    """An operation that ran while the entries after `before` and up to 2 were committed."""
+    value = Replied(data, CallStatus.DONE, revision)
+    return Done("client", operation, "done", value, 0, 1, before, 2, None)
+
+
+@pytest.mark.parametrize(
+    ("machine", "done", "told"),
+    [
+        (Counter, [answered(Call(b"1"), b"2", 1)], "result: "),
+        (Counter, [answered(Call(b"1"), b"1", 1, before=1)], "real time: "),
+        (Counter, [answered(Call(b"1"), b"1", 1) for _ in range(2)], "exactly once: "),
+        (Counter, [answered(AskMachine(b"a"), b"a1", 1, before=2)], "stale read: "),
+        (Counter, [answered(AskMachine(b"a"), b"a1", 2)], "read: Counter.read(b'a') was answered"),
+        (ReadChanges, [answered(AskMachine(b"a"), b"a3", 2)], "read(b'a') changed the state"),
+    ],
+)
+def test_an_answer_that_the_log_does_not_explain_is_found(
+    machine: type[Counter], done: list[Done], told: str
+) -> None:
+    """The log adds 1 twice. The right answers pass."""
+    log = {1: b"1", 2: b"1"}
+    right = [answered(Call(b"1"), b"2", 2, before=1), answered(AskMachine(b"a"), b"a1", 1)]
+    MachineReplay(find_tested_machine(f"{__name__}:Counter")).check(log, right)
+    with pytest.raises(Violation) as caught:
+        MachineReplay(find_tested_machine(f"{__name__}:{machine.__name__}")).check(log, done)
     assert told in str(caught.value)
 
 

@@ -66,3 +66,9 @@ def test_cuts() -> None:
     """A cut lasts until it is healed, or to the end."""
     told = [event(0, "healed"), event(1, "cut_off"), event(5, "healed"), event(7, "link_cut")]
     assert cuts(told, 99) == [("a", 1, 5, "cut off"), ("a", 7, 99, "a link is cut")]
+
+
+def test_a_server_that_logs_again_is_not_down() -> None:
+    """The line about its start is missing."""
+    told = [event(0, "crashed"), event(10, "state")._replace(state="ready")]
+    assert [span.role for span in spans(told, 99)] == [DOWN, FOLLOWER]

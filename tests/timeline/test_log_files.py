@@ -95,3 +95,9 @@ def test_a_log_has_a_maximum_size(
     assert read_log(io.BytesIO(compress(data))).lines == 1
     with pytest.raises(TextError, match="it has more than"):
         read_log(io.BytesIO(compress(data + b"\n")))
+
+
+def test_a_line_with_an_invalid_time_is_left_out() -> None:
+    """The other lines are read."""
+    found = read_log(io.BytesIO(f"{LINE.replace('-01-', '-13-')}\n{LINE}".encode()))
+    assert (len(found.events), found.left_out) == (1, 1)

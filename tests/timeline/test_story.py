@@ -91,3 +91,10 @@ def test_durations() -> None:
     """They are rounded, and never zero."""
     found = [duration_text(round(seconds * 1e6)) for seconds in (0, 0.04, 0.64, 4.2, 700, 9000)]
     assert found == ["1 ms", "40 ms", "0.6 s", "4 s", "12 min", "2.5 h"]
+
+
+def test_the_outage_of_a_member_ends_with_its_removal() -> None:
+    """Those of other members go on."""
+    happened = events(f"{A_LEADS}; 5 b stopped; 6 c stopped; 9 a remove 2 b")
+    outages = {one for one in story(happened, 20_000_000).outages if one[0]}
+    assert outages == {Outage("b", 5_000_000, 9_000_000), Outage("c", 6_000_000, 20_000_000)}

@@ -237,12 +237,6 @@ class Script:
         self.cluster.deliver(sender, receiver, kind)
         self.cluster.deliver(receiver, sender, kind)
 
-    def _do_deliver_entries(self, way: str, count: str) -> None:
-        for sent in self.cluster.take(*selection(way, "AppendEntries")):
-            assert isinstance(sent.message, messages.AppendEntries)
-            message = sent.message._replace(entries=sent.message.entries[: int(count)])
-            self.cluster.deliver_messages([sent._replace(message=message)])
-
     def _do_deliver_first(self, *which: str) -> None:
         first = self.cluster.find_messages(*selection(*which))[0]
         self.cluster.in_flight = [sent for sent in self.cluster.in_flight if sent is not first]

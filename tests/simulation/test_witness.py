@@ -1,0 +1,68 @@
+"""Wrong answers to clients are found when they are compared with the committed log."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from raftudp.client.results import Change, Written
+from raftudp.consensus.vocabulary import Entry, EntryKind
+from raftudp.encoding.records import encode_command
+from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients import Done
+from raftudp.simulation.event_queue import EventQueue
+from raftudp.simulation.lockers import Resource
+from raftudp.simulation.schedules.scripted_cluster import CLUSTER, opened
+from raftudp.simulation.watchers import Watched
+from raftudp.simulation.witness import Model, check_history, check_watch
+from raftudp.store.commands import Command, OpenSession, Put
+
+CLIENT_ID = b"c" * 16
+PUT = Put(b"k", b"v")
+
+
+def model(opened_at: int = 1) -> Model:
+    """A log that opens a session at index 1, and has a write at index 2."""
+    commands = Command(CLIENT_ID, 0, 0, 0, OpenSession()), Command(CLIENT_ID, opened_at, 1, 1, PUT)
+    return Model([Entry(1, EntryKind.COMMAND, encode_command(each)) for each in commands])
+
+
+def written(client: str) -> Done:
+    return Done(client, PUT, "done", Written(2, "request"), 0, 1, 1, 2, CLUSTER)
+
+
+def test_one_entry_is_the_result_of_one_write() -> None:
+    """Two equal writes need two entries."""
+    check_history({CLUSTER: model()}, [written("one")])
+    with pytest.raises(Violation, match="exactly once"):
+        check_history({CLUSTER: model()}, [written("one"), written("other")])
+
+
+def test_a_write_of_another_session_is_not_done() -> None:
+    """It is in the log, but the store must not execute it."""
+    with pytest.raises(Violation, match="lost write"):
+        check_history({CLUSTER: model(opened_at=7)}, [written("one")])
+
+
+@pytest.mark.parametrize("contents", [(), (Change(b"k", b"old", 2, False),)])
+def test_a_watch_begins_with_the_contents_of_its_revision(contents: tuple[Change, ...]) -> None:
+    """A missing key and a wrong value are found."""
+    right = (Change(b"k", b"v", 2, False),)
+    check_watch(model(), Watched("watcher", b"", CLUSTER, 2, 2, right))
+    with pytest.raises(Violation, match="began at 2 with"):
+        check_watch(model(), Watched("watcher", b"", CLUSTER, 2, 2, contents))
+
+
+def test_a_lock_is_used_and_renewed_only_by_its_holder() -> None:
+    """After a recovery, the earlier holder may still renew it."""
+    resource = Resource(EventQueue(), opened().checks)
+    lockers: list[Any] = [SimpleNamespace(name=name, has_lock=lambda _: False) for name in "ab"]
+    resource.grant(lockers[0], 1, 0, CLUSTER)
+    resource.grant(lockers[1], 2, 1, CLUSTER)
+    resource.renew(lockers[0], 1, 2, CLUSTER._replace(epoch=2))
+    with pytest.raises(Violation, match="a renewed 1 after 2"):
+        resource.renew(lockers[0], 1, 2, CLUSTER)
+    with pytest.raises(Violation, match="a has the token 2 of another"):
+        resource.use(lockers[0], 2)
