@@ -19,6 +19,7 @@ from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.disk import IO_ERROR, NO_SPACE, PowerLost, SimulatedFiles
 from raftudp.simulation.settings import Settings
+from raftudp.simulation.simulated_storage import SimulatedDiskStorage
 from raftudp.simulation.world import World
 
 ME = ServerId("ss-0", b"the-first-life..")
@@ -171,6 +172,36 @@ def test_runs_with_disks_restart_and_set_damaged_data_aside() -> None:
     outcomes = [World(settings, seed).run().counts for seed in (9, 13, 15, 24, 27)]
     assert sum(outcome.resumptions for outcome in outcomes) > 5
     assert sum(outcome.set_aside for outcome in outcomes) > 0
+
+
+@pytest.mark.thorough
+def test_crashes_while_a_log_is_truncated_or_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Random crashes almost never hit these writes. The disk must still have all durable data."""
+    write, check_recovered = SimulatedDiskStorage.write, Checks.check_recovered
+    unfinished: list[Outputs] = []
+
+    def write_and_crash(storage: SimulatedDiskStorage, outputs: Outputs) -> bool:
+        is_durable = write(storage, outputs)
+        if not is_durable and (outputs.truncate_after is not None or outputs.installed):
+            identity, _ = storage.writer.announced
+            (process,) = (one for one in world.pods.running() if one.identity == identity)
+            process.crash_after = 0
+        return is_durable
+
+    def note_and_check(
+        checks: Checks, identity: ServerId, state: RecoveredState, pending: list[Outputs]
+    ) -> None:
+        unfinished.extend(pending)
+        check_recovered(checks, identity, state, pending)
+
+    monkeypatch.setattr(SimulatedDiskStorage, "write", write_and_crash)
+    monkeypatch.setattr(Checks, "check_recovered", note_and_check)
+    faults = ("compaction", "disks", "partitions", "slow-storage")
+    for seed in (238, 250, 271, 398):
+        world = World(Settings(3, 5, faults=faults, is_exhaustive=False, uses_keyspace=False), seed)
+        world.run()
+    assert any(part.truncate_after is not None for part in unfinished)
+    assert any(part.installed for part in unfinished)
 
 
 def vote(checks: Checks, state: State, candidate: ServerId) -> None:
