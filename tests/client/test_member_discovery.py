@@ -5,7 +5,9 @@ from __future__ import annotations
 from raftudp.client.requests import Get
 from raftudp.client.results import Found, Written
 from raftudp.client.session.member_discovery import ENOUGH_SERVERS
+from raftudp.client.session.roster import UNANSWERED_MAXIMUM, Roster
 from raftudp.errors import NoAnswer
+from raftudp.limits import MEMBERS_MAXIMUM
 from raftudp.store.commands import Put
 from raftudp.wire.client_messages import Read, RefusalReason, Status, Write
 from tests.client.world import SECOND, World, expect, refuses
@@ -105,3 +107,44 @@ def test_a_former_leader_that_stays_silent_is_forgotten() -> None:
     world.stop_all()
     outcome = expect(world.ask(Get(b"a")), NoAnswer, "host-0:6000")
     assert "host-1" not in str(outcome)
+
+
+def test_a_server_that_answers_its_last_question_is_known_again() -> None:
+    """It was forgotten while the question was on its way. If it leads and restarts later, the
+    client must understand its refusal.
+    """
+    world = World(configured=("host-0:6000",))
+    for leader in "ss-1", "ss-0":
+        world.state.leader = leader
+        expect(world.ask(Put(b"a", b"1")), Written)
+    world.stop_all()
+    handle = world.submit(Put(b"a", b"2"))
+    world.run(lambda: "host-1:6000" not in world.session.roster.servers)
+    world["ss-1"].is_up = True
+    world.state.leader = "ss-1"
+    expect(world.outcome(handle), Written)
+    world.run_for(SECOND)
+    world["ss-1"].restart()
+    before = len(world.received(Write))
+    expect(world.ask(Put(b"a", b"3")), Written)
+    assert len(world.received(Write)) - before == 2
+
+
+def test_a_late_timeout_does_not_drop_a_server_that_is_known_again() -> None:
+    """The request was sent before the server was forgotten."""
+    roster = Roster(("host-0:6000",))
+    forgotten = roster.server_at("host-1:6000")
+    for _ in range(UNANSWERED_MAXIMUM):
+        roster.went_unanswered(forgotten)
+    known_again = roster.server_at("host-1:6000")
+    roster.went_unanswered(forgotten)
+    assert roster.servers.get("host-1:6000") is known_again
+
+
+def test_hints_are_limited_while_the_leader_is_the_oldest_of_them() -> None:
+    """The next oldest server is dropped in its place."""
+    roster = after_an_outage().session.roster
+    for number in range(2 * MEMBERS_MAXIMUM):
+        roster.server_at(f"other-{number}:6000")
+    assert "host-1:6000" in roster.servers
+    assert len(roster.servers) == 1 + MEMBERS_MAXIMUM

@@ -260,7 +260,10 @@ class Session:
         elif isinstance(answer, RequestRefused):
             hellos = (self._search.asked(number) for number in answer.requests)
             asked = next((server for server in hellos if server is not None), None)
-        return asked or self.roster.server_of(source)
+        if asked is None:
+            return self.roster.server_of(source)
+        # It may have been dropped since it was asked. A leader must be in the roster.
+        return self.roster.server_at(asked.address)
 
     def _note_process(self, source: Source, now_us: int) -> None:
         """If the server was restarted, stop using its old process ID. Messages for the old process

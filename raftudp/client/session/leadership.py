@@ -153,7 +153,7 @@ class LeaderSearch:
         recorded.
         """
         self.abandon(server, now_us)
-        answered = [number for number, asked in self._asked.items() if asked.server is server]
+        answered = self._hellos_to(server)
         for number in answered:
             del self._asked[number]
         if answered:
@@ -208,11 +208,15 @@ class LeaderSearch:
         asked = self._asked.get(request)
         return None if asked is None else asked.server
 
+    def _hellos_to(self, server: KnownServer) -> list[int]:
+        """The unanswered Hellos to this address, also from before the roster dropped the server."""
+        return [n for n, asked in self._asked.items() if asked.server.address == server.address]
+
     def receive_refusal(self, request: int, reason: RefusalReason, now_us: int) -> None:
         """A server says that no leader is possible. Others may know better, so wait until all have
         answered or had time to.
         """
-        server = self._asked.pop(request).server
+        server = self._roster.server_at(self._asked.pop(request).server.address)
         self._roster.note_refusal(server, reason, LeaderHint("", ""))
         self.abandon(server, now_us)
         self._give_up_if_all_agree()
@@ -246,8 +250,7 @@ class LeaderSearch:
         asked_now = self._asked.get(answer.request)
         if asked_now is not None:
             self._round_trips.note(now_us - asked_now.when_us)
-        answered = [number for number, asked in self._asked.items() if asked.server is server]
-        for number in answered:
+        for number in self._hellos_to(server):
             if number <= answer.request:
                 del self._asked[number]
         was_open = server.is_open

@@ -231,7 +231,7 @@ class Roster:
             self.servers[address] = server
             further = [known for known in self.servers.values() if not known.configured]
             if len(further) > MEMBERS_MAXIMUM:
-                self._drop(further[0])
+                self._drop(next(known for known in further if not self.is_leader(known)))
         return server
 
     def went_unanswered(self, server: KnownServer) -> None:
@@ -248,7 +248,9 @@ class Roster:
         if self.is_leader(server):
             return  # it is still asked, so its answers must be recognized
         self.forget_process(server)
-        self.servers.pop(server.address, None)
+        # If it was dropped before, its address may belong to a new entry now.
+        if self.servers.get(server.address) is server:
+            del self.servers[server.address]
 
     def take_newly_silent(self) -> set[str]:
         """Addresses that did not answer since the last call. Their names may resolve to new
