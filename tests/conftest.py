@@ -1,6 +1,6 @@
 """Settings for all tests: no test fails because the machine is busy.
 
-One interpreter runs all tests with the usual number of examples. The others use fewer examples
+One interpreter runs the tests with the usual number of examples. The others use fewer examples
 (`--hypothesis-profile few`), and leave out tests marked `thorough`, whose result does not depend on
 the version of Python.
 """

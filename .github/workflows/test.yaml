@@ -28,7 +28,7 @@ jobs:
           - { python: "3.13", environments: py313 }
           - { python: "3.14", environments: py314 }
           - { python: "3.15", environments: py315 }
-          - { python: "3.13", environments: simulation }
+          - { python: "3.13", environments: "slow,simulation" }
           - { python: "3.13", environments: integration }
     steps:
       - uses: actions/checkout@v4

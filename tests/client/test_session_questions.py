@@ -99,6 +99,7 @@ def test_pages_of_two_series_can_exceed_the_limit_together() -> None:
     expect(listing, Listing, items=(a, b), more=True)
 
 
+@pytest.mark.thorough
 def test_the_timeout_of_a_list_applies_to_each_page() -> None:
     """So a large store can be listed, however long it takes in total."""
     world = filled(20 * LIST_ITEMS_MAXIMUM)

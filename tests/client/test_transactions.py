@@ -90,6 +90,7 @@ def test_after_a_recovery_the_level_is_requested_again() -> None:
     assert len(world["ss-0"].actions) == 2
 
 
+@pytest.mark.thorough
 def test_a_large_transaction_travels_in_parts() -> None:
     """It is one command, however many datagrams and log entries it needs."""
     world = World()

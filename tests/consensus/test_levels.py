@@ -156,6 +156,7 @@ class MixedCluster(ScriptedCluster):
         return super().step(name, *inputs)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(5))
 def test_a_level_that_no_quorum_can_read_does_not_stop_the_cluster(seed: int) -> None:
     """1. A appends the level, and nobody gets it. 2. B and C return with the old version. 3. A wins

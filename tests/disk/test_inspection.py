@@ -33,6 +33,8 @@ from tests.disk.written_instance import (
     write,
 )
 
+pytestmark = pytest.mark.thorough
+
 COLUMNS = 80
 
 

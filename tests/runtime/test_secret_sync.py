@@ -16,6 +16,8 @@ from raftudp.wire.keys import application_key_text
 from tests.command_runner import CommandRunner
 from tests.network.api_server import ApiServer
 
+pytestmark = pytest.mark.thorough
+
 KEY, TOKEN = SecretName("here", "key"), SecretName("here", "token")
 APPLICATIONS = (SecretName("here", "application"), SecretName("there", "application"))
 

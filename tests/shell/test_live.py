@@ -20,6 +20,7 @@ from tests.shell.fakes import Captured, FakeCluster, context_for, run
 PROGRAM = """
 import sys, termios
 from raftudp.errors import ClientError
+from raftudp_shell.commands import live
 from raftudp_shell.shell_session import run_shell
 from raftudp_shell.signals import Ended, ending_by_signals
 from tests.shell.fakes import FakeCluster
@@ -31,6 +32,7 @@ class Cluster(FakeCluster):
             raise ClientError("the client was closed")
         return super().status()
 
+live.INTERVAL_S = 0.2
 before = termios.tcgetattr(0)
 with ending_by_signals():
     status = run_shell(Cluster(), named={}, commands=["status --live"], as_json=False)

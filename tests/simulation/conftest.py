@@ -10,14 +10,22 @@ from pathlib import Path
 import pytest
 
 WITH_EVERY_INTERPRETER = {"test_determinism.py", "test_command.py"}
+SLOW = {
+    "test_links_between_replicas.py",
+    "test_links_to_clients.py",
+    "test_out_of_memory.py",
+    "test_own_machine.py",
+    "test_planted_bugs.py",
+}
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark the other tests of this folder as `thorough`."""
+    """Mark the tests of this folder as `thorough` and as `slow`, by their file."""
     for item in items:
-        if (
-            item.path.parent == Path(__file__).parent
-            and item.path.name not in WITH_EVERY_INTERPRETER
-        ):
+        if item.path.parent != Path(__file__).parent:
+            continue
+        if item.path.name not in WITH_EVERY_INTERPRETER:
             item.add_marker(pytest.mark.thorough)
+        if item.path.name in SLOW:
+            item.add_marker(pytest.mark.slow)

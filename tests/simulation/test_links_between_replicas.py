@@ -43,12 +43,10 @@ def catch_up(link: Link, megabytes: int, compaction: Compaction) -> tuple[float,
     ("link", "megabytes", "limit_s", "sent_limit"),
     [
         (Link(30_000, 10 * MBIT), 3, 1.3 * 2.6, 1.22),
-        pytest.param(Link(30_000, 10 * MBIT), 10, 1.3 * 8.4, 1.22, marks=pytest.mark.thorough),
-        pytest.param(Link(150_000, 100 * MBIT), 40, 1.3 * 4.8, 1.2, marks=pytest.mark.thorough),
-        pytest.param(Link(150_000, 1_000 * MBIT), 20, 1.3 * 2, 1.2, marks=pytest.mark.thorough),
-        pytest.param(
-            Link(30_000, 100 * MBIT, loss=0.01), 20, 2 * 1.9, 1.3, marks=pytest.mark.thorough
-        ),
+        (Link(30_000, 10 * MBIT), 10, 1.3 * 8.4, 1.22),
+        (Link(150_000, 100 * MBIT), 40, 1.3 * 4.8, 1.2),
+        (Link(150_000, 1_000 * MBIT), 20, 1.3 * 2, 1.2),
+        (Link(30_000, 100 * MBIT, loss=0.01), 20, 2 * 1.9, 1.3),
     ],
 )
 def test_a_snapshot_fills_the_link_and_is_sent_once(
@@ -68,7 +66,6 @@ def test_entries_fill_the_link_and_only_lost_ones_are_sent_again(loss: float) ->
     assert sent < 1.27 * (1 + 2.5 * loss)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("rtt_ms", "compaction"), [(30, SHORT_LOG), (30, Compaction()), (10, SHORT_LOG)]
 )
@@ -90,7 +87,6 @@ def test_a_catch_up_at_most_doubles_the_time_of_a_small_write(
     assert cluster.checks.leaders == 1
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("clients", "loss"), [(1, 0.05), (16, 0.01), (16, 0.05)])
 def test_a_datagram_lost_between_replicas_hardly_delays_small_writes(
     clients: int, loss: float
@@ -117,7 +113,6 @@ def test_a_datagram_lost_between_replicas_hardly_delays_small_writes(
     assert quantiles(took_us, n=100)[-1] < 80_000
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("rtt_ms", [1, 20])
 def test_pauses_of_the_processes_are_not_taken_for_a_queue(rtt_ms: int) -> None:
     """On a busy machine each replica stands still for up to 20 ms, again and again."""

@@ -182,6 +182,7 @@ def with_each_field_wrong(value: object) -> Iterator[object]:
             yield (*value[:place], wrong, *value[place + 1 :])
 
 
+@pytest.mark.thorough
 @families
 @settings(max_examples=20, deadline=None)
 @given(data=st.data())
