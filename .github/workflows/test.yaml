@@ -39,6 +39,7 @@ jobs:
           python-version: ${{ matrix.python }}
       - uses: azure/setup-helm@v4
       - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends zsh fish nginx-light
+      - run: sudo chmod -R go-w /usr/share/zsh /usr/local/share/zsh # zsh asks before it uses folders that all can write
       - run: pip install tox
       - run: tox run --skip-missing-interpreters false -e "$ENVIRONMENTS"
         env:

@@ -6,8 +6,8 @@
     python -m tests.benchmarks.compare --only release --seconds 1      two or three minutes
 
 etcd, etcdctl and etcd-benchmark are taken from the PATH. The part `links` needs root.
-A run of everything replaces tests/benchmarks/RESULTS.md. Other runs only print, unless you give
---results.
+A run in which all parts succeed replaces tests/benchmarks/RESULTS.md. Other runs only print, unless
+you give --results.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def parts(options: argparse.Namespace) -> dict[str, tuple[str, Callable[[], str]
             lambda: printed_by("gateway_rates", rounds, seconds),
         ),
         "etcd-api": ("Through etcd's API", lambda: printed_by("etcd_api", rounds, requests)),
-        "links": ("On real links", lambda: printed_by("links", *links)),
+        "links": ("On real links", lambda: printed_by("links", "--without-goals", *links)),
         "start": ("Start-up time", lambda: start_up.measure(starts)),
         "failover": ("Fail-over", lambda: failover.measure(*kills)),
         "store": ("As the store grows", lambda: growth.measure_store(stores, *runs)),
@@ -70,13 +70,18 @@ def parts(options: argparse.Namespace) -> dict[str, tuple[str, Callable[[], str]
 def printed_by(module: str, *words: str) -> str:
     """The output of a benchmark that is a program of its own. Raises AbsentError."""
     command = [sys.executable, "-m", f"tests.benchmarks.{module}", *words]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, cwd=ROOT) as process:
+    pipe, last_line = subprocess.PIPE, ""
+    with subprocess.Popen(command, stdout=pipe, stderr=pipe, text=True, cwd=ROOT) as process:
+        assert process.stdout is not None and process.stderr is not None
         try:
-            text = process.communicate()[0]
+            for line in process.stderr:
+                tell(last_line := line.rstrip())
+            text = process.stdout.read()  # a few tables, which fit into the pipe
+            process.wait()
         finally:
             process.terminate()  # not SIGKILL: it must end its servers
     if process.returncode:
-        raise AbsentError(f"`python -m tests.benchmarks.{module}` failed, and says why")
+        raise AbsentError(last_line.removeprefix("not measured: "))
     return text
 
 
@@ -125,7 +130,7 @@ def measure(options: argparse.Namespace) -> list[str]:
             failed.append(name)
         print(f"\n## {title}\n\n{sections[title]}\n", flush=True)
         tell(f"{name} took {time.monotonic() - began:.0f} s")
-    if file := options.results or (None if options.quick or options.only else RESULTS):
+    if file := options.results or (None if options.quick or options.only or failed else RESULTS):
         write_results(file, sections, load_before)
     return failed
 

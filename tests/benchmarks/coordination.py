@@ -17,6 +17,7 @@ from typing import NamedTuple
 
 from raftudp import AsyncClient
 from raftudp_shell.signals import ending_by_signals
+from tests.benchmarks.etcd_members import etcd_generator
 from tests.benchmarks.figures import Figure, Spread, ratio, table
 from tests.benchmarks.measuring import AbsentError, in_turn, processor_s, tell
 from tests.benchmarks.python_program import KEYS, VALUE, Measurement, run_tasks
@@ -149,6 +150,7 @@ class EtcdCoordination(Etcd):
 
 def measure(rounds: int, seconds: float) -> str:
     """A table with a row for each operation."""
+    etcd_generator()  # if it is missing, start nothing
     costs: dict[tuple[str, str], list[Cost | Figure]] = {}
     for _, system in in_turn(rounds, SYSTEMS):
         side = EtcdCoordination() if system == "etcd" else RaftudpCoordination(on_disk=True)
@@ -156,7 +158,7 @@ def measure(rounds: int, seconds: float) -> str:
             for name, run in zip(OPERATIONS, side.measures(), strict=True):
                 cost = run(seconds)
                 costs.setdefault((system, name), []).append(cost)
-                tell(f"{system}, {name}: {cost}")
+                tell(f"{system}, {name}: {cost.rate_per_s:,.0f} a second")
     rows = []
     for name in OPERATIONS:
         row = [name]

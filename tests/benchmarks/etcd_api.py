@@ -17,10 +17,10 @@ from contextlib import ExitStack, contextmanager
 
 from raftudp import LocalCluster
 from raftudp_shell.signals import ending_by_signals
-from tests.benchmarks.etcd_members import program
+from tests.benchmarks.etcd_members import etcd_generator
 from tests.benchmarks.figures import Spread, ratio, table
 from tests.benchmarks.measuring import AbsentError, in_turn, parser_for
-from tests.benchmarks.sides import ETCD_GENERATOR_ADVICE, Etcd
+from tests.benchmarks.sides import Etcd
 from tests.integration.etcd.clients import Grpc
 from tests.integration.etcd.servers import OPEN, server
 
@@ -33,8 +33,7 @@ ONE = "one `raftudp etcd`"
 
 
 def rate(endpoints: str, words: Sequence[str], total: int) -> float:
-    generator = program("etcd-benchmark", advice=ETCD_GENERATOR_ADVICE)
-    command = [generator, f"--endpoints={endpoints}", *CLIENTS, *words, f"--total={total}"]
+    command = [etcd_generator(), f"--endpoints={endpoints}", *CLIENTS, *words, f"--total={total}"]
     told = subprocess.run(command, capture_output=True, text=True, check=True).stdout
     assert "Error distribution" not in told, told
     return float(re.findall(r"Requests/sec:\s+(\S+)", told)[-1])
@@ -70,6 +69,7 @@ def sides(log_level: str) -> Iterator[dict[str, list[str]]]:
 
 def measure(rounds: int, total: int, log_level: str) -> str:
     """A table of rates, and a table of the delays of events."""
+    etcd_generator()  # if it is missing, start nothing
     rates, delays = [], []
     with sides(log_level) as addresses:
         for load, words in LOADS.items():

@@ -28,6 +28,12 @@ def etcd_program(name: str = "etcd") -> str:
     return program(name, advice="install it, on Debian with `apt install etcd-server etcd-client`")
 
 
+def etcd_generator() -> str:
+    """The load generator of etcd. Raises AbsentError."""
+    advice = "in a clone of etcd, run `go build -o ~/.local/bin/etcd-benchmark ./tools/benchmark`"
+    return program("etcd-benchmark", advice=advice)
+
+
 def member_command(
     place: int, clients: Sequence[str], peers: Sequence[str], directory: Path
 ) -> list[str]:

@@ -132,7 +132,7 @@ def measure_log(entries: int, limit_s: float, chunk_s: float) -> str:
             tell(f"{written:,} entries: {rate} a second")
     about = f"{LOADS[-1]}, over 10,000 keys, in memory."
     if written < entries:
-        about += f" Not {entries:,} entries, for {limit_s:g} s were over."
+        about += f" The run ended at its time limit of {limit_s:g} s."
     step = max(1, len(rows) // 10)
     shown = [*rows[:-1:step], rows[-1]]
     return f"{about}\n\n{table(['entries', 'a second', 'p99.9 ms', 'MB a replica'], shown)}"

@@ -124,6 +124,7 @@ def main() -> None:
     heads = ["workers", "turns a second", "writes a turn", "gave up", "longest wait, s"]
     with ending_by_signals():
         rows = [measure(workers, options.seconds) for workers in options.workers]
+    print(f"Workers take one lock in turn. A worker gives up after waiting for {TIMEOUT_S:g} s.\n")
     print(table([*heads, "turns of a worker"], rows))
 
 

@@ -17,8 +17,8 @@ from tests.benchmarks.release import RELEASE, build_release
 from tests.benchmarks.sides import (
     BarePipeline,
     Echo,
-    Etcd,
     EtcdFromPython,
+    EtcdWithGenerator,
     Load,
     PySyncObj,
     Raftudp,
@@ -44,7 +44,7 @@ Sides = Mapping[str, tuple[Callable[[], Side], Sequence[Load]]]
 
 SYSTEMS: Sides = {
     DISK: (lambda: Raftudp(on_disk=True), (*ALONE, *TOGETHER, *READS)),
-    ETCD: (Etcd, (*ALONE, *TOGETHER, *READS)),
+    ETCD: (EtcdWithGenerator, (*ALONE, *TOGETHER, *READS)),
     PURE_PYTHON: (
         lambda: Raftudp(on_disk=True, is_pure_python=True),
         (*ALONE, *TOGETHER, *READS),
@@ -120,7 +120,7 @@ def measure_release(rounds: int, seconds: float) -> str:
         sides: Sides = {
             DISK: (partial(Raftudp, on_disk=True), loads),
             released: (partial(Raftudp, on_disk=True, source=source), loads),
-            ETCD: (Etcd, small),
+            ETCD: (EtcdWithGenerator, small),
         }
         return _measure(sides, ratios, rounds, seconds)
 

@@ -22,7 +22,7 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import NamedTuple, Self
 
-from tests.benchmarks.etcd_members import etcd_program, find_leader, member_command, program
+from tests.benchmarks.etcd_members import etcd_generator, etcd_program, find_leader, member_command
 from tests.benchmarks.figures import ROOT, Figure
 from tests.benchmarks.measuring import AbsentError, children_s, parser_for, processor_s
 from tests.integration.replicas import RealCluster, clean_environment, free_ports
@@ -31,9 +31,6 @@ KEYS = 10_000
 TIMEOUT_S = 300.0
 """The time limit for one run of a load generator. Filling a large store takes longest."""
 START_S = 30.0
-ETCD_GENERATOR_ADVICE = (
-    "in a clone of etcd, run `go build -o ~/.local/bin/etcd-benchmark ./tools/benchmark`"
-)
 ETCD_PROBE_OPERATIONS = 50
 """The least number of operations for a client.
 
@@ -285,8 +282,7 @@ class Etcd(Side):
         servers_s, generator_s = processor_s(self.processes()), children_s()
         where = (self._endpoints, "--target-leader")
         clients = (f"--conns={load.clients}", f"--clients={load.outstanding}")
-        generator = program("etcd-benchmark", advice=ETCD_GENERATOR_ADVICE)
-        told = output_of([generator, *where, *clients, *words])
+        told = output_of([etcd_generator(), *where, *clients, *words])
         # `watch` reports the creation of the watches first, then the changes.
         told = told.rpartition("Summary:")[2]
         slowest_s = _number(r"Slowest:\s+(\S+) secs", told)
@@ -297,6 +293,14 @@ class Etcd(Side):
         rate_per_s = _number(r"Requests/sec:\s+(\S+)", told)
         figure = Figure(rate_per_s, *(time_s * 1e3 for time_s in (*times_s, slowest_s)))
         return figure, processor_s(self.processes()) - servers_s, children_s() - generator_s
+
+
+class EtcdWithGenerator(Etcd):
+    """For measurements with its own load generator. Without that, it counts as not installed."""
+
+    def version(self) -> str:
+        etcd_generator()
+        return super().version()
 
 
 def _generator_options(side: Raftudp | Etcd, load: Load, seconds: float) -> list[str]:

@@ -109,8 +109,7 @@ def test_a_read_loads_only_what_it_needs(up: None, program: str) -> None:
     loaded = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
     assert done.returncode == 0 and "cbor2" in loaded
     assert not loaded & {"click", "rich", "readline", "raftudp.local"}
-    of_administration = {name for name in loaded if name.startswith("raftudp.administration.")}
-    assert of_administration <= {"raftudp.client.udp_client"}, "it defines Client"
+    assert not loaded & {"raftudp.administration", "raftudp.store.change_history"}
     assert not loaded & {"asyncio", "raftudp.version", "raftudp.consensus.server"}
     assert not loaded & {"dataclasses", "importlib.metadata", "json", "logging", "structlog"}
 

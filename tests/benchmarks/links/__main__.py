@@ -79,6 +79,7 @@ def _options() -> argparse.Namespace:
         choices=Sources._fields,
         help=f"this side runs the release {RELEASE}; repeatable",
     )
+    parser.add_argument("--without-goals", action="store_true", help="show only what was measured")
     parser.add_argument("--results", type=Path, help="also save the table as this file")
     parser.add_argument("--keep", type=Path, help="keep the logs of the servers in this folder")
     options = parser.parse_args()
@@ -119,7 +120,10 @@ def main() -> None:
             lines = list(_measure(options, Path(directory)))
         except AbsentError as error:
             sys.exit(f"not measured: {error}")
-    text = table(["round trip, uplink", "task", "raftudp", "yardstick", "goal", "reached"], lines)
+    heads = ["round trip, uplink", "task", "raftudp", "compared with"]
+    if not options.without_goals:
+        heads += ["goal", "reached"]
+    text = table(heads, [line[: len(heads)] for line in lines])
     print(text)
     if options.results:
         write_results(options.results, {TITLE: text}, load_before)
