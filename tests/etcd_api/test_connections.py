@@ -9,9 +9,8 @@ import asyncio
 import json
 import struct
 from collections import defaultdict
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, suppress
-from pathlib import Path
+from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -28,6 +27,7 @@ from raftudp.gateway import connections
 from raftudp.gateway.access.tokens import new_token
 from raftudp.gateway.gateway_settings import parse_networks
 from raftudp.limits import HTTP_SMALL_BYTES, MIB
+from tests.gateway.conftest import world as world  # noqa: PLC0414  # the fixture
 from tests.gateway.memory_store import failing
 from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
 
@@ -35,14 +35,6 @@ EMPTY = bytes(5)
 """A message without fields."""
 LARGE_URL = "x" * (MIB // 2)
 MEMBERS = "Cluster/MemberList"
-
-
-@pytest.fixture
-def world(tmp_path: Path) -> Iterator[World]:
-    with ExitStack() as stack:
-        world = World(tmp_path, stack)
-        yield world
-    assert not world.lines("http_failed")
 
 
 def serve(world: World, url: str = "http://one.test:2379", **settings: Any) -> Served:
