@@ -4,21 +4,29 @@ It measures with its own monotonic clock, from the latest renewal that it applie
 moment at which it became the leader. Both are later than the moment at which the client sent the
 renewal, so a client that counts from there knows the earliest possible end. The expiry itself is a
 command in the log. So a leader that was replaced can't let a key expire.
+
+Shared leases are also renewed without a log entry. The leader moves the end in its own memory, and
+says so after a read index. No lease then ends earlier than its time to live after the request:
+- A later leader was elected after the round of the read index, and starts all times again.
+- The expiries of earlier terms are below the read index, or are never committed.
+- This leader's own expiry may still be on its way. So it renews no lease for which it proposed one.
+  It remembers that only during its term, so the request must arrive and be answered in one term.
 """
 
 from __future__ import annotations
 
 from heapq import heappop, heappush
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.consensus.inputs import CommandsProposed
 from raftudp.encoding.records import encode_command
-from raftudp.limits import EXPIRIES_PER_STEP, IDENTIFIER_BYTES
+from raftudp.limits import EXPIRIES_PER_STEP, IDENTIFIER_BYTES, LEASE_ID_BYTES
 from raftudp.store.commands import Command, ExpireLease, Operation
 from raftudp.store.keyspace_commands import ExpireSharedLease
 from raftudp.store.leases import Lease, Leases
 from raftudp.store.shared_leases import lease_id
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.wire.client_messages import LeaseRequest, RenewalAnswer
 
 PROPOSAL: Final = "expiries"
 """The token of the proposal. Its outcome does not matter: what did not expire is proposed again."""
@@ -52,6 +60,10 @@ class LeaseExpiry:
         self._queue: list[tuple[int, bytes]] = []
         """A heap of times and keys. An entry counts only if `_queued` has the same time."""
         self._queued: dict[bytes, int] = {}
+        self._proposed: dict[bytes, int] = {}
+        """For keys whose expiry this leader has proposed: the renewal that it named."""
+        self._leadership = 0
+        """Grows whenever this replica begins or ceases to lead."""
         self._is_leading = False
         self._is_loading = False
         """Whether the keys that had a time to live at the beginning are being read."""
@@ -74,7 +86,8 @@ class LeaseExpiry:
         """This replica is no longer the leader."""
         self._is_leading = self._is_loading = False
         self._loaded = None
-        self._ends, self._queue, self._queued = {}, [], {}
+        self._ends, self._queue, self._queued, self._proposed = {}, [], {}, {}
+        self._leadership += 1
 
     def note_renewals(self, now_us: int) -> None:
         """Commands were applied: the time to live of renewed keys begins again."""
@@ -98,7 +111,9 @@ class LeaseExpiry:
                 lease = self._leases.get(key)
                 if lease is None:
                     del self._ends[key]
+                    self._proposed.pop(key, None)
                     continue
+                self._proposed[key] = lease.renewed_at
                 expired.append(leader_command(self._expiry_of(key, lease)))
                 # The proposal may be refused or lost. If the key still exists then, try again.
                 self._ends[key] = now_us + RETRY_US
@@ -121,8 +136,10 @@ class LeaseExpiry:
 
     def _begin(self, key: bytes, now_us: int) -> None:
         lease = self._leases.get(key)
-        if lease is None:
-            return
+        if lease is not None:
+            self._set_end(key, lease, now_us)
+
+    def _set_end(self, key: bytes, lease: Lease, now_us: int) -> None:
         end_us = self._ends[key] = now_us + self._wait_us(lease)
         if end_us < self._queued.get(key, NEVER_US):
             self._enqueue(key)
@@ -146,12 +163,45 @@ class LeaseExpiry:
         return ExpireLease(key, lease.renewed_at)
 
 
+class Renewal(NamedTuple):
+    """A request to renew shared leases, while it waits for its read index."""
+
+    request: int
+    names: bytes
+    leadership: int
+
+
 class SharedLeaseExpiry(LeaseExpiry):
     """The same for shared leases, with their names in place of keys. They last as long as in etcd,
     because its clients count on that.
     """
 
     _takeover_us = TAKEOVER_US
+
+    def begin_renewal(self, request: LeaseRequest, now_us: int) -> Renewal:
+        """Move the ends already now, because the answer may wait behind a long command."""
+        renewal = Renewal(request.request, request.first_key or b"", self._leadership)
+        self.finish_renewal(renewal, now_us)
+        return renewal
+
+    def finish_renewal(self, renewal: Renewal, now_us: int) -> RenewalAnswer | None:
+        """The answer, once the read index is applied. None if this replica has not led all the
+        time.
+        """
+        if not self._is_leading or renewal.leadership != self._leadership:
+            return None
+        names, size = renewal.names, LEASE_ID_BYTES
+        ttls_ms = [self._renew(names[at : at + size], now_us) for at in range(0, len(names), size)]
+        return RenewalAnswer(renewal.request, self._state_machine.store.revision, tuple(ttls_ms))
+
+    def _renew(self, name: bytes, now_us: int) -> int | None:
+        lease = self._leases.get(name)
+        if lease is None:
+            return 0
+        if self._proposed.get(name) == lease.renewed_at:
+            return None
+        self._set_end(name, lease, now_us)
+        return lease.ttl_ms
 
     @property
     def _leases(self) -> Leases:

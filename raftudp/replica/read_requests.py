@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import TypeAlias, assert_never
+from typing import Final, TypeAlias, assert_never
 
 from raftudp.common.histogram import Durations
 from raftudp.common.quick import new_tuple
@@ -23,7 +23,7 @@ from raftudp.replica.application_rights import visible_page
 from raftudp.replica.backup_requests import Backups
 from raftudp.replica.keyspace_requests import KeyspaceRequests
 from raftudp.replica.large_messages import LargeMessages
-from raftudp.replica.lease_expiry import LeaseExpiry
+from raftudp.replica.lease_expiry import LeaseExpiry, Renewal
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.replica.write_requests import SLOW_US
@@ -52,8 +52,12 @@ from raftudp.wire.client_messages import (
     TxnRequest,
 )
 
-ReadItem: TypeAlias = GetRequest | List | ListPages | Ask | LifetimeRequest | Backup | KeyspaceRead
+ReadItem: TypeAlias = (
+    GetRequest | List | ListPages | Ask | LifetimeRequest | Backup | KeyspaceRead | Renewal
+)
 """What is answered from the store at a read index. Of a backup, this is its start."""
+RENEWALS_RESERVE: Final = 4_096
+"""So many renewals can still wait when other reads are refused."""
 
 
 @dataclass(slots=True)
@@ -124,8 +128,14 @@ class Reads:
     def receive_lifetime(
         self, origin: Origin, request: LifetimeRequest | LeaseRequest | LeasesRequest, now_us: int
     ) -> None:
-        """A client asks how long a key or a lease lives. Only the leader knows it."""
-        self._gather(origin, request, now_us)
+        """A client asks how long a key or a lease lives, or renews leases. Only the leader has
+        these times.
+        """
+        if isinstance(request, LeaseRequest) and request.is_renewal:
+            renewal = self._keyspace.expiry.begin_renewal(request, now_us)
+            self._gather(origin, renewal, now_us, RENEWALS_RESERVE)
+        else:
+            self._gather(origin, request, now_us)
 
     def receive_backup(self, origin: Origin, request: Backup, now_us: int) -> None:
         """A client asks for a block of the current backup, or for a new backup."""
@@ -148,9 +158,9 @@ class Reads:
         was_saved, self._has_saved_backup = self._has_saved_backup, False
         return was_saved
 
-    def _gather(self, origin: Origin, one: ReadItem, now_us: int) -> None:
+    def _gather(self, origin: Origin, one: ReadItem, now_us: int, reserve: int = 0) -> None:
         """Let a read wait for a read index."""
-        if self._pending >= PENDING_READS_MAXIMUM:
+        if self._pending >= PENDING_READS_MAXIMUM + reserve:
             self._refuse(origin, one, RefusalReason.OVERLOADED, 0)
             return
         self._gathering = self._gathering or _Batch(now_us)
@@ -234,11 +244,8 @@ class Reads:
             self._begin_backup(origin, one, now_us)
             return
         self.served += 1
-        if isinstance(one, KeyspaceRead):
-            if self._keyspace.must_wait_to_read():
-                self._responses.add_refused(origin, RefusalReason.NOT_READY, one.request)
-            else:
-                self._responses.add(origin, self._keyspace.answer(one, now_us))
+        if isinstance(one, KeyspaceRead | Renewal):
+            self._answer_keyspace(origin, one, now_us)
             return
         if isinstance(one, List):
             self._responses.add(origin, ListAnswer(one.request, applied, *self._page(origin, one)))
@@ -260,6 +267,16 @@ class Reads:
                 self._responses.add(origin, AskAnswer(one.request, applied, *answer))
             return
         assert_never(one)
+
+    def _answer_keyspace(self, origin: Origin, one: KeyspaceRead | Renewal, now_us: int) -> None:
+        if self._keyspace.must_wait_to_read():
+            self._responses.add_refused(origin, RefusalReason.NOT_READY, one.request)
+        elif not isinstance(one, Renewal):
+            self._responses.add(origin, self._keyspace.answer(one, now_us))
+        elif answer := self._keyspace.expiry.finish_renewal(one, now_us):
+            self._responses.add(origin, answer)
+        else:
+            self._responses.add_refused(origin, RefusalReason.NOT_LEADER, one.request)
 
     def _page(self, origin: Origin, one: List) -> tuple[tuple[Item, ...], bool]:
         if origin.is_application:

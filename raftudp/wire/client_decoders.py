@@ -48,6 +48,7 @@ from raftudp.limits import (
     IDENTIFIER_BYTES,
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
+    LEASE_ID_BYTES,
     LIST_ITEMS_MAXIMUM,
     LIST_PAGES_BYTES_MAXIMUM,
     LOG_ENTRIES_MAXIMUM,
@@ -253,6 +254,14 @@ def _call_status(value: object) -> CallStatus:
     return CallStatus(integer(value, len(CallStatus) - 1))
 
 
+def _whole_names(request: wire.LeaseRequest) -> wire.LeaseRequest:
+    if request.is_renewal:
+        count, rest = divmod(len(request.first_key or b""), LEASE_ID_BYTES)
+        if rest or count > wire.RENEWALS_MAXIMUM:
+            raise DecodeError("not the names of a renewal")
+    return request
+
+
 def _reading(request: wire.TxnRequest) -> wire.TxnRequest:
     decode_reading(request.transaction)
     return request
@@ -348,7 +357,7 @@ REQUESTS: dict[int, Row[wire.Request]] = {
     71: row(
         wire.TxnRequest, _reading, stale=boolean, transaction=bytes_up_to(COMMAND_BYTES_MAXIMUM)
     ),
-    72: row(wire.LeaseRequest, lease=signed, first_key=or_none(bound)),
+    72: row(wire.LeaseRequest, _whole_names, lease=signed, first_key=or_none(bound)),
     73: row(wire.LeasesRequest, after=or_none(signed)),
     74: row(
         wire.EventsRequest,
@@ -440,5 +449,6 @@ ANSWERS: dict[int, Row[wire.Answer]] = {
         place=_place,
         events=array_of(_event, LIST_ITEMS_MAXIMUM),
     ),
+    85: row(wire.RenewalAnswer, ttls_ms=array_of(or_none(integer), wire.RENEWALS_MAXIMUM)),
     **_IN_BOTH_DIRECTIONS,
 }

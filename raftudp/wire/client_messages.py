@@ -423,12 +423,42 @@ class TxnAnswer(NamedTuple):
 
 
 class LeaseRequest(NamedTuple):
-    """Ask the leader about a shared lease."""
+    """Ask the leader about a shared lease, or renew several: see `renewal_of`."""
 
     request: int
     lease: int
     first_key: bytes | None
     """Also list its keys from this one on. None: no keys."""
+
+    @property
+    def is_renewal(self) -> bool:
+        """Whether `renewal_of` has made this request."""
+        return self.lease == 0 and bool(self.first_key)
+
+
+RENEWALS_MAXIMUM: Final = 90
+"""The leases of one renewal. The request and its answer each fit into the smallest datagram."""
+
+
+def renewal_of(names: bytes) -> LeaseRequest:
+    """Start the times to live of shared leases again, without a log entry. `names` has 8 bytes for
+    each of them.
+
+    Version 0.5.0 takes this for a question about the lease 0, and sends a `LeaseAnswer`. It would
+    not answer a new kind of message, and a client can't tell such silence from overload.
+    """
+    return LeaseRequest(0, 0, names)
+
+
+class RenewalAnswer(NamedTuple):
+    """What has become of the leases of a renewal."""
+
+    request: int
+    revision: int
+    ttls_ms: tuple[int | None, ...]
+    """For each lease, its time to live, or 0 if there is no such lease. None if the leader has
+    proposed its expiry: then only a `KeepLease` in the log can tell.
+    """
 
 
 class LeaseAnswer(NamedTuple):
@@ -893,6 +923,7 @@ Answer: TypeAlias = (
     | TxnAnswer
     | LeaseAnswer
     | LeasesAnswer
+    | RenewalAnswer
     | EventsAnswer
     | RequestRefused
     | StatusAnswer

@@ -322,7 +322,7 @@ requests = st.one_of(
     st.builds(w.LifetimeRequest, integers, keys),
     st.builds(w.RangeRequest, integers, st.booleans(), fetches, integers, st.none() | integers),
     st.builds(w.TxnRequest, integers, st.booleans(), branches(fetches).map(encode_operation)),
-    st.builds(w.LeaseRequest, integers, signed, st.none() | keys),
+    st.builds(w.LeaseRequest, integers, signed.filter(bool), st.none() | keys),
     st.builds(w.LeasesRequest, integers, st.none() | signed),
     st.builds(
         w.EventsRequest, integers, keys, keys, places, st.booleans(), st.booleans(), st.just(9)
@@ -393,6 +393,7 @@ answers = st.one_of(
         tuples_of(keys),
         st.booleans(),
     ),
+    st.builds(w.RenewalAnswer, integers, integers, tuples_of(st.none() | integers)),
     st.builds(w.LeasesAnswer, integers, failures, integers, tuples_of(signed), st.booleans()),
     st.builds(
         w.EventsAnswer,

@@ -51,7 +51,9 @@ REQUESTS: Final[dict[type[wire.Request], RequestKind]] = {
     wire.WatchRequest: RequestKind((wire.WatchAnswer, wire.LockTurn), Receiver.ANY, Scope.STORE),
     wire.RangeRequest: RequestKind((wire.RangeAnswer,), Receiver.LEADER, Scope.STORE),
     wire.TxnRequest: RequestKind((wire.TxnAnswer,), Receiver.LEADER, Scope.STORE),
-    wire.LeaseRequest: RequestKind((wire.LeaseAnswer,), Receiver.LEADER, Scope.STORE),
+    wire.LeaseRequest: RequestKind(
+        (wire.LeaseAnswer, wire.RenewalAnswer), Receiver.LEADER, Scope.STORE
+    ),
     wire.LeasesRequest: RequestKind((wire.LeasesAnswer,), Receiver.LEADER, Scope.STORE),
     wire.EventsRequest: RequestKind((wire.EventsAnswer,), Receiver.ANY, Scope.STORE),
     wire.Hello: RequestKind((wire.HelloAnswer,), Receiver.ANY, Scope.MEMBER),
