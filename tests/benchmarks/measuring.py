@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 import resource
 import sys
 from collections.abc import Iterable, Iterator, Sequence
@@ -39,6 +40,16 @@ def children_s() -> float:
 
 def resident_bytes(process: int | str = "self") -> int:
     return int(Path(f"/proc/{process}/statm").read_text().split()[1]) * resource.getpagesize()
+
+
+def peak_bytes(process: int) -> int:
+    """The most resident memory since the start or `reset_peak`. 0 if the process was killed."""
+    found = re.search(r"VmHWM:\s*(\d+) kB", Path(f"/proc/{process}/status").read_text())
+    return int(found[1]) * 1_024 if found else 0
+
+
+def reset_peak(process: int) -> None:
+    Path(f"/proc/{process}/clear_refs").write_text("5")
 
 
 def in_turn(rounds: int, sides: Sequence[T]) -> Iterator[tuple[int, T]]:

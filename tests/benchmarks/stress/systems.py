@@ -1,0 +1,143 @@
+"""The two systems under stress, each with three servers on disk and with default settings."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from abc import abstractmethod
+from contextlib import closing, suppress
+from http.client import HTTPConnection, HTTPException
+
+from raftudp.gateway.access.token_file import create_token_file
+from tests.benchmarks.etcd_members import find_leader, program
+from tests.benchmarks.figures import ROOT
+from tests.benchmarks.measuring import AbsentError
+from tests.benchmarks.sides import Etcd, Raftudp, Side
+from tests.integration.etcd.servers import OPEN, accepts, tcp_ports
+from tests.integration.replicas import replica_environment, until_timeout
+
+SYNCS = "fsync,fdatasync"
+
+
+class System(Side):
+    """What the situations need from both."""
+
+    ports: list[int]
+    """Of etcd's API."""
+    api_process: int | None = None
+    """The server for etcd's API, if it is a process of its own."""
+    past: int | None = None
+    """The revision before the many changes, if they were made already."""
+
+    @abstractmethod
+    def processes(self) -> list[int]:
+        """The replicas or members."""
+
+    @abstractmethod
+    def term(self) -> int:
+        """The highest term. Each election raises it by one."""
+
+    @abstractmethod
+    def leader_process(self) -> int: ...
+
+    def slow_down_syncs(self, delay_s: float) -> None:
+        """Delay each sync of each server from now on. Raises AbsentError.
+
+        strace does this for any program, also for one that does not use the C library.
+        """
+        strace = program("strace", advice="install it, on Debian with `apt install strace`")
+        delay = f"--inject={SYNCS}:delay_enter={round(delay_s * 1e6)}"
+        for process in self.processes():
+            log_file = self.directory / f"strace-{process}.log"
+            with log_file.open("w") as log:
+                command = [strace, "-f", f"--trace={SYNCS}", delay, f"--attach={process}"]
+                tracer = subprocess.Popen(command, stderr=log, text=True, start_new_session=True)
+            self._processes.insert(0, tracer)  # it must end before the process that it holds
+            for _ in until_timeout(0.01):
+                if tracer.poll() is not None or "attached" in log_file.read_text():
+                    break
+            if "attached" not in (told := log_file.read_text()):
+                raise AbsentError(
+                    f"strace can't delay the syncs ({told.strip().splitlines()[-1:]}):"
+                    " run as root, or set kernel.yama.ptrace_scope to 0"
+                )
+
+    def delayed_syncs(self) -> int:
+        return sum(log.read_text().count("(DELAYED)") for log in self.directory.glob("strace-*"))
+
+
+class RaftudpSystem(Raftudp, System):
+    """With one `raftudp etcd`."""
+
+    def __init__(self) -> None:
+        super().__init__(on_disk=True)
+        self.ports = tcp_ports(1)
+
+    def start(self) -> None:
+        super().start()
+        create_token_file(self.directory / "token")
+        command = [sys.executable, "-m", "raftudp", "etcd", *self.where, *OPEN]
+        command += [f"--listen=127.0.0.1:{self.ports[0]}", f"--token-file={self.directory}/token"]
+        with (self.directory / "etcd-api.log").open("w") as log:
+            server = subprocess.Popen(
+                command,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                text=True,
+                cwd=ROOT,
+                env=replica_environment(),
+                start_new_session=True,
+            )
+        self._processes.append(server)
+        self.api_process = server.pid
+        if not any(accepts(self.ports[0]) for _ in until_timeout()):
+            raise AbsentError("`raftudp etcd` did not start: it needs the extra `etcd`")
+
+    def stop(self) -> None:
+        Side.stop(self)
+        super().stop()
+
+    def _terms(self, event: str) -> list[tuple[int, str]]:
+        """From the logs, because a replica under stress may not answer."""
+        names = self.cluster.names
+        return [(line["term"], name) for name in names for line in self.cluster.lines(name, event)]
+
+    def term(self) -> int:
+        return max(self._terms("timeout") + self._terms("become_leader"))[0]
+
+    def leader_process(self) -> int:
+        return self.cluster.process(max(self._terms("become_leader"))[1]).pid
+
+
+class EtcdSystem(Etcd, System):
+    """Callers connect to its leader, which is the best case for etcd."""
+
+    def start(self) -> None:
+        super().start()
+        self.ports = [int(address.rpartition(":")[2]) for address in self._clients]
+        self._members = super().processes()
+        self._term = 0
+
+    def processes(self) -> list[int]:
+        return self._members
+
+    def term(self) -> int:
+        for address in self._clients:
+            with (
+                suppress(OSError, HTTPException, ValueError, KeyError),  # it is dead or hangs
+                closing(HTTPConnection(address, timeout=2)) as connection,
+            ):
+                connection.request("POST", "/v3/maintenance/status", b"{}")
+                self._term = max(self._term, int(json.load(connection.getresponse())["raftTerm"]))
+        return self._term
+
+    def leader_process(self) -> int:
+        return self._members[self._clients.index(find_leader(self._clients))]
+
+
+SYSTEMS: dict[str, type[RaftudpSystem | EtcdSystem]] = {
+    "raftudp": RaftudpSystem,
+    "etcd": EtcdSystem,
+}
