@@ -1,13 +1,14 @@
 """Compares raftudp with etcd, PySyncObj and a lower limit, and measures growth and failures.
 
-    python -m tests.benchmarks.compare                    everything; about half an hour
+    python -m tests.benchmarks.compare                    everything; about 40 minutes
     python -m tests.benchmarks.compare --quick            a short test; its figures mean little
     python -m tests.benchmarks.compare --only peers --only failover
     python -m tests.benchmarks.compare --only release --seconds 1      two or three minutes
+    python -m tests.benchmarks.compare --only stress --update          replace only this section
 
 etcd, etcdctl and etcd-benchmark are taken from the PATH. The part `links` needs root.
 A run in which all parts succeed replaces tests/benchmarks/RESULTS.md. Other runs only print, unless
-you give --results.
+you give --results or --update.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from pathlib import Path
 
 from raftudp_shell.signals import ending_by_signals
 from tests.benchmarks import coordination, failover, growth, peers, start_up
-from tests.benchmarks.figures import ROOT, write_results
+from tests.benchmarks.figures import ROOT, update_results, write_results
 from tests.benchmarks.measuring import AbsentError, tell
 from tests.benchmarks.sides import comparison_parser
 
@@ -47,6 +48,7 @@ def parts(options: argparse.Namespace) -> dict[str, tuple[str, Callable[[], str]
     requests = f"--total={round(5_000 * options.seconds)}"
     locking = f"--seconds={4 * options.seconds}"
     links = ["backup-30"] if quick else []
+    stress = ["watches", "nested", "--scale=0.1"] if quick else []
     return {
         "peers": ("Compared with other systems", lambda: peers.measure_systems(*runs)),
         "release": ("Compared with the release", lambda: peers.measure_release(*runs)),
@@ -61,6 +63,7 @@ def parts(options: argparse.Namespace) -> dict[str, tuple[str, Callable[[], str]
         "links": ("On real links", lambda: printed_by("links", "--without-goals", *links)),
         "start": ("Start-up time", lambda: start_up.measure(starts)),
         "failover": ("Fail-over", lambda: failover.measure(*kills)),
+        "stress": ("Under stress", lambda: printed_by("stress", *stress)),
         "store": ("As the store grows", lambda: growth.measure_store(stores, *runs)),
         "log": ("As the log grows", lambda: growth.measure_log(*log)),
         "sizes": ("Three, five and seven servers", lambda: growth.measure_sizes(servers, *runs)),
@@ -92,6 +95,9 @@ def main() -> None:
         "--results", type=Path, help="save the results as this file, not RESULTS.md"
     )
     parser.add_argument(
+        "--update", action="store_true", help="replace only the measured sections of the results"
+    )
+    parser.add_argument(
         "--keys", type=int, choices=STORE_SIZES, default=STORE_SIZES[-1], help="the largest store"
     )
     parser.add_argument(
@@ -107,6 +113,10 @@ def main() -> None:
         vars(options).update(QUICK)
     if options.rounds < 1 or not 0.1 <= options.seconds <= 60:
         parser.error("--rounds must be at least 1, --seconds from 0.1 to 60")
+    if options.update and not (options.results or RESULTS).is_file():
+        parser.error("--update needs a file that has results already")
+    if options.update and options.quick and not options.results:
+        parser.error("the figures of --quick mean little: give --results to update another file")
     with ending_by_signals():  # so that SIGTERM also ends all processes
         failed = measure(options)
     if failed:
@@ -130,7 +140,12 @@ def measure(options: argparse.Namespace) -> list[str]:
             failed.append(name)
         print(f"\n## {title}\n\n{sections[title]}\n", flush=True)
         tell(f"{name} took {time.monotonic() - began:.0f} s")
-    if file := options.results or (None if options.quick or options.only or failed else RESULTS):
+    if options.update:
+        titles = {name: title for name, (title, _) in parts(options).items()}
+        for name in failed:  # its earlier figures stay
+            del sections[titles[name]]
+        update_results(options.results or RESULTS, sections, [*titles.values()], load_before)
+    elif file := options.results or (None if options.quick or options.only or failed else RESULTS):
         write_results(file, sections, load_before)
     return failed
 

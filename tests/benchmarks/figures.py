@@ -101,6 +101,19 @@ def write_results(path: Path, sections: Mapping[str, str], load_before: float) -
     path.write_text(f"# Benchmark results\n\n{run}\n\n{METHOD}{text}")
 
 
+def update_results(
+    path: Path, sections: Mapping[str, str], order: Sequence[str], load_before: float
+) -> None:
+    """Replace or add only these sections. Each names its own run. `order` has all titles."""
+    head, *rest = re.split(r"^## (.*)\n", path.read_text(), flags=re.MULTILINE)
+    bodies = dict(zip(rest[::2], rest[1::2], strict=True))
+    run = f"From a separate run of `{_command()}`. {_circumstances(load_before)}"
+    bodies |= {title: f"{run}\n\n{body}" for title, body in sections.items()}
+    titles = [title for title in dict.fromkeys([*order, *bodies]) if title in bodies]
+    text = "".join(f"\n## {title}\n\n{bodies[title].strip()}\n" for title in titles)
+    path.write_text(f"{head.rstrip()}\n{text}")
+
+
 def _command() -> str:
     """The command of this run, as it is typed in a clone."""
     module = getattr(sys.modules["__main__"].__spec__, "name", "").removesuffix(".__main__")

@@ -233,12 +233,14 @@ class Etcd(Side):
     def etcdctl(self, *words: str) -> list[str]:
         return [etcd_program("etcdctl"), self._endpoints, *words]
 
+    def member_command(self, place: int) -> list[str]:
+        return member_command(place, self._clients, self._peers, self.directory)
+
     def start(self) -> None:
         for place in range(len(self._clients)):
-            command = member_command(place, self._clients, self._peers, self.directory)
             self._processes.append(
                 subprocess.Popen(
-                    command,
+                    self.member_command(place),
                     stdout=subprocess.DEVNULL,
                     stderr=subprocess.DEVNULL,
                     text=True,

@@ -15,7 +15,7 @@ import shutil
 import signal
 import sys
 import time
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
 from itertools import product
@@ -38,6 +38,8 @@ class Row(NamedTuple):
     """Whether it also runs at scales above 1."""
     shares_past: bool = False
     """Whether it can use the cluster of the row before it, which has the many changes already."""
+    only_waits: bool = False
+    """Whether it takes long and needs little processor time. Such rows run at the same time."""
 
 
 ROWS = {
@@ -51,8 +53,8 @@ ROWS = {
     "nested": Row(long_commands.nested_transaction),
     "quiet-connected": Row(history.connected_watch),
     "quiet-resumed": Row(history.resume_after_large_values),
-    "slow-disk": Row(long_commands.slow_disk),
-    "slower-disk": Row(long_commands.slower_disk, grows=False),
+    "slow-disk": Row(long_commands.slow_disk, only_waits=True),
+    "slower-disk": Row(long_commands.slower_disk, grows=False, only_waits=True),
     "overload-api-writes": Row(partial(overload.through_the_api, reads=False), grows=False),
     "overload-api-reads": Row(partial(overload.through_the_api, reads=True), grows=False),
     "overload-own-writes": Row(partial(overload.with_own_clients, reads=False), ["raftudp"], False),
@@ -77,10 +79,12 @@ def cells(trial: Trial) -> list[str]:
     notes = [f"{count:,} × `{error}`" for error, count in trial.refused.most_common()]
     if not trial.is_observed:
         return [*[""] * 6, "; ".join(["not measured", *notes, *trial.notes])]
+    if waiting := trial.held - trial.kept - trial.lost:
+        notes.append(f"{len(waiting):,} were not confirmed in time")
     longest = [max(waits, key=lambda wait: wait.seconds) for waits in trial.waits.values()]
     return [
         str(trial.elections),
-        f"{len(trial.held - trial.kept):,} of {len(trial.held):,}" if trial.held else "",
+        f"{len(trial.lost):,} of {len(trial.held):,}" if trial.held else "",
         " / ".join(f"{'' if wait.is_done else 'over '}{wait.seconds:.2f}" for wait in longest),
         f"{'' if trial.is_finished else 'over '}{trial.ended_s - trial.began_s:.2f}",
         f"{trial.processor_s:.2f}",
@@ -89,34 +93,59 @@ def cells(trial: Trial) -> list[str]:
     ]
 
 
-def trials(
-    names: Sequence[str], system_name: str, scale: float, limit_s: float, keep: Path | None
-) -> Iterator[tuple[str, Trial]]:
-    """Run these rows on one system. Each has a new cluster, unless it can share a healthy one."""
-    with ExitStack() as running:
-        system: System | None = None
-        for name in names:
-            row, began_s = ROWS[name], time.monotonic()
-            if system_name not in row.systems or (scale > 1 and not row.grows):
-                continue
-            if system is None or not row.shares_past:
-                running.close()
-                system = running.enter_context(SYSTEMS[system_name]())
-            trial = Trial(system, scale, limit_s)
-            try:
-                asyncio.run(trial.run(row.situation))
-            except AbsentError as error:
-                trial.notes.append(str(error))
-            if keep:
-                (folder := keep / f"{name}-{scale:g}-{system_name}").mkdir(0o777, True, True)
-                for log in system.directory.glob("*.log"):
-                    shutil.copy(log, folder)
-            if trial.elections or not (trial.is_finished and row.shares_past):
-                system = None
-            told = zip(HEADS[2:], cells(trial), strict=True)
-            text = "; ".join(f"{head}: {cell}" for head, cell in told if cell)
-            tell(f"{name} x{scale:g}, {system_name} ({time.monotonic() - began_s:.0f} s): {text}")
-            yield name, trial
+class Case(NamedTuple):
+    """One line of the results."""
+
+    name: str
+    scale: float
+    system: str
+
+
+class Runner:
+    """Runs cases, and keeps their trials."""
+
+    def __init__(self, limit_s: float, keep: Path | None) -> None:
+        self._limit_s, self._keep = limit_s, keep
+        self.trials: dict[Case, Trial] = {}
+
+    def in_turn(self, cases: Sequence[Case]) -> None:
+        """Each case gets a new cluster, unless it can share a healthy one."""
+        with ExitStack() as running:
+            shared: dict[tuple[float, str], System] = {}
+            for case in cases:
+                can_share = ROWS[case.name].shares_past
+                system = shared.pop(case[1:], None)
+                if system is None or not can_share:
+                    running.close()
+                    shared.clear()
+                    system = running.enter_context(SYSTEMS[case.system]())
+                self._run({case: system})
+                trial = self.trials[case]
+                if can_share and trial.is_finished and not (trial.elections or trial.has_crashed):
+                    shared[case[1:]] = system
+
+    def together(self, cases: Sequence[Case]) -> None:
+        """All cases at the same time, each with a cluster of its own."""
+        with ExitStack() as running:
+            self._run({case: running.enter_context(SYSTEMS[case.system]()) for case in cases})
+
+    def _run(self, systems: Mapping[Case, System]) -> None:
+        async def run_all() -> None:
+            await asyncio.gather(*(self._run_one(*each) for each in systems.items()))
+
+        asyncio.run(run_all())
+
+    async def _run_one(self, case: Case, system: System) -> None:
+        trial = self.trials[case] = Trial(system, case.scale, self._limit_s)
+        began_s, label = time.monotonic(), f"{case.name}-{case.scale:g}-{case.system}"
+        await trial.run(ROWS[case.name].situation)
+        if self._keep:
+            (self._keep / label).mkdir(parents=True, exist_ok=True)
+            for log in system.directory.glob("*.log"):
+                shutil.copy(log, self._keep / label)
+        told = zip(HEADS[2:], cells(trial), strict=True)
+        text = "; ".join(f"{head}: {cell}" for head, cell in told if cell)
+        tell(f"{label} ({time.monotonic() - began_s:.0f} s): {text}")
 
 
 def measure(
@@ -127,7 +156,7 @@ def measure(
     keep: Path | None,
 ) -> str:
     """The text for the results."""
-    etcd, lines = "", []
+    etcd = ""
     if "etcd" in systems:
         try:
             etcd_program("etcdctl")
@@ -135,10 +164,16 @@ def measure(
         except AbsentError as error:
             etcd = f". etcd was not measured, because {error}"
             systems = [system for system in systems if system != "etcd"]
-    for scale, system in product(scales, systems):
-        for name, trial in trials(names, system, scale, limit_s, keep):
-            lines.append(((names.index(name), scale), [trial.what, system, *cells(trial)]))
-    rows = [row for _, row in sorted(lines, key=lambda line: line[0])]
+    cases = [
+        Case(name, scale, system)
+        for scale, system, name in product(scales, systems, names)
+        if system in ROWS[name].systems and (scale <= 1 or ROWS[name].grows)
+    ]
+    runner = Runner(limit_s, keep)
+    runner.in_turn([case for case in cases if not ROWS[case.name].only_waits])
+    runner.together([case for case in cases if ROWS[case.name].only_waits])
+    cases.sort(key=lambda case: (names.index(case.name), case.scale))
+    rows = [[runner.trials[case].what, case.system, *cells(runner.trials[case])] for case in cases]
     return f"{ABOUT.format(etcd=etcd)}\n{table(HEADS, rows)}"
 
 
@@ -148,9 +183,9 @@ def main() -> None:
     parser.add_argument("--system", action="append", choices=list(SYSTEMS), help="default: both")
     parser.add_argument("--scale", action="append", type=float, help="default: 1 and 10")
     parser.add_argument(
-        "--limit", type=float, default=20, help="seconds after which a situation is given up"
+        "--limit", type=float, default=15, help="seconds after which a situation is given up"
     )
-    parser.add_argument("--keep", type=Path, help="copy raftudp's logs into this folder")
+    parser.add_argument("--keep", type=Path, help="copy the servers' logs into this folder")
     options = parser.parse_args()
     if unknown := [row for row in options.rows if not any(name.startswith(row) for name in ROWS)]:
         parser.error(f"no row begins with {unknown[0]}; the rows are {', '.join(ROWS)}")

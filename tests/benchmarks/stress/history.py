@@ -47,13 +47,14 @@ class Watches:
         if response.watch_id not in self._open:
             return
         if response.canceled:
-            del self._open[response.watch_id]
+            self._trial.lost.add(self._open.pop(response.watch_id))
             self._trial.refused[response.cancel_reason or "compacted"] += 1
         elif any(event.kv.value == NEXT for event in response.events):
             self._trial.kept.add(self._open.pop(response.watch_id))
 
     def _end(self, error: str | None) -> None:
         self._trial.notes.append(f"the stream of watches ended: {error}")
+        self._trial.lost.update(self._unanswered, self._open.values())
         self._unanswered.clear()
         self._open.clear()
         self._news.set()
@@ -120,7 +121,9 @@ async def resume_python_watches(trial: Trial) -> None:
                         trial.refused[f"NoAnswer: {error.reason}"] += 1
         except ClientError as error:
             trial.refused[type(error).__name__] += 1
-            if not isinstance(error, ChangesLost):
+            if isinstance(error, ChangesLost):
+                trial.lost.add(number)
+            else:
                 trial.held.remove(number)
 
     async with AsyncClient([*cluster.addresses.values()], key_file=cluster.key_file) as client:

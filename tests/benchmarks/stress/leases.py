@@ -101,10 +101,11 @@ async def _keep(trial: Trial, count: int, *, kills_leader: bool) -> None:
             await asyncio.sleep(HOLDING_S)
         finally:
             keeper.give_up_late_leases()
-            trial.kept = set(keeper.alive)
+            trial.lost = trial.held - keeper.alive.keys()
             trial.notes.append(f"{keeper.sent:,} renewals were sent")
         listed = await trial.insist("Lease/LeaseLeases", pb.LeaseLeasesRequest())
-        trial.kept &= {lease.ID for lease in listed.leases}
+        trial.kept = {lease.ID for lease in listed.leases} - trial.lost
+        trial.lost = trial.held - trial.kept
 
 
 async def keep_leases(trial: Trial) -> None:

@@ -25,7 +25,9 @@ from tests.benchmarks.stress.trial import Trial
 
 KEYS, CALLERS, PLACES, FACTOR = 10_000, 10, 100, 10
 """`PLACES`: the outstanding requests of one caller."""
-BEST_S, OVERLOAD_S, RECOVERY_S = 1.5, 6.0, 3.0
+BEST_S, OVERLOAD_S, RECOVERY_S = 1.5, 8.0, 3.0
+RISE_S = 2.0
+"""The first part of an overload does not count for its rate, because the queues still fill."""
 TICK_S = 0.01
 NORMAL_WAIT_S = 0.1
 """The latency is normal again when no later small write waits longer."""
@@ -71,8 +73,9 @@ class ApiLoad:
     async def offer(self, connections: list[Connection], rate_per_s: float) -> float:
         """The rate of successful requests if new ones arrive at this rate."""
         began_s, arrived, turns = time.monotonic(), 0, cycle(connections)
-        self.sent = self.done = 0
         while (passed_s := time.monotonic() - began_s) < OVERLOAD_S:
+            if passed_s < RISE_S:
+                self.sent = self.done = 0
             new = int(passed_s * rate_per_s) - arrived
             arrived += new
             for _, connection in zip(connections, turns, strict=False):
@@ -81,8 +84,8 @@ class ApiLoad:
                 if not (new := new - taken):
                     break
             await asyncio.sleep(TICK_S)
-        self._trial.notes.append(f"{self.sent / passed_s:,.0f} a second were sent")
-        return self.done / passed_s
+        self._trial.notes.append(f"{self.sent / (passed_s - RISE_S):,.0f} a second were sent")
+        return self.done / (passed_s - RISE_S)
 
 
 async def _overload(trial: Trial, best_per_s: float, run: Callable[[], Awaitable[float]]) -> None:
@@ -138,16 +141,18 @@ async def with_own_clients(trial: Trial, *, reads: bool) -> None:
 
     def overload() -> float:
         level = Level(FACTOR * CALLERS, FACTOR * CALLERS * PLACES)
+        tally = level.reads if reads else level.writes
 
         def tick() -> None:
+            if level.seconds < RISE_S:
+                tally.done = 0
             if level.seconds >= OVERLOAD_S:
                 raise _TimeIsOverError
 
         with suppress(_TimeIsOverError):
             load.run(workload.operations(puts), level, None, tick)
-        tally = level.reads if reads else level.writes
         trial.refused.update(tally.errors)
-        return level.rate(tally)
+        return tally.done / (level.seconds - RISE_S)
 
     with closing(load):
         best_per_s = await asyncio.to_thread(best_rate)

@@ -22,6 +22,8 @@ from tests.benchmarks.measuring import parser_for
 from tests.benchmarks.stress.grpc_client import CallError, connect
 
 INTERVAL_S = 0.02
+UNFINISHED_S = 0.1
+"""A write that is under way at the end counts only if it has waited longer."""
 API, OWN_CLIENT = "etcd's API", "own client"
 
 
@@ -48,7 +50,9 @@ async def keep_writing(write: Callable[[], Awaitable[object]], waits: list[Wait]
                     break
                 await asyncio.sleep(INTERVAL_S)
         finally:
-            waits.append(Wait(began_s, time.monotonic(), is_done))
+            wait = Wait(began_s, time.monotonic(), is_done)
+            if is_done or wait.seconds > UNFINISHED_S:
+                waits.append(wait)
         await asyncio.sleep(INTERVAL_S)
 
 

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import json
+import re
 import subprocess
 import sys
 from abc import abstractmethod
-from contextlib import closing, suppress
-from http.client import HTTPConnection, HTTPException
 
 from raftudp.gateway.access.token_file import create_token_file
-from tests.benchmarks.etcd_members import find_leader, program
+from tests.benchmarks.etcd_members import program
 from tests.benchmarks.figures import ROOT
 from tests.benchmarks.measuring import AbsentError
 from tests.benchmarks.sides import Etcd, Raftudp, Side
@@ -35,11 +33,18 @@ class System(Side):
         """The replicas or members."""
 
     @abstractmethod
+    def terms(self, role: str) -> list[tuple[int, int]]:
+        """Each time that a server became `candidate` or `leader`: the term, and its process.
+
+        This is read from the logs, because a server under stress may not answer.
+        """
+
     def term(self) -> int:
         """The highest term. Each election raises it by one."""
+        return max(self.terms("candidate") + self.terms("leader"))[0]
 
-    @abstractmethod
-    def leader_process(self) -> int: ...
+    def leader_process(self) -> int:
+        return max(self.terms("leader"))[1]
 
     def slow_down_syncs(self, delay_s: float) -> None:
         """Delay each sync of each server from now on. Raises AbsentError.
@@ -99,16 +104,13 @@ class RaftudpSystem(Raftudp, System):
         Side.stop(self)
         super().stop()
 
-    def _terms(self, event: str) -> list[tuple[int, str]]:
-        """From the logs, because a replica under stress may not answer."""
-        names = self.cluster.names
-        return [(line["term"], name) for name in names for line in self.cluster.lines(name, event)]
-
-    def term(self) -> int:
-        return max(self._terms("timeout") + self._terms("become_leader"))[0]
-
-    def leader_process(self) -> int:
-        return self.cluster.process(max(self._terms("become_leader"))[1]).pid
+    def terms(self, role: str) -> list[tuple[int, int]]:
+        event = {"candidate": "timeout", "leader": "become_leader"}[role]
+        return [
+            (line["term"], self.cluster.process(name).pid)
+            for name in self.cluster.names
+            for line in self.cluster.lines(name, event)
+        ]
 
 
 class EtcdSystem(Etcd, System):
@@ -118,23 +120,22 @@ class EtcdSystem(Etcd, System):
         super().start()
         self.ports = [int(address.rpartition(":")[2]) for address in self._clients]
         self._members = super().processes()
-        self._term = 0
+
+    def member_command(self, place: int) -> list[str]:
+        log = f"--log-outputs={self.directory}/n{place}.log"
+        return [*super().member_command(place), "--log-level=info", log]
 
     def processes(self) -> list[int]:
         return self._members
 
-    def term(self) -> int:
-        for address in self._clients:
-            with (
-                suppress(OSError, HTTPException, ValueError, KeyError),  # it is dead or hangs
-                closing(HTTPConnection(address, timeout=2)) as connection,
-            ):
-                connection.request("POST", "/v3/maintenance/status", b"{}")
-                self._term = max(self._term, int(json.load(connection.getresponse())["raftTerm"]))
-        return self._term
-
-    def leader_process(self) -> int:
-        return self._members[self._clients.index(find_leader(self._clients))]
+    def terms(self, role: str) -> list[tuple[int, int]]:
+        return [
+            (int(term), process)
+            for place, process in enumerate(self._members)
+            for term in re.findall(
+                rf"became {role} at term (\d+)", (self.directory / f"n{place}.log").read_text()
+            )
+        ]
 
 
 SYSTEMS: dict[str, type[RaftudpSystem | EtcdSystem]] = {

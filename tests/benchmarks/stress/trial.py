@@ -16,7 +16,7 @@ from typing import TypeVar
 from raftudp.errors import ClientError
 from raftudp.etcd.messages import Proto, pb
 from tests.benchmarks.figures import ROOT
-from tests.benchmarks.measuring import peak_bytes, processor_s, reset_peak
+from tests.benchmarks.measuring import AbsentError, peak_bytes, processor_s, reset_peak
 from tests.benchmarks.stress.grpc_client import RETRY_S, CallError, Connection, connect
 from tests.benchmarks.stress.small_writer import Wait
 from tests.benchmarks.stress.systems import RaftudpSystem, System
@@ -34,6 +34,7 @@ class Trial:
     def __init__(self, system: System, scale: float, limit_s: float) -> None:
         self.system, self.scale, self.limit_s = system, scale, limit_s
         self._connections: list[Connection] = []
+        self._killed: int | None = None
         self.what = ""
         """The situation with its sizes."""
         self.notes: list[str] = []
@@ -43,7 +44,9 @@ class Trial:
         """The watches or leases that the system has accepted."""
         self.kept: set[int] = set()
         """Those that were seen to work at the end."""
-        self.is_observed = self.is_finished = False
+        self.lost: set[int] = set()
+        """Those that have ended. The others still waited when the situation was given up."""
+        self.is_observed = self.is_finished = self.has_crashed = False
         self.began_s = self.ended_s = 0.0
         self.elections = 0
         """Without those from the death of a leader to the next write."""
@@ -65,6 +68,8 @@ class Trial:
             self.notes.append(f"the preparation took more than {PREPARATION_LIMIT_S:g} s")
         except (CallError, ClientError) as error:
             self.notes.append(f"failed: {error}")
+        except AbsentError as error:
+            self.notes.append(str(error))
         finally:
             self.disconnect()
 
@@ -95,15 +100,16 @@ class Trial:
 
     async def kill_leader(self) -> None:
         """Kill the leader, and wait for the next write."""
-        term = await asyncio.to_thread(self.system.term)
-        os.kill(await asyncio.to_thread(self.system.leader_process), signal.SIGKILL)
+        term = self.system.term()
+        self._killed = self.system.leader_process()
+        os.kill(self._killed, signal.SIGKILL)
         killed_s, outcome = time.monotonic(), "no write for"
         try:
             await self.insist("KV/Put", pb.PutRequest(key=b"after the death"))
             outcome = "a write after"
         finally:
             took_s = time.monotonic() - killed_s
-            caused = await asyncio.to_thread(self.system.term) - term
+            caused = self.system.term() - term
             self.elections -= caused
             elections = f"{caused} election{'s' * (caused != 1)}"
             self.notes.append(f"{outcome} {took_s:.1f} s and {elections}")
@@ -119,12 +125,13 @@ class Trial:
         replicas, api = system.processes(), [system.api_process] if system.api_process else []
         async with self._small_writer():
             self._preparation.reschedule(None)
-            self.elections -= await asyncio.to_thread(system.term)
+            self.elections -= system.term()
             for process in replicas + api:
                 reset_peak(process)
             before_s, self.began_s = processor_s(replicas + api), time.monotonic()
+            deadline_s = self.began_s + planned_s + self.limit_s
             try:
-                async with asyncio.timeout(planned_s + self.limit_s):
+                async with asyncio.timeout(deadline_s - time.monotonic()):
                     yield
                 self.is_finished = True
             except TimeoutError:
@@ -135,9 +142,16 @@ class Trial:
             self.processor_s = processor_s(replicas + api) - before_s
             self.disconnect()
             await asyncio.sleep(afterwards_s)
+            with suppress(TimeoutError):  # a pause may begin after the last answer
+                async with asyncio.timeout(deadline_s - time.monotonic()):
+                    await self.insist("KV/Put", pb.PutRequest(key=b"afterwards"))
+                    await asyncio.sleep(RETRY_S)
         self.peaks = [max(map(peak_bytes, replicas)), *map(peak_bytes, api)]
-        self.elections += await asyncio.to_thread(system.term)
+        self.elections += system.term()
         self.is_observed = True
+        if any(not peak_bytes(process) for process in replicas + api if process != self._killed):
+            self.has_crashed = True
+            self.notes.append("a server has crashed")
 
     @asynccontextmanager
     async def _small_writer(self) -> AsyncIterator[None]:
