@@ -108,8 +108,6 @@ LOG_ENTRIES_KEPT = 25_000
 the log is compacted.
 """
 LOG_BYTES_KEPT = 16 * MIB
-COMPACTION_ENTRIES_PER_STEP = 8_192
-"""Entries dropped in one step. Freeing them delays the event loop by one or two milliseconds."""
 SNAPSHOT_PIECE_OVERHEAD_BYTES = 64
 """The fields of InstallSnapshot beside its data."""
 SNAPSHOT_PIECE_BYTES_MAXIMUM = 32 * KIB
@@ -137,18 +135,8 @@ SNAPSHOT_SLICE_RESULTS = 1_024
 """Sessions and results in one record of a snapshot. The last session may exceed the limit."""
 SNAPSHOT_RECORD_BYTES_MAXIMUM = COMMAND_BYTES_MAXIMUM + 1 * KIB
 """One encoded record. The largest one has the parts of a large command."""
-SNAPSHOT_TURN_BYTES = 128 * KIB
-"""How much of a received snapshot is loaded in one event-loop iteration; the last value may exceed
-it. A replica's own snapshot is produced one slice per iteration.
-"""
-SNAPSHOT_PAUSE_US = 5_000
-"""The pause between two slices while messages keep arriving. A slice of small keys takes one or two
-milliseconds.
-"""
-FREED_BLOCKS_PER_STEP = 16
-"""Blocks of keys of a state machine that is no longer needed, freed in one event-loop iteration."""
-FREED_SESSIONS_PER_STEP = 64
-"""Sessions of a state machine that is no longer needed, freed in one event-loop iteration."""
+SNAPSHOT_BLOCK_BYTES = 128 * KIB
+"""A snapshot is kept in memory, and read from a file, in blocks of this size."""
 
 # The data directory.
 SECTOR_BYTES = 512
@@ -220,6 +208,22 @@ double that.
 # Decoding.
 CBOR_DEPTH_MAXIMUM = 8
 
+# The work of a replica, in keys (`store.work`). See raftudp/replica/README.md#the-budget.
+ITERATION_SHARE_WORK = 4_096
+"""Each kind of work has a share of this size in an event-loop iteration."""
+STEP_WORK_MAXIMUM = 40_960
+"""The largest step that can't be interrupted: to decode and check the largest transaction."""
+SMALL_WORK = 256
+"""A request with no more work does not wait behind longer ones."""
+UNAPPLIED_SHARES_MAXIMUM = 4
+"""Long commands wait outside the log while it has so many shares of their work to apply."""
+WAITING_WORK_MAXIMUM = 32 * ITERATION_SHARE_WORK
+"""Writes that wait for their turn. A replica needs about half a second for them."""
+WAITING_PER_CALLER_DIVISOR = 4
+"""One caller can take a quarter of the room for requests that wait."""
+REPEATED_WITHIN_US = 2_500_000
+"""Clients repeat a late request after at most half of this. After this time, it is dropped."""
+
 # Replicas.
 DATAGRAMS_PER_WAKEUP = 256
 IN_FLIGHT_BYTES_MAXIMUM = 16 * MIB
@@ -231,8 +235,8 @@ REORDER_BYTES_OLD = 1 * MIB
 UNCOMMITTED_BYTES_MAXIMUM = 64 * MIB
 """Commands that a leader has appended and not committed yet. More are refused as overload."""
 COMMITTED_PER_STEP_MAXIMUM = 3_072
-"""Entries that are applied in one step. After a restart, a whole log may be committed at once. The
-largest command has fewer entries.
+"""Entries that the core hands out in one step. After a restart, a whole log may be committed at
+once. The largest command has fewer entries.
 """
 PENDING_WRITES_MAXIMUM = 65_536
 """Writes that were proposed and not applied yet. More are refused as overload."""
@@ -270,15 +274,11 @@ SESSION_RESULTS_MAXIMUM = 1_048_576
 for longest expires.
 """
 TRANSACTION_KEYS_MAXIMUM = 4_096
-"""Expectations and changes of one transaction. All replicas apply it in one event-loop iteration,
-which takes about 15 ms.
-"""
+"""Expectations and changes of one transaction. It is decoded in one step."""
 TRANSACTION_DEPTH_MAXIMUM = 32
 """etcd's transactions can be nested."""
 COMPARED_KEYS_MAXIMUM = 65_536
-"""All comparisons of one of etcd's transactions together may look at so many keys. Each replica
-does that in one event-loop iteration.
-"""
+"""All comparisons of one of etcd's transactions together may look at so many keys."""
 COMPARED_KEY_BYTES = 16 * KIB
 """A large value counts as one more key for each of these."""
 KEPT_VALUES_BYTES_MAXIMUM = 16 * MIB
@@ -311,8 +311,6 @@ LEASE_MS_MINIMUM = 1_000
 """A client renews a lease three times in that time, and a leader may have failed meanwhile."""
 LEASE_MS_MAXIMUM = 366 * 24 * 3_600_000
 """The time to live of a key: at most a year."""
-EXPIRIES_PER_STEP = 256
-"""Keys that expire in one event-loop iteration."""
 TOKEN_MINIMUM_MAXIMUM = 2**62
 """A fencing token that a client can demand. There must be room for later ones."""
 OWNER_BYTES_MAXIMUM = 256
@@ -330,12 +328,12 @@ LIST_PAGES_BYTES_MAXIMUM = 32 * MIB
 """Keys and values in all pages that a replica sends for one request, without the last one."""
 
 # Watches.
-HISTORY_CHANGES_MAXIMUM = 131_072
-"""The latest changes of keys that each replica keeps for watches. There may be one block more."""
-HISTORY_BYTES_MAXIMUM = 16 * MIB
-"""The size of their keys and values."""
-HISTORY_BLOCK_CHANGES = 512
-"""The oldest changes are dropped in blocks of this length."""
+HISTORY_BYTES_DEFAULT_MINIMUM = 80 * MIB
+"""The memory for the latest changes of keys, if the data limit is small."""
+HISTORY_BLOCK_CHANGES = 4_096
+"""Changes are indexed and dropped in blocks of at most this length."""
+HISTORY_BLOCK_BYTES = 2 * MIB
+"""A block also ends when it has reached this size."""
 WATCHES_MAXIMUM = 10_000
 """Watches that wait for changes at one replica. More are refused, and their clients ask another
 replica.
@@ -412,7 +410,8 @@ assert DATAGRAM_BYTES_LOOPBACK >= (
     SNAPSHOT_PIECE_BYTES_MAXIMUM + SNAPSHOT_PIECE_OVERHEAD_BYTES + ENVELOPE_BYTES_MAXIMUM
 )
 assert SNAPSHOT_RECORD_BYTES_MAXIMUM >= VALUE_BYTES_MAXIMUM + KEY_BYTES_MAXIMUM + 1 * KIB
-assert SNAPSHOT_TURN_BYTES >= SNAPSHOT_PIECE_BYTES_MAXIMUM, "loading is as fast as receiving"
+assert SNAPSHOT_BLOCK_BYTES >= SNAPSHOT_PIECE_BYTES_MAXIMUM
+assert SMALL_WORK < ITERATION_SHARE_WORK < STEP_WORK_MAXIMUM
 assert DISK_ENTRIES_PER_RECORD <= ENTRIES_PER_MESSAGE_MAXIMUM
 assert DISK_RECORD_BYTES_MAXIMUM >= (
     DISK_ENTRIES_PER_RECORD * (ENTRY_DATA_BYTES_MAXIMUM + ENTRY_OVERHEAD_BYTES) + KIB

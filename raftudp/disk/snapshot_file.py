@@ -14,7 +14,7 @@ from raftudp.consensus.vocabulary import Index, SnapshotHead
 from raftudp.disk.files import File, Files, number_in_name
 from raftudp.encoding.snapshots import SnapshotDecoder
 from raftudp.errors import DamageError, DecodeError
-from raftudp.limits import INTEGER_MAXIMUM, SNAPSHOT_SYNC_BYTES, SNAPSHOT_TURN_BYTES
+from raftudp.limits import INTEGER_MAXIMUM, SNAPSHOT_BLOCK_BYTES, SNAPSHOT_SYNC_BYTES
 from raftudp.store.slices import Slice
 from raftudp.store.state_machine import ReplicatedState
 
@@ -87,7 +87,7 @@ def read_snapshot(files: Files, index: Index, take: Callable[[Slice], None]) -> 
     file = files.open(name)
     offset = 0
     try:
-        while data := file.read(offset, SNAPSHOT_TURN_BYTES):
+        while data := file.read(offset, SNAPSHOT_BLOCK_BYTES):
             offset += len(data)
             for each in decoder.feed(data):
                 take(each)

@@ -10,7 +10,7 @@ enum {
     PUT_CODE = 1,
     PLAIN_ASSIGN_CODE = 12,
     KEY_BYTES_MAXIMUM = 1024, /* as in limits.py */
-    RECORD_BYTES = 8192,      /* larger records end a block of the history */
+    RECORD_BYTES = 8192,      /* larger values are in several log entries */
     REVISION_BYTES = 8,
     LONG_FLAG = 0x40,         /* of a long record; see store/key_records.py */
     MODIFIED_AT = 8, CREATED_AT = 16, VERSION_AT = 24, LEASE_AT = 32, LONG_HEAD_BYTES = 40,
@@ -20,13 +20,13 @@ enum {
 enum attribute {
     BY_CLIENT, MOVE_SESSION_TO_END, RESULTS_COUNT, OPENED_AT, FIRST_INCOMPLETE, RESULTS,
     LOWER_BOUNDS, BLOCKS, SIZE_BYTES, COUNT_NEW_KEY,
-    KEYS, RECORDS, BLOCK_CHANGES, COMPLETE_BLOCK,
+    KEYS, RECORDS, BLOCK_CHANGES, BLOCK_BYTES, OPEN_BYTES, COMPLETE_BLOCK, CHANGES,
     PREVIOUS, HISTORY, LEASES, LONG_HEADS_BYTES, ATTRIBUTE_COUNT
 };
 static const char *const ATTRIBUTES[ATTRIBUTE_COUNT] = {
     "by_client", "move_to_end", "results_count", "opened_at", "first_incomplete", "results",
     "lower_bounds", "blocks", "size_bytes", "count_new_key",
-    "keys", "records", "block_changes", "complete_block",
+    "keys", "records", "block_changes", "block_bytes", "open_bytes", "complete_block", "changes",
     "previous", "history", "leases", "long_heads_bytes",
 };
 
@@ -42,7 +42,8 @@ typedef struct {
     PyObject *records, *history;
     PyObject *by_client, *lower_bounds, *blocks, *changed_keys, *changed_records, *previous_records;
     PyObject *leases, *leased_bounds, *leased_blocks; /* the keys that have a time to live */
-    uint64_t block_changes, results_count, outstanding_maximum, results_maximum;
+    uint64_t block_changes, block_bytes, open_bytes; /* of the history */
+    uint64_t results_count, outstanding_maximum, results_maximum;
     int64_t grown_bytes; /* how much larger the records became by new values of old keys */
     int64_t grown_heads_bytes; /* the same for their heads, also of new keys */
     long long offset;    /* from a log index to its revision; -1 if versions are not counted */
@@ -276,7 +277,14 @@ static int take_lists(Store *store)
     store->changed_keys = PyObject_GetAttr(store->history, store->names[KEYS]);
     store->changed_records = PyObject_GetAttr(store->history, store->names[RECORDS]);
     return store->changed_keys != NULL && store->changed_records != NULL
-        && store->previous_records != NULL;
+        && store->previous_records != NULL
+        && get_number(store->history, store->names[OPEN_BYTES], &store->open_bytes);
+}
+
+static int save_open_bytes(Store *store)
+{
+    return set_attribute(store->history, store->names[OPEN_BYTES],
+                         PyLong_FromUnsignedLongLong(store->open_bytes));
 }
 
 static int count_new_key(Store *store, Py_ssize_t position, Py_ssize_t size_bytes)
@@ -303,10 +311,14 @@ static int store_value(Store *store, const Put *put, const Target *target, uint6
         store->grown_bytes += PyBytes_Size(record) - PyBytes_Size(before);
     else if (is_done)
         is_done = count_new_key(store, target->position, put->key_bytes + PyBytes_Size(record));
+    if (is_done)
+        store->open_bytes += (uint64_t)(put->key_bytes + PyBytes_Size(record) + PyBytes_Size(previous));
     Py_XDECREF(previous);
     Py_XDECREF(record);
-    if (is_done && (uint64_t)PyList_Size(store->changed_keys) >= store->block_changes)
-        is_done = call(store->history, store->names[COMPLETE_BLOCK], NULL, NULL) && take_lists(store);
+    if (is_done && ((uint64_t)PyList_Size(store->changed_keys) >= store->block_changes
+                    || store->open_bytes >= store->block_bytes))
+        is_done = save_open_bytes(store)
+            && call(store->history, store->names[COMPLETE_BLOCK], NULL, NULL) && take_lists(store);
     return is_done;
 }
 
@@ -356,8 +368,12 @@ static int open_store(Store *store)
     store->leases = leases == NULL ? NULL : PyObject_GetAttr(leases, store->names[RECORDS]);
     Py_XDECREF(leases);
     if (store->leases == NULL
-        || !(store->records = PyObject_GetAttr(store->key_value_store, store->names[RECORDS]))
-        || !(store->history = PyObject_GetAttr(store->key_value_store, store->names[HISTORY])))
+        || !(store->records = PyObject_GetAttr(store->key_value_store, store->names[RECORDS])))
+        return 0;
+    PyObject *history = PyObject_GetAttr(store->key_value_store, store->names[HISTORY]);
+    store->history = history == NULL ? NULL : PyObject_GetAttr(history, store->names[CHANGES]);
+    Py_XDECREF(history);
+    if (store->history == NULL)
         return 0;
     store->by_client = PyObject_GetAttr(store->sessions, store->names[BY_CLIENT]);
     store->lower_bounds = PyObject_GetAttr(store->records, store->names[LOWER_BOUNDS]);
@@ -368,7 +384,8 @@ static int open_store(Store *store)
         || store->leased_bounds == NULL || store->leased_blocks == NULL
         || !take_lists(store)
         || !get_number(store->sessions, store->names[RESULTS_COUNT], &store->results_count)
-        || !get_number(store->history, store->names[BLOCK_CHANGES], &store->block_changes))
+        || !get_number(store->history, store->names[BLOCK_CHANGES], &store->block_changes)
+        || !get_number(store->history, store->names[BLOCK_BYTES], &store->block_bytes))
         return 0;
     if (!PyDict_Check(store->by_client) || !PyList_Check(store->lower_bounds)
         || !PyList_Check(store->blocks) || !PyList_Check(store->leased_bounds)
@@ -392,6 +409,7 @@ static int close_store(Store *store)
 {
     return set_attribute(store->sessions, store->names[RESULTS_COUNT],
                          PyLong_FromUnsignedLongLong(store->results_count))
+        && save_open_bytes(store)
         && add_to(store->records, store->names[SIZE_BYTES], store->grown_bytes)
         && add_to(store->key_value_store, store->names[LONG_HEADS_BYTES], store->grown_heads_bytes);
 }

@@ -6,7 +6,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.encoding.records import decode_command
 from raftudp.limits import KEY_BYTES_MAXIMUM, SYSTEM_PREFIX
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher
@@ -31,10 +30,10 @@ class ApplicationRights:
         self._reports = reports
 
     def permitted_part(self, origin: Origin, request: Request) -> Request | None:
-        """Refuse the forbidden part of a request, and return the rest. Raises DecodeError."""
+        """Refuse the forbidden part of a request, and return the rest."""
         match request:
             case messages.Write():
-                return self._permitted_commands(origin, request)
+                return request  # its commands are checked when they are decoded: see `may_run`
             case messages.Read():
                 return self._permitted_gets(origin, request)
             case messages.Part() | messages.PartsArrived() | messages.PartsReceived():
@@ -45,22 +44,6 @@ class ApplicationRights:
                 named = request.action if isinstance(request, messages.Admin) else request
                 self._refuse(origin, type(named).__name__, request.request)
                 return None
-
-    def _permitted_commands(self, origin: Origin, write: messages.Write) -> messages.Write | None:
-        permitted = []
-        for data in write.commands:
-            client_id, _, sequence, _, operation = decode_command(data)
-            if _may_run(operation):
-                permitted.append(data)
-                continue
-            reason = RefusalReason.FORBIDDEN
-            self._responses.add_write_refused(origin, client_id, write.attempt, reason, sequence)
-            self._reports.append(
-                RequestReport("write", origin, client_id, sequence, "forbidden", 0)
-            )
-        if len(permitted) == len(write.commands):
-            return write
-        return write._replace(commands=tuple(permitted)) if permitted else None
 
     def _permitted_gets(self, origin: Origin, read: messages.Read) -> messages.Read | None:
         permitted = []
@@ -97,7 +80,8 @@ def _may_ask(request: Request) -> bool:
             return False
 
 
-def _may_run(operation: Operation) -> bool:
+def may_run(operation: Operation) -> bool:
+    """Whether applications may send this command."""
     match operation:
         case (
             commands.Put()

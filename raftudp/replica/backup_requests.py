@@ -108,10 +108,10 @@ class Backups:
         self._head = head
         self._source = SnapshotSource(self._state_machine, head)
 
-    def produce(self) -> None:
-        """Produce as many bytes as one event-loop iteration may take time for."""
+    def produce(self) -> int:
+        """Produce the next bytes. Returns the work."""
         assert self._source is not None
-        data = self._source.read()
+        data, work = self._source.read(), self._source.work
         self._rest += data
         self._size_bytes += len(data)
         while len(self._rest) >= BACKUP_BLOCK_BYTES:
@@ -122,6 +122,7 @@ class Backups:
             if self._rest:
                 self._blocks.append(bytes(self._rest))
                 self._rest = bytearray()
+        return work
 
     def drop_unfinished(self) -> None:
         """Drop an unfinished backup, because the store is needed for something else."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from raftudp.consensus.vocabulary import Index
-from raftudp.limits import COMPACTION_ENTRIES_PER_STEP, LOG_BYTES_KEPT, LOG_ENTRIES_KEPT
+from raftudp.limits import LOG_BYTES_KEPT, LOG_ENTRIES_KEPT
 
 TRIGGER_FACTOR: Final = 2
 """The log is compacted when it is this many times as long as the part that is kept."""
@@ -41,15 +41,17 @@ class Compaction(NamedTuple):
         first_needed_index: Index,
         log_entries: int,
         log_bytes: int,
+        *,
+        count_maximum: int,
     ) -> Index:
         """The last index to drop now of a log that begins at `first`. A smaller index than `first`
         means none.
 
-        Each call drops a limited number of entries, because freeing memory takes time.
+        Each call drops at most `count_maximum` entries, because freeing memory takes time.
         """
         waits = log_entries <= WAIT_FACTOR * self.entries and log_bytes <= WAIT_FACTOR * self.bytes
         last = min(applied, first_needed_index - 1) if waits else applied
         too_many = log_entries - self.entries
         if log_bytes > self.bytes:
             too_many = max(too_many, log_entries - log_entries * self.bytes // log_bytes)
-        return min(last, first - 1 + min(too_many, COMPACTION_ENTRIES_PER_STEP))
+        return min(last, first - 1 + min(too_many, count_maximum))

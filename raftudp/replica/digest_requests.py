@@ -13,8 +13,11 @@ from typing import NamedTuple
 
 from raftudp.consensus.vocabulary import Index
 from raftudp.limits import DIGEST_TIMEOUT_US, DIGESTS_MAXIMUM
+from raftudp.store.keyspace_reads import SEEK_WORK
+from raftudp.store.slices import RecordsSlice, slice_work
 from raftudp.store.state_digest import StateDigest
 from raftudp.store.state_machine import FrozenState, ReplicatedState
+from raftudp.store.work import work_of
 from raftudp.wire.client_messages import DigestAnswer, DigestRequest
 
 
@@ -78,18 +81,20 @@ class Digests:
             self._current = _Current(index, self._state_machine.freeze(), StateDigest())
         self._find_next()
 
-    def compute(self) -> None:
-        """Read as much as one event-loop iteration may take time for."""
+    def compute(self) -> int:
+        """Read the next slice. Returns the work."""
         assert self._current is not None
         index, frozen, content = self._current
         taken = frozen.read()
         if taken is not None:
             content.add(taken)
-            return
+            size_bytes = sum(map(len, taken.records)) if isinstance(taken, RecordsSlice) else 0
+            return work_of(SEEK_WORK + slice_work(taken), size_bytes)
         frozen.release()
         self._current = None
         digest = self._digests[index]
         digest.value, digest.keys_count = content.finish(index, frozen.level), content.keys_count
+        return 1
 
     def abandon(self) -> None:
         """Drop an unfinished digest, because the store is needed for something else."""

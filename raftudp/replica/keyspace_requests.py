@@ -6,9 +6,10 @@ first of them arrives.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
+from contextlib import suppress
 from itertools import islice
-from typing import Final, assert_never
+from typing import Final, TypeAlias, assert_never
 
 from raftudp.consensus.inputs import CommandsProposed
 from raftudp.consensus.vocabulary import FIRST_EPOCH
@@ -17,12 +18,17 @@ from raftudp.limits import (
     CALL_RESULT_BYTES_MAXIMUM,
     KEY_BYTES_MAXIMUM,
     LIST_ITEMS_MAXIMUM,
+    SMALL_WORK,
     VALUE_BYTES_MAXIMUM,
     WATCH_ANSWER_BYTES,
 )
 from raftudp.replica.lease_expiry import SHARED_MARGIN_US, SharedLeaseExpiry, leader_command
-from raftudp.store.change_history import ChangesMissing
+from raftudp.replica.log_work import LogWork
+from raftudp.store.change_log import ChangesMissing
 from raftudp.store.changes import Place
+from raftudp.store.commands import decoding_work
+from raftudp.store.event_reads import read_events
+from raftudp.store.key_intervals import visible_intervals
 from raftudp.store.key_records import LONG_HEAD_BYTES, lease_of
 from raftudp.store.keyspace_commands import (
     AdvanceEpoch,
@@ -32,11 +38,13 @@ from raftudp.store.keyspace_commands import (
     KeyspaceOperation,
     Page,
     Receipt,
+    StoredEvent,
 )
-from raftudp.store.keyspace_reads import ITEM_OVERHEAD_BYTES, read_events, read_page
+from raftudp.store.keyspace_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, estimate_page, read_page
 from raftudp.store.revisions import revision_at
 from raftudp.store.shared_leases import lease_id, lease_name
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import Steps, work_of
 from raftudp.wire.client_messages import (
     Answer,
     EventsAnswer,
@@ -58,15 +66,19 @@ PAGE_BYTES: Final = KEY_BYTES_MAXIMUM + LONG_HEAD_BYTES + VALUE_BYTES_MAXIMUM + 
 """The largest key fits."""
 _PAGE_OVERHEAD_BYTES: Final = 16
 _NO_PAGE: Final = Page(0, (), ())
+_Fetches: TypeAlias = list[tuple[Fetch, int]]
+"""The reads of a transaction that were executed, each with the number of its changes before."""
 
 
 class KeyspaceRequests:
-    """Makes the answers. Its callers decide when."""
+    """Makes the answers, in steps of which the first is an estimate (`Turns`)."""
 
-    def __init__(self, state_machine: ReplicatedState, time_of_day_us: Callable[[], int]) -> None:
+    def __init__(
+        self, state_machine: ReplicatedState, log_work: LogWork, time_of_day_us: Callable[[], int]
+    ) -> None:
         self._state_machine = state_machine
         self._time_of_day_us = time_of_day_us
-        self.expiry: Final = SharedLeaseExpiry(state_machine)
+        self.expiry: Final = SharedLeaseExpiry(state_machine, log_work)
         self.epoch = FIRST_EPOCH
         """The recovery epoch of this replica. The service keeps it current."""
         self.is_advance_wanted = False
@@ -95,72 +107,92 @@ class KeyspaceRequests:
 
     # ---- commands
 
-    def result_of(self, operation: KeyspaceOperation, index: int) -> bytes:
-        """The answer to the command that was executed at this log index."""
-        return self._with_pages(operation, self._state_machine.keyspace.receipt_at(index))
+    def result_of(self, operation: KeyspaceOperation, index: int) -> bytes | Steps[bytes]:
+        """The answer to the command that was executed at this log index. It takes steps if keys
+        must be read for it.
+        """
+        receipt = self._state_machine.keyspace.receipt_at(index)
+        fetches = _fetches(operation, receipt)
+        return self._estimated_result(fetches, receipt) if fetches else encode_result(receipt, ())
 
-    def _with_pages(self, operation: KeyspaceOperation, receipt: Receipt) -> bytes:
-        alone = encode_result(receipt, ())
-        if receipt.failure or not isinstance(operation, Branches):
-            return alone
-        room = CALL_RESULT_BYTES_MAXIMUM - len(alone) - len(receipt.changes) - _PAGE_OVERHEAD_BYTES
-        pages = list(self._pages(operation, receipt, room))
-        return encode_result(receipt, pages) if pages else alone
+    def _estimated_result(self, fetches: _Fetches, receipt: Receipt) -> Steps[bytes]:
+        yield sum(SMALL_WORK if fetch.end else 1 for fetch, _ in fetches)
+        return (yield from self._with_pages(fetches, receipt))
 
-    def _pages(self, branches: Branches, receipt: Receipt, room: int) -> Iterator[Page | None]:
-        """The first page of each Fetch, as long as there is room."""
-        store, outcomes = self._state_machine.store, iter(receipt.succeeded)
+    def _with_pages(self, fetches: _Fetches, receipt: Receipt) -> Steps[bytes]:
+        """The receipt with the first page of each Fetch, as long as there is room."""
+        store = self._state_machine.store
+        room = CALL_RESULT_BYTES_MAXIMUM - len(encode_result(receipt, ())) - len(receipt.changes)
+        room -= _PAGE_OVERHEAD_BYTES
         before = receipt.before - store.revisions.offset
         is_known = receipt.before > store.revisions.floor
-        for step, entries in zip(
-            branches.steps(lambda _: next(outcomes)), receipt.changes, strict=True
-        ):
-            if not isinstance(step, Fetch):
-                continue
+        pages: list[Page | None] = []
+        for fetch, entries in fetches:
             room -= _PAGE_OVERHEAD_BYTES
-            try:
-                place = Place(before, entries)
-                page = read_page(store, step, place, room) if is_known and room > 0 else None
-            except ChangesMissing:
-                page = None
+            page = None
+            if is_known and room > 0:
+                with suppress(ChangesMissing):
+                    page = yield from read_page(store, fetch, Place(before, entries), room)
             if page is not None:
-                room -= sum(map(len, page.keys + page.records)) + ITEM_OVERHEAD_BYTES * len(
-                    page.keys
-                )
-            yield page
+                room -= sum(map(len, page.keys + page.records))
+                room -= ITEM_OVERHEAD_BYTES * len(page.keys)
+            pages.append(page)
+            yield 1
+        yield len(receipt.changes) // 2
+        return encode_result(receipt, pages)
 
     # ---- reads
 
-    def answer(self, request: KeyspaceRead, now_us: int) -> Answer:
-        """The answer to a read, from the present state."""
+    def answer(self, request: KeyspaceRead, now_us: int) -> Steps[Answer | None]:
+        """The answer to a read, from the state after its first step. None if the history has lost
+        that state before the last step.
+        """
         store = self._state_machine.store
         failure = Failure.NONE if store.counts_versions else Failure.NOT_ENABLED
         match request:
             case RangeRequest():
-                return self._range(request, failure)
-            case TxnRequest() if failure:
-                return TxnAnswer(request.request, encode_result(Receipt(failure, 0, 0), ()))
+                return (yield from self._range(request, failure))
             case TxnRequest():
-                branches = decode_reading(request.transaction)
-                next_index = self._state_machine.last_applied + 1
-                receipt = self._state_machine.keyspace.transact(branches, next_index)
-                return TxnAnswer(request.request, self._with_pages(branches, receipt))
+                return (yield from self._transaction(request, failure))
             case LeaseRequest():
-                return self._lease(request, failure, now_us)
+                yield 1 if request.first_key is None else LIST_ITEMS_MAXIMUM
+                answer = self._lease(request, failure, now_us)
+                yield 0 if request.first_key is None else SEEK_WORK + 2 * len(answer.keys)
+                return answer
             case LeasesRequest(number, after):
+                yield LIST_ITEMS_MAXIMUM
                 names, more = store.shared_leases.times.page(
                     None if after is None else lease_name(after)
                 )
-                leases = tuple(map(lease_id, names))
-                return LeasesAnswer(number, failure, store.revision, leases, more)
+                revision, leases = store.revision, tuple(map(lease_id, names))
+                yield SEEK_WORK + len(leases)
+                return LeasesAnswer(number, failure, revision, leases, more)
             case _:
                 assert_never(request)
 
-    def _range(self, request: RangeRequest, failure: Failure) -> RangeAnswer:
+    def _transaction(self, request: TxnRequest, failure: Failure) -> Steps[TxnAnswer | None]:
+        keyspace, size_bytes = self._state_machine.keyspace, len(request.transaction)
+        branches = None if size_bytes > 4 * SMALL_WORK else decode_reading(request.transaction)
+        yield size_bytes if branches is None else keyspace.work_of(branches)
+        if failure:
+            return TxnAnswer(request.request, encode_result(Receipt(failure, 0, 0), ()))
+        branches = branches or decode_reading(request.transaction)
+        yield work_of(decoding_work(branches), size_bytes)
+        try:
+            receipt = yield from keyspace.read_only(branches)
+        except ChangesMissing:
+            return None
+        result = yield from self._with_pages(_fetches(branches, receipt), receipt)
+        return TxnAnswer(request.request, result)
+
+    def _range(self, request: RangeRequest, failure: Failure) -> Steps[RangeAnswer]:
         store, page = self._state_machine.store, _NO_PAGE
+        wanted = (request.revision or store.revision) - store.revisions.offset
+        yield estimate_page(store, request.fetch, Place(wanted))
         _, offset, floor, compacted = store.revisions
-        revision = request.revision or store.revision
-        if not failure and revision > store.revision:
+        current = store.revision
+        revision = request.revision or current
+        if not failure and revision > current:
             failure = Failure.FUTURE_REVISION
         if not failure and (
             revision <= floor or (revision < compacted and request.entries is None)
@@ -169,10 +201,10 @@ class KeyspaceRequests:
         if not failure:
             try:
                 place = Place(revision - offset, request.entries or 0)
-                page = read_page(store, request.fetch, place, PAGE_BYTES)
+                page = yield from read_page(store, request.fetch, place, PAGE_BYTES)
             except ChangesMissing:
                 failure = Failure.COMPACTED
-        return RangeAnswer(request.request, failure, store.revision, page)
+        return RangeAnswer(request.request, failure, current, page)
 
     def _lease(self, request: LeaseRequest, failure: Failure, now_us: int) -> LeaseAnswer:
         store = self._state_machine.store
@@ -193,27 +225,34 @@ class KeyspaceRequests:
         return None if record is None else self.expiry.left_us(lease_name(lease_of(record)), now_us)
 
 
-def next_events(state_machine: ReplicatedState, request: EventsRequest) -> EventsAnswer:
+def _fetches(operation: KeyspaceOperation, receipt: Receipt) -> _Fetches:
+    if receipt.failure or not isinstance(operation, Branches):
+        return []
+    outcomes = iter(receipt.succeeded)
+    steps = zip(operation.steps(lambda _: next(outcomes)), receipt.changes, strict=True)
+    return [(step, entries) for step, entries in steps if isinstance(step, Fetch)]
+
+
+def next_events(state_machine: ReplicatedState, request: EventsRequest) -> Steps[EventsAnswer]:
     """The changes that a watch does not have yet. There may be none."""
     store = state_machine.store
     number, key, end, place, with_previous, is_new, _ = request
-    _, offset, floor, compacted = store.revisions
-    after = place.after - offset
+    (_, offset, floor, compacted), current = store.revisions, store.revision
     if not store.counts_versions:
         return EventsAnswer(number, Failure.NOT_ENABLED, 0, place, ())
     if place.after < floor or (is_new and place.after + 1 < compacted):
         return EventsAnswer(number, Failure.COMPACTED, compacted, place, ())
     try:
-        if after < store.history.begins_after:
-            raise ChangesMissing(store.history.begins_after)  # noqa: TRY301  # the same answer
-        events, reached = read_events(
+        events, reached = yield from read_events(
             store,
-            (key, end),
-            place._replace(after=after),
+            visible_intervals(key, end),
+            place._replace(after=place.after - offset),
             with_previous=with_previous,
             bytes_maximum=WATCH_ANSWER_BYTES,
         )
     except ChangesMissing as missing:
         return EventsAnswer(number, Failure.FORGOTTEN, missing.index + offset + 1, place, ())
+    if offset:
+        events = [StoredEvent(event[0] + offset, *event[1:]) for event in events]
     reached = reached._replace(after=reached.after + offset)
-    return EventsAnswer(number, Failure.NONE, store.revision, reached, tuple(events))
+    return EventsAnswer(number, Failure.NONE, current, reached, tuple(events))

@@ -13,14 +13,16 @@ from typing import Final
 from raftudp.congestion.path import NEVER
 from raftudp.congestion.shared_uplink import SharedUplink
 from raftudp.limits import (
-    DATAGRAMS_PER_WAKEUP,
     MESSAGE_BYTES_MAXIMUM,
     TRANSFER_BYTES_MAXIMUM,
     TRANSFER_BYTES_PER_PEER_MAXIMUM,
     TRANSFERS_MAXIMUM,
 )
+from raftudp.replica.budget import WorkBudget
 from raftudp.replica.received import AnswerTo, Origin
 from raftudp.replica.response_batcher import ResponseBatcher
+from raftudp.store.keyspace_reads import SEEK_WORK
+from raftudp.store.work import work_of
 from raftudp.wire.client_messages import PACED, ListPage, Part, PartsArrived, PartsReceived
 from raftudp.wire.codec import encode_answer
 from raftudp.wire.part_sender import PartSender
@@ -30,6 +32,8 @@ ANSWERED_US: Final = 1_000_000
 """For so long after a large answer has arrived, the same request gets no second one. The client has
 probably repeated the request while the answer was on its way.
 """
+PART_WORK: Final = 8
+"""To send a part, without its bytes."""
 LISTS_PER_CLIENT_MAXIMUM: Final = 64
 """Lists whose pages are being sent. Further ones wait until the client asks again."""
 
@@ -67,9 +71,10 @@ class _Client:
 class LargeMessages:
     """All messages that one replica sends and receives in parts."""
 
-    def __init__(self, responses: ResponseBatcher, body_bytes: int) -> None:
+    def __init__(self, responses: ResponseBatcher, body_bytes: int, budget: WorkBudget) -> None:
         """`body_bytes`: the size of the largest encoded message in a datagram to a client."""
         self._responses = responses
+        self._budget = budget
         self._body_bytes = body_bytes
         self._receiver = PartReceiver()
         self._unacknowledged: Unacknowledged[Origin] = Unacknowledged()
@@ -116,6 +121,15 @@ class LargeMessages:
             self._add(client, request, body, now_us)
             self._wake(client, now_us)
 
+    def accepts(self, origin: Origin, request: int, now_us: int) -> bool:
+        """Whether a large answer would be sent now. If not, reading it would be wasted."""
+        client = self._clients.get(origin.process)
+        if client is not None and client.is_answered(request, now_us):
+            return False
+        has_room = self._has_room(client, MESSAGE_BYTES_MAXIMUM)
+        self._budget.dropped += not has_room
+        return has_room
+
     def send_pages(
         self, origin: Origin, request: int, pages: Iterator[ListPage], now_us: int
     ) -> None:
@@ -135,13 +149,15 @@ class LargeMessages:
             client.sender.acknowledge(acknowledgement, now_us)
             self._wake(client, now_us)
 
-    def take_parts(self, now_us: int) -> list[AnswerTo]:
-        """The parts to send now. There is a limit for each iteration, so that heartbeats and small
-        answers don't wait for long.
+    def take_parts(self, now_us: int, *, may_read: bool) -> list[AnswerTo]:
+        """The parts to send now, as far as the budget allows. Pages of lists are read from the
+        store only if `may_read`.
         """
         taken: list[AnswerTo] = []
         served: list[_Client] = []
-        timers, room = self._timers, DATAGRAMS_PER_WAKEUP
+        timers, budget = self._timers, self._budget
+        room = allowance = max(budget.answers, budget.share // 4)
+        part_work = work_of(PART_WORK, self._body_bytes)
         while timers and timers[0][0] <= now_us and room > 0:
             due_us, process = heapq.heappop(timers)
             client = self._clients.get(process)
@@ -150,17 +166,18 @@ class LargeMessages:
             client.due_us = NEVER
             served.append(client)
             self._note_ended(client, now_us)
-            if client.wants_page:
-                self._add_page(client, now_us)
-                room //= 2  # reading a page takes as long as sending many parts
+            room -= PART_WORK
+            if client.wants_page and may_read:
+                room -= self._add_page(client, now_us)
             if client.sender:
                 client.sender.is_throttled = not self._uplink.admits(client.sender.path, now_us)
-            parts = client.sender.take_parts(now_us, room or 1)
+            parts = client.sender.take_parts(now_us, max(room // part_work, 1))
             self._note_ended(client, now_us)
             if not client.sender:
                 self._uplink.release(client.sender.path)
             taken += [AnswerTo(client.origin, part) for part in parts]
-            room -= len(parts)
+            room -= work_of(PART_WORK * len(parts), sum([len(part.data) for part in parts]))
+        budget.answers -= allowance - room
         self.next_deadline_us = min(timers[0][0] if timers else NEVER, self._unacknowledged.due_us)
         for client in served:
             due_us = now_us if client.wants_page else client.sender.next_deadline_us()
@@ -180,11 +197,12 @@ class LargeMessages:
         client.origin = origin
         return None if client.is_answered(request, now_us) else client
 
-    def _has_room(self, client: _Client, size_bytes: int) -> bool:
+    def _has_room(self, client: _Client | None, size_bytes: int) -> bool:
+        own_bytes = 0 if client is None else client.sender.size_bytes
         return (
             self._outgoing_count < TRANSFERS_MAXIMUM
             and self.outgoing_bytes + size_bytes <= TRANSFER_BYTES_MAXIMUM
-            and client.sender.size_bytes + size_bytes <= TRANSFER_BYTES_PER_PEER_MAXIMUM
+            and own_bytes + size_bytes <= TRANSFER_BYTES_PER_PEER_MAXIMUM
         )
 
     def _add(self, client: _Client, request: int, body: bytes, now_us: int) -> None:
@@ -196,14 +214,17 @@ class LargeMessages:
         self._outgoing_count += 1
         self.outgoing_bytes += len(body)
 
-    def _add_page(self, client: _Client, now_us: int) -> None:
-        """The lists of a client take turns. Without memory, a list ends early."""
+    def _add_page(self, client: _Client, now_us: int) -> int:
+        """The lists of a client take turns. Without memory, a list ends early. Returns the work."""
         request, pages = client.lists.popitem(last=False)
-        if self._has_room(client, MESSAGE_BYTES_MAXIMUM):
-            page = next(pages)
-            self._add(client, request, encode_answer(page), now_us)
-            if not page.is_last:
-                client.lists[request] = pages
+        if not self._has_room(client, MESSAGE_BYTES_MAXIMUM):
+            return 0
+        page = next(pages)
+        body = encode_answer(page)
+        self._add(client, request, body, now_us)
+        if not page.is_last:
+            client.lists[request] = pages
+        return work_of(SEEK_WORK + len(page.items), len(body))
 
     def _note_ended(self, client: _Client, now_us: int) -> None:
         for message in client.sender.ended:

@@ -18,20 +18,25 @@ from __future__ import annotations
 from heapq import heappop, heappush
 from typing import Final, NamedTuple
 
-from raftudp.consensus.inputs import CommandsProposed
+from raftudp.consensus.inputs import CommandsProposed, Input
 from raftudp.encoding.records import encode_command
-from raftudp.limits import EXPIRIES_PER_STEP, IDENTIFIER_BYTES, LEASE_ID_BYTES
+from raftudp.limits import IDENTIFIER_BYTES, LEASE_ID_BYTES, SMALL_WORK
+from raftudp.replica.log_work import LogWork
 from raftudp.store.commands import Command, ExpireLease, Operation
 from raftudp.store.keyspace_commands import ExpireSharedLease
+from raftudp.store.keyspace_reads import SEEK_WORK
 from raftudp.store.leases import Lease, Leases
 from raftudp.store.shared_leases import lease_id
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import COMMAND_WORK
 from raftudp.wire.client_messages import LeaseRequest, RenewalAnswer
 
 PROPOSAL: Final = "expiries"
 """The token of the proposal. Its outcome does not matter: what did not expire is proposed again."""
 NEVER_US: Final = 2**62
 RETRY_US: Final = 1_000_000
+POSTPONED_US: Final = 100_000
+"""A lease with many keys waits so long if the log has other long commands."""
 MARGIN_DIVISOR: Final = 5
 """A leader waits for a fifth longer, because its clock may be faster than the client's. Programs
 that set the clock may change its rate by up to a twelfth. If they do so on both machines, in
@@ -53,7 +58,8 @@ class LeaseExpiry:
 
     _takeover_us = 0
 
-    def __init__(self, state_machine: ReplicatedState) -> None:
+    def __init__(self, state_machine: ReplicatedState, log_work: LogWork) -> None:
+        self._log_work = log_work
         self._state_machine = state_machine
         self._ends: dict[bytes, int] = {}
         """When each key may expire at the earliest."""
@@ -71,7 +77,7 @@ class LeaseExpiry:
 
     @property
     def next_deadline_us(self) -> int:
-        """When `core_inputs` must be called at the latest."""
+        """When `step` must be called at the latest."""
         if self._is_loading:
             return 0
         return self._queue[0][0] if self._queue else NEVER_US
@@ -96,13 +102,17 @@ class LeaseExpiry:
             for key in renewed:
                 self._begin(key, now_us)
 
-    def core_inputs(self, now_us: int) -> list[CommandsProposed]:
-        """The input for the core: a proposal to let keys expire."""
+    def step(self, inputs: list[Input], now_us: int) -> int:
+        """Let some keys expire: add a proposal for the core to `inputs`. Returns the work, with
+        that of applying the commands.
+        """
         if self._is_loading:
-            self._load(now_us)
+            return self._load(now_us)
         expired: list[bytes] = []
-        while self._queue and self._queue[0][0] <= now_us and len(expired) < EXPIRIES_PER_STEP:
+        work = 1
+        while self._queue and self._queue[0][0] <= now_us and work < SMALL_WORK:
             due_us, key = heappop(self._queue)
+            work += 1
             if self._queued.get(key) != due_us:
                 continue
             del self._queued[key]
@@ -113,12 +123,25 @@ class LeaseExpiry:
                     del self._ends[key]
                     self._proposed.pop(key, None)
                     continue
-                self._proposed[key] = lease.renewed_at
-                expired.append(leader_command(self._expiry_of(key, lease)))
-                # The proposal may be refused or lost. If the key still exists then, try again.
-                self._ends[key] = now_us + RETRY_US
+                work += self._propose(key, lease, expired, now_us)
             self._enqueue(key)
-        return [CommandsProposed(PROPOSAL, expired)] if expired else []
+        if expired:
+            inputs.append(CommandsProposed(PROPOSAL, expired))
+        return work
+
+    def _propose(self, key: bytes, lease: Lease, expired: list[bytes], now_us: int) -> int:
+        expiry = self._expiry_of(key, lease)
+        work = self._state_machine.work_of(expiry)
+        if work > SMALL_WORK:
+            if not self._log_work.has_room:
+                self._ends[key] = now_us + POSTPONED_US
+                return SEEK_WORK
+            self._log_work.add(work)
+        self._proposed[key] = lease.renewed_at
+        expired.append(leader_command(expiry))
+        # The proposal may be refused or lost. If the key still exists then, try again.
+        self._ends[key] = now_us + RETRY_US
+        return COMMAND_WORK + min(work, SMALL_WORK)
 
     def left_us(self, key: bytes, now_us: int) -> int | None:
         """How long the key lives at most, if nobody renews it. None if it has no time to live."""
@@ -127,12 +150,13 @@ class LeaseExpiry:
             return None
         return max(self._ends.get(key, now_us + self._wait_us(lease)) - now_us, 0)
 
-    def _load(self, now_us: int) -> None:
-        """Read some of the keys that have a time to live."""
+    def _load(self, now_us: int) -> int:
+        """Read some of the keys that have a time to live. Returns the work."""
         keys, self._is_loading = self._leases.page(self._loaded)
         for key in keys:
             self._begin(key, now_us + self._takeover_us)
             self._loaded = key
+        return 1 + 2 * len(keys)
 
     def _begin(self, key: bytes, now_us: int) -> None:
         lease = self._leases.get(key)

@@ -16,15 +16,18 @@ client that waits for long. So now and then it leaves each lock free for a momen
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
 from raftudp.limits import WATCHES_MAXIMUM
+from raftudp.replica.budget import WorkBudget
 from raftudp.replica.received import Origin
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.replica.watch_requests import NEVER_US, TICK_US
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY
 from raftudp.wire.client_messages import LockTurn, RefusalReason, WatchAnswer, WatchRequest
 
 ATTEMPT_US: Final = 50_000
@@ -66,15 +69,18 @@ class LockQueues:
     Call `answer` once in each iteration while `is_active`.
     """
 
-    def __init__(self, state_machine: ReplicatedState, responses: ResponseBatcher) -> None:
+    def __init__(
+        self, state_machine: ReplicatedState, responses: ResponseBatcher, budget: WorkBudget
+    ) -> None:
+        self._budget = budget
         self._state_machine = state_machine
         self._responses = responses
         self._queues: dict[bytes, _Queue] = {}
         """By the key of the lock."""
         self._count = 0
         """How many requests wait."""
-        self._received: dict[bytes, None] = {}
-        """Keys of locks with new requests."""
+        self._due: OrderedDict[bytes, bool] = OrderedDict()
+        """Keys of queues to look at, and whether the time of a client may be up."""
         self._searched = 0
         """The revision up to which changes were compared with the keys."""
         self._ticks: dict[int, dict[bytes, None]] = {}
@@ -87,7 +93,7 @@ class LockQueues:
     @property
     def is_active(self) -> bool:
         """Whether there is any queue."""
-        return bool(self._queues)
+        return bool(self._queues or self._due)
 
     def note_old_client(self, key: bytes, now_us: int) -> None:
         """A client that does not know queues tries to get a lock."""
@@ -104,6 +110,7 @@ class LockQueues:
     def receive(self, origin: Origin, request: WatchRequest, now_us: int) -> None:
         """A client waits for its turn. It is told in this iteration if the lock is free."""
         if self._count >= WATCHES_MAXIMUM:
+            self._budget.dropped += 1
             self._responses.add_refused(origin, RefusalReason.OVERLOADED, request.request)
             return
         if not self._queues:
@@ -115,7 +122,7 @@ class LockQueues:
         place = (origin.process, request.request)
         self._count += place not in queue.waiting
         queue.waiting[place] = _Waiting(origin, request, until_us)
-        self._received[request.prefix] = None
+        self._due.setdefault(request.prefix, False)
         self._look_at(request.prefix, until_us if request.wait_ms else 0)
 
     def expect_releases(self, keys: Sequence[bytes], now_us: int) -> None:
@@ -133,21 +140,27 @@ class LockQueues:
             for origin, request in ((each.origin, each.request) for each in queue.waiting.values()):
                 self._responses.add_refused(origin, reason, request.request)
         self._queues.clear()
-        self._received.clear()
+        self._due.clear()
         self._ticks.clear()
         self._count, self.next_deadline_us = 0, NEVER_US
 
     def answer(self, now_us: int) -> None:
         """Tell clients whose turn it is, and those whose time is up."""
-        for key in (*self._changed(), *self._received):
-            self._tell_next(key, now_us)
-        self._received.clear()
+        budget, due = self._budget, self._due
+        due.update((key, False) for key in self._changed() if key not in due)
         for tick_us in [tick_us for tick_us in self._ticks if tick_us <= now_us]:
-            for key in self._ticks.pop(tick_us):
+            due.update(dict.fromkeys(self._ticks.pop(tick_us), True))
+        end = budget.answers - max(budget.share // 4, 1)
+        while due and budget.answers > end:
+            key, has_ticked = due.popitem(last=False)
+            budget.answers -= CHANGE_WORK
+            if has_ticked:
                 self._end_waiting(key, now_us)
+            elif key in self._queues:
+                self._tell_next(key, now_us)
         if not self._queues:
             self._ticks.clear()
-        self.next_deadline_us = min(self._ticks, default=NEVER_US)
+        self.next_deadline_us = now_us if due else min(self._ticks, default=NEVER_US)
 
     def _changed(self) -> list[bytes]:
         """The keys that were changed since the last call and have a queue."""
@@ -155,10 +168,11 @@ class LockQueues:
         history = self._state_machine.history
         if since == self._searched:
             return []
-        # The history no longer has all changes, so any of the locks may have been released.
-        if not history.knows_keys_after(since):
+        keys = history.keys_after(since, self._budget.share * PASSED_PER_KEY // 2)
+        if keys is None:  # any of the locks may have been released
             return list(self._queues)
-        return [key for key in history.keys_after(since) if key in self._queues]
+        self._budget.answers -= len(keys) // PASSED_PER_KEY
+        return [key for key in keys if key in self._queues]
 
     def _look_at(self, key: bytes, when_us: int) -> None:
         """Look at a queue at this time, or a moment later."""
@@ -177,6 +191,7 @@ class LockQueues:
             queue.next_us = now_us + PAUSE_US
         else:
             place = min(queue.waiting, key=lambda place: queue.waiting[place].request.after)
+            self._budget.answers -= len(queue.waiting) // PASSED_PER_KEY
             self._responses.add(queue.waiting.pop(place).origin, LockTurn(place[1]))
             self._count -= 1
             queue.next_us = now_us + ATTEMPT_US
@@ -187,10 +202,12 @@ class LockQueues:
         queue = self._queues.get(key)
         if queue is None:
             return
+        self._budget.answers -= len(queue.waiting) // PASSED_PER_KEY
         for place in [place for place, each in queue.waiting.items() if each.until_us <= now_us]:
             origin, request = queue.waiting[place].origin, queue.waiting[place].request
             del queue.waiting[place]
             self._count -= 1
+            self._budget.answers -= CHANGE_WORK
             self._responses.add(origin, WatchAnswer(place[1], 0, request.after, False, b""))
         self._tell_next(key, now_us)
         if not queue.waiting:

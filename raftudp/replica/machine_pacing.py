@@ -4,13 +4,13 @@ while a command lacks memory. See raftudp/machines/README.md.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
 from typing import Final
 
 from raftudp.consensus.inputs import EntriesApplied, Input, TransferRequested
 from raftudp.consensus.server import Server
 from raftudp.consensus.state import NEVER
-from raftudp.consensus.vocabulary import Entry, Index
+from raftudp.consensus.vocabulary import Index
+from raftudp.replica.applier import Applier
 from raftudp.replica.skip_requests import SkipRequests
 from raftudp.replica.write_requests import WriteRequests
 from raftudp.store.machine_runner import MachineOutOfMemory
@@ -30,13 +30,12 @@ class MachinePacing:
         server: Server,
         state_machine: ReplicatedState,
         writes: WriteRequests,
-        apply: Callable[[Index, Sequence[Entry]], None],
+        applier: Applier,
     ) -> None:
-        """`apply` gives entries to the store, from an index on."""
         self._server = server
         self._state_machine = state_machine
         self._writes = writes
-        self._apply = apply
+        self._applier = applier
         self._reported = EntriesApplied(0, has_failed=False)
         self._failed_at: Index = 0
         self._retry_us = self._retry_interval_us = 0
@@ -61,16 +60,15 @@ class MachinePacing:
     def advance(self, now_us: int) -> list[Input]:
         """Apply the next entries. Returns inputs that the core must get before all others."""
         store = self._state_machine
-        first = store.last_applied + 1
         entries, is_skipped = self._server.applicable(store.last_applied)
         inputs: list[Input] = []
         if is_skipped:
             with store.skipping_next():
-                self._apply(first, entries)
+                self._applier.apply(entries, now_us, at_once=True)
             self._writes.refuse_pending(now_us)  # clients send the calls again that were left out
         elif entries and (not self.stopped_at or now_us >= self._retry_us):
             try:
-                self._apply(first, entries)
+                self._applier.apply(entries, now_us)
             except MachineOutOfMemory:
                 inputs = self._handle_failure(now_us)
         self.next_deadline_us = NEVER

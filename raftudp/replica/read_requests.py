@@ -1,5 +1,5 @@
-"""Handles the reads of clients. Stale reads are answered at once, linearizable ones when the store
-has applied their read index.
+"""Handles the reads of clients. Stale reads are due at once, linearizable ones when the store has
+applied their read index. Then a read of one small key is answered, and all others take turns.
 
 Linearizable reads share a read index and its round to the followers (dissertation, section 6.4).
 Reads that arrive during a round wait for its end, and share the next one. They never join the
@@ -8,6 +8,7 @@ current round, because it was sent before they arrived.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias, assert_never
@@ -18,19 +19,35 @@ from raftudp.consensus.inputs import ReadRequested
 from raftudp.consensus.outputs import ReadGrant, Refusal
 from raftudp.consensus.reading import ROUND_WAIT_US
 from raftudp.consensus.state import NEVER
-from raftudp.limits import LIST_ITEMS_MAXIMUM, PENDING_READS_MAXIMUM
+from raftudp.errors import DecodeError
+from raftudp.limits import (
+    KIB,
+    LEASE_ID_BYTES,
+    LIST_ITEMS_MAXIMUM,
+    PENDING_READS_MAXIMUM,
+    SMALL_WORK,
+)
 from raftudp.replica.application_rights import visible_page
 from raftudp.replica.backup_requests import Backups
+from raftudp.replica.budget import WorkBudget
 from raftudp.replica.keyspace_requests import KeyspaceRequests
 from raftudp.replica.large_messages import LargeMessages
 from raftudp.replica.lease_expiry import LeaseExpiry, Renewal
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.replica.write_requests import SLOW_US
+from raftudp.replica.turns import Turns
+from raftudp.replica.write_requests import RENEWALS_RESERVE, SLOW_US
+from raftudp.store.changes import Place
 from raftudp.store.commands import Item
+from raftudp.store.key_intervals import prefix_end
+from raftudp.store.key_records import head_bytes, index_of
+from raftudp.store.keyspace_commands import Fetch
+from raftudp.store.keyspace_reads import SEEK_WORK, estimate_page
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import BYTES_PER_KEY, CHANGE_WORK, COMMAND_WORK, Steps, work_of
 from raftudp.wire.client_messages import (
     BACKUP_SAVED_NUMBER,
+    Answer,
     Ask,
     AskAnswer,
     Backup,
@@ -56,8 +73,10 @@ ReadItem: TypeAlias = (
     GetRequest | List | ListPages | Ask | LifetimeRequest | Backup | KeyspaceRead | Renewal
 )
 """What is answered from the store at a read index. Of a backup, this is its start."""
-RENEWALS_RESERVE: Final = 4_096
-"""So many renewals can still wait when other reads are refused."""
+GET_WORK: Final = 2
+"""To answer a read of one key, without its bytes."""
+SMALL_VALUE_BYTES: Final = 32 * KIB
+"""A read of a larger value takes turns."""
 
 
 @dataclass(slots=True)
@@ -66,6 +85,8 @@ class _Batch:
 
     received_us: int
     wanted: list[tuple[Origin, ReadItem]] = field(default_factory=list)
+    renewals: list[tuple[Origin, ReadItem]] = field(default_factory=list)
+    """These are answered before all others."""
     read_index: int | None = None
     """None until the core grants it."""
 
@@ -83,7 +104,11 @@ class Reads:
         *,
         keyspace: KeyspaceRequests,
         large_messages: LargeMessages,
+        turns: Turns,
+        budget: WorkBudget,
     ) -> None:
+        self._turns = turns
+        self._budget = budget
         self._large_messages = large_messages
         self._keyspace = keyspace
         self._state_machine = state_machine
@@ -96,15 +121,20 @@ class Reads:
         self._gathering: _Batch | None = None
         self._next_round_us = 0
         """When the next round may start: when the latest one has ended, or is late."""
+        self._due: deque[tuple[Origin, ReadItem]] = deque()
+        """Reads that can be answered from the store as it is now, or at any later time."""
         self._pending = 0
+        """Those in batches."""
         self._reports = reports
         self.served = 0
         """The number of answered gets and lists since the start."""
+        self.malformed = 0
+        """Reads whose content turned out to be invalid. They get no answer."""
         self.durations = Durations()
         """From the arrival of a linearizable read to its answer."""
 
     def __len__(self) -> int:
-        return self._pending
+        return self._pending + len(self._due)
 
     def receive(
         self,
@@ -113,15 +143,13 @@ class Reads:
         is_empty: bool,
         now_us: int,
     ) -> None:
-        """Handle reads. Stale ones are answered now, except by an empty replica, which has no
-        data.
-        """
+        """Handle reads. An empty replica refuses stale ones, because it has no data."""
         wanted = request.gets if isinstance(request, Read) else (request,)
         for one in wanted:
             if request.stale and is_empty:
                 self._responses.add_refused(origin, RefusalReason.EMPTY, one.request)
-            elif request.stale:
-                self._answer(origin, one, now_us)
+            elif request.stale and len(self) < PENDING_READS_MAXIMUM:
+                self._due.append((origin, one))
             else:
                 self._gather(origin, one, now_us)
 
@@ -152,6 +180,7 @@ class Reads:
             self._refuse(origin, request, RefusalReason.NO_BACKUP, 0)
         else:
             self._responses.add(origin, block)
+            self._budget.requests -= work_of(0, len(block.data))
 
     def take_saved_backup(self) -> bool:
         """Whether a client has reported since the last call that it saved its backup."""
@@ -160,11 +189,15 @@ class Reads:
 
     def _gather(self, origin: Origin, one: ReadItem, now_us: int, reserve: int = 0) -> None:
         """Let a read wait for a read index."""
-        if self._pending >= PENDING_READS_MAXIMUM + reserve:
+        if self._pending + len(self._due) >= PENDING_READS_MAXIMUM + reserve:
+            self._budget.dropped += 1
             self._refuse(origin, one, RefusalReason.OVERLOADED, 0)
             return
         self._gathering = self._gathering or _Batch(now_us)
-        self._gathering.wanted.append((origin, one))
+        if reserve:
+            self._gathering.renewals.append((origin, one))
+        else:
+            self._gathering.wanted.append((origin, one))
         self._pending += 1
 
     def refuse_all(
@@ -201,8 +234,8 @@ class Reads:
             self._next_round_us = now_us
         if grant.refusal is not None:
             del self._batches[grant.token]
-            self._pending -= len(batch.wanted)
-            for origin, one in batch.wanted:
+            self._pending -= len(batch.wanted) + len(batch.renewals)
+            for origin, one in (*batch.renewals, *batch.wanted):
                 reason = RefusalReason(grant.refusal)
                 self._refuse(origin, one, reason, now_us - batch.received_us)
 
@@ -213,8 +246,8 @@ class Reads:
         for token in list(self._batches):
             self.handle_grant(ReadGrant(token, Refusal.NOT_LEADER), now_us)
 
-    def answer_applied(self, now_us: int) -> None:
-        """Answer the batches whose read index the store has applied."""
+    def note_applied(self, now_us: int) -> None:
+        """The reads are due whose read index the store has applied."""
         applied = self._state_machine.last_applied
         due = [
             token
@@ -223,60 +256,130 @@ class Reads:
         ]
         for token in due:
             batch = self._batches.pop(token)
-            self._pending -= len(batch.wanted)
-            duration_us = now_us - batch.received_us
-            self.durations.note(duration_us, len(batch.wanted))
-            for origin, one in batch.wanted:
-                self._answer(origin, one, now_us)
-                if duration_us > SLOW_US:
-                    self._report(origin, one, "done", duration_us)
+            count, duration_us = len(batch.wanted) + len(batch.renewals), now_us - batch.received_us
+            self._pending -= count
+            self.durations.note(duration_us, count)
+            self._due += batch.wanted
+            self._due.extendleft(reversed(batch.renewals))
+            if duration_us > SLOW_US:  # they have the same cause, so one line is enough
+                self._report(*(batch.wanted or batch.renewals)[0], "done", duration_us)
 
-    def _answer(self, origin: Origin, one: ReadItem, now_us: int) -> None:
-        applied = self._state_machine.last_applied
-        if isinstance(one, GetRequest):
-            self.served += 1
-            item = self._state_machine.get(one.key)
-            value, revision = (None, 0) if item is None else item[1:]
-            result = new_tuple(GetResult, (one.request, value, revision))
-            self._responses.add_value(origin, applied, result)
-            return
+    @property
+    def has_due(self) -> bool:
+        """Whether `answer_due` has something to do."""
+        return bool(self._due)
+
+    def answer_due(self, now_us: int) -> None:
+        """Answer reads, or let them take turns, as far as the budget allows. The store must not be
+        in the middle of a command.
+        """
+        due, records, work = self._due, self._state_machine.store.records, 0
+        applied, allowance = self._state_machine.last_applied, max(self._budget.share // 2, 1)
+        while due and work < allowance:
+            origin, one = due.popleft()
+            if type(one) is not GetRequest:
+                work += self._begin(origin, one, now_us)
+            elif (record := records.get(one.key)) is None or len(record) <= SMALL_VALUE_BYTES:
+                work += self._answer_get(origin, one.request, record, applied)
+            else:
+                work += self._add_turn(origin, one, self._large_get(origin, one), now_us)
+        self._budget.answers -= work
+
+    def _answer_get(self, origin: Origin, request: int, record: bytes | None, applied: int) -> int:
+        """Returns the work."""
+        self.served += 1
+        if record is None:
+            self._responses.add_value(origin, applied, new_tuple(GetResult, (request, None, 0)))
+            return GET_WORK
+        result = new_tuple(GetResult, (request, record[head_bytes(record) :], index_of(record)))
+        self._responses.add_value(origin, applied, result)
+        return GET_WORK + len(record) // BYTES_PER_KEY
+
+    def _begin(self, origin: Origin, one: ReadItem, now_us: int) -> int:
+        """Answer a read that is always short, or give it a turn. Returns the work."""
+        assert not isinstance(one, GetRequest)
         if isinstance(one, Backup):
             self._begin_backup(origin, one, now_us)
-            return
-        self.served += 1
-        if isinstance(one, KeyspaceRead | Renewal):
-            self._answer_keyspace(origin, one, now_us)
-            return
-        if isinstance(one, List):
-            self._responses.add(origin, ListAnswer(one.request, applied, *self._page(origin, one)))
-            return
-        if isinstance(one, ListPages):
+        elif isinstance(one, KeyspaceRead | Renewal) and self._keyspace.must_wait_to_read():
+            self._responses.add_refused(origin, RefusalReason.NOT_READY, one.request)
+        elif isinstance(one, KeyspaceRead | List | Ask):
+            return self._add_turn(origin, one, self._read(origin, one, now_us), now_us)
+        elif isinstance(one, Renewal):
+            self.served += 1
+            if answer := self._keyspace.expiry.finish_renewal(one, now_us):
+                self._responses.add(origin, answer)
+            else:
+                self._responses.add_refused(origin, RefusalReason.NOT_LEADER, one.request)
+            return COMMAND_WORK + len(one.names) // LEASE_ID_BYTES
+        elif isinstance(one, ListPages):
+            self.served += 1
             self._large_messages.send_pages(origin, one.request, self._pages(origin, one), now_us)
-            return
-        if isinstance(one, LifetimeRequest):
+        elif isinstance(one, LifetimeRequest):
+            self.served += 1
             left_us = self._lease_expiry.left_us(one.key, now_us)
             if left_us is None:
                 left_us = self._keyspace.left_us(one.key, now_us)
             self._responses.add(origin, LifetimeAnswer(one.request, left_us))
-            return
-        if isinstance(one, Ask):
-            answer = self._state_machine.own_machine.read(one.query)
-            if answer is None:
-                self._refuse(origin, one, RefusalReason.NO_MACHINE, 0)
-            else:
-                self._responses.add(origin, AskAnswer(one.request, applied, *answer))
-            return
-        assert_never(one)
-
-    def _answer_keyspace(self, origin: Origin, one: KeyspaceRead | Renewal, now_us: int) -> None:
-        if self._keyspace.must_wait_to_read():
-            self._responses.add_refused(origin, RefusalReason.NOT_READY, one.request)
-        elif not isinstance(one, Renewal):
-            self._responses.add(origin, self._keyspace.answer(one, now_us))
-        elif answer := self._keyspace.expiry.finish_renewal(one, now_us):
-            self._responses.add(origin, answer)
         else:
-            self._responses.add_refused(origin, RefusalReason.NOT_LEADER, one.request)
+            assert_never(one)
+        return COMMAND_WORK
+
+    def _add_turn(self, origin: Origin, one: ReadItem, steps: Steps[None], now_us: int) -> int:
+        """A repeated read joins its earlier copy. That one has had a read index too."""
+        size = work_of(1, len(one.transaction)) if isinstance(one, TxnRequest) else 1
+        caller = (origin.process, type(one))
+        if not self._turns.add(caller, (origin, type(one), one), steps, now_us, size=size):
+            self._refuse(origin, one, RefusalReason.OVERLOADED, 0)
+        return CHANGE_WORK
+
+    def _large_get(self, origin: Origin, one: GetRequest) -> Steps[None]:
+        machine = self._state_machine
+        yield work_of(1, len(machine.store.records.get(one.key) or b""))
+        if self._large_messages.accepts(origin, one.request, self._turns.now_us):
+            record = machine.store.records.get(one.key)
+            yield self._answer_get(origin, one.request, record, machine.last_applied)
+
+    def _read(self, origin: Origin, one: KeyspaceRead | List | Ask, now_us: int) -> Steps[None]:
+        if isinstance(one, KeyspaceRead):
+            steps = self._keyspace.answer(one, now_us)
+        else:
+            steps = self._list(origin, one) if isinstance(one, List) else self._ask(origin, one)
+        try:
+            yield (estimate := next(steps))
+            is_long = estimate > SMALL_WORK
+            if is_long and not self._large_messages.accepts(
+                origin, one.request, self._turns.now_us
+            ):
+                return
+            answer = yield from steps
+        except DecodeError:
+            self.malformed += 1
+            return
+        if answer is not None:
+            self.served += 1
+            self._responses.add(origin, answer)
+
+    def _list(self, origin: Origin, one: List) -> Steps[Answer | None]:
+        machine = self._state_machine
+        fetch = Fetch(max(one.prefix, one.after or b""), prefix_end(one.prefix), one.limit, False)
+        yield estimate_page(machine.store, fetch, Place(machine.last_applied))
+        answer = ListAnswer(one.request, machine.last_applied, *self._page(origin, one))
+        size_bytes = sum([len(key) + len(value) for key, value, _ in answer.items])
+        yield work_of(2 * SEEK_WORK + len(answer.items), size_bytes)
+        return answer
+
+    def _ask(self, origin: Origin, one: Ask) -> Steps[Answer | None]:
+        """The work of a user's own code is not known. Only its bytes are counted."""
+        yield 1
+        applied, answer = (
+            self._state_machine.last_applied,
+            self._state_machine.own_machine.read(one.query),
+        )
+        if answer is None:
+            self._refuse(origin, one, RefusalReason.NO_MACHINE, 0)
+            return None
+        yield work_of(COMMAND_WORK, len(one.query) + len(answer.data))
+        return AskAnswer(one.request, applied, *answer)
 
     def _page(self, origin: Origin, one: List) -> tuple[tuple[Item, ...], bool]:
         if origin.is_application:

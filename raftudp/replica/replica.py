@@ -24,7 +24,10 @@ from raftudp.consensus.outputs import Outputs, ServerStatus
 from raftudp.consensus.server import Server
 from raftudp.consensus.state import NEVER
 from raftudp.consensus.trace import TraceEvent
-from raftudp.consensus.vocabulary import Entry, EntryKind, Index, Role, ServerId
+from raftudp.consensus.vocabulary import Entry, Index, Role, ServerId
+from raftudp.limits import ITERATION_SHARE_WORK
+from raftudp.replica.applier import Applier
+from raftudp.replica.budget import Load, WorkBudget
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.data_limit import UNLIMITED, DataLimit
 from raftudp.replica.event_history import EventHistory
@@ -34,7 +37,6 @@ from raftudp.replica.service import ClientService, leader_hint
 from raftudp.replica.snapshot_saving import SnapshotFiles
 from raftudp.replica.snapshot_work import SnapshotWork
 from raftudp.replica.storage import Storage
-from raftudp.store.commands import CommandKey
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire import replica_states
 from raftudp.wire.client_messages import (
@@ -114,13 +116,14 @@ class Replica:
         compaction: Compaction = Compaction(),  # noqa: B008  # immutable
         snapshot_files: SnapshotFiles | None = None,
         data_bytes_maximum: int = UNLIMITED,
+        share_work: int = ITERATION_SHARE_WORK,
     ) -> None:
         """`start_instance` creates an instance at a time in microseconds. `make_state_machine`
         creates an empty store for a snapshot that arrives.
 
         `body_bytes`: the size of the largest encoded message in one datagram. `random_bytes`: for
         the challenges of administrative requests. `time_of_day_us`: for fencing tokens.
-        `data_bytes_maximum`: see `DataLimit`.
+        `data_bytes_maximum`: see `DataLimit`. `share_work`: see `WorkBudget`.
         """
         self._start_instance = start_instance
         self._make_state_machine = make_state_machine
@@ -149,6 +152,8 @@ class Replica:
         """Messages that the core ignored, since the start."""
         self.instances_started = 0
         """Instances that this process has started."""
+        self._upkeep_turn = 0
+        self.budget: Final = WorkBudget(identity.started_us, share_work)
         self._events = EventHistory()
         self._begin_instance()
 
@@ -164,6 +169,7 @@ class Replica:
             instance.server,
             instance.state_machine,
             make_state_machine=self._make_state_machine,
+            budget=self.budget,
             body_bytes=self._body_bytes,
             compaction=self._compaction,
             files=self._snapshot_files,
@@ -187,12 +193,18 @@ class Replica:
             backups=self._snapshots.backups,
             digests=self._snapshots.digests,
             data_limit=DataLimit(self._data_bytes_maximum, instance.state_machine, instance.server),
+            budget=self.budget,
             time_of_day_us=self._time_of_day_us,
         )
+        self._applier = Applier(
+            instance.state_machine, self.service.writes, self._snapshots, self.budget
+        )
+        self._committed: Index = 0
+        """The last index that the core has handed out as committed."""
         self._pacing: MachinePacing | None = None
-        """Only with a user's state machine. Otherwise committed entries are applied at once."""
+        """Only with a user's state machine. It decides which committed entries are applied."""
         if instance.state_machine.own_machine.latest is not None:
-            self._pacing = MachinePacing(*instance, self.service.writes, self._apply)
+            self._pacing = MachinePacing(*instance, self.service.writes, self._applier)
             self.service.administration.skip_refusal = self._pacing.skip_refusal
         self._transport.take_identity(self.latest_status.identity)
         self._observer.handle_instance(self.latest_status.identity, self._now_us)
@@ -205,27 +217,25 @@ class Replica:
         requests: Sequence[ReceivedRequest],
         now_us: int,
     ) -> None:
-        """Handle one iteration of the event loop: everything that has arrived, and all timers that
-        are due.
+        """Handle one iteration of the event loop: Raft's messages and timers, and as much other
+        work as the budget allows.
         """
         inputs: list[Input] = [
             MessageReceived(addressed)
             for addressed in self._snapshots.without_excess_pieces(addressed_messages)
         ]
         self._now_us = now_us
-        if self._snapshots.is_pending:
-            self._inputs += self._snapshots.continue_work(
-                now_us, is_idle=not (addressed_messages or requests)
-            )
-        if requests:
+        self.budget.begin_iteration()
+        if self._snapshots.is_loading:
+            self._inputs += self._snapshots.load()
+        if requests or self.service.has_requests:
             inputs += self.service.receive(requests, now_us)
-        if now_us >= self.service.lease_expiry.next_deadline_us:
-            inputs += self.service.lease_expiry.core_inputs(now_us)
-        if now_us >= self.service.shared_expiry.next_deadline_us:
-            inputs += self.service.shared_expiry.core_inputs(now_us)
         if now_us >= self.service.reads.next_deadline_us:
             inputs.append(self.service.reads.start_round(now_us))
-        self._run(inputs)
+        self._step(inputs)
+        self.budget.grant_background(is_idle=not (addressed_messages or requests))
+        self._keep_up()
+        self._answer()
 
     def handle_durable(self, count: int, now_us: int) -> None:
         """The oldest `count` of the storage's unfinished writes are durable now."""
@@ -256,60 +266,94 @@ class Replica:
 
     def next_deadline(self) -> int:
         """When `handle` must be called at the latest, in microseconds of the same clock."""
-        if self._snapshots.is_pending or self._state_machine.store.needs_clean_up:
+        snapshots, state_machine = self._snapshots, self._state_machine
+        if (
+            self._committed > state_machine.last_applied
+            or snapshots.is_pending
+            or snapshots.is_loading
+            or state_machine.store.needs_clean_up
+        ):
             return self._now_us
-        service = self.service
         return min(
             self._server.next_deadline(),
-            service.reads.next_deadline_us,
-            service.large_messages.next_deadline_us,
-            service.watches.next_deadline_us,
-            service.lock_queues.next_deadline_us,
-            service.lease_expiry.next_deadline_us,
-            service.shared_expiry.next_deadline_us,
+            self.service.next_deadline_us,
             NEVER if self._pacing is None else self._pacing.next_deadline_us,
         )
 
     def _run(self, inputs: Sequence[Input]) -> None:
-        """Run a step of the core if there is an input or a timer is due. Repeat it while the result
-        must be reported to the core at once. Then send the answers.
+        """An iteration for something else than datagrams. It leaves the replica's own work to
+        `handle`.
+        """
+        self.budget.begin_iteration()
+        self._step(inputs)
+        self.budget.grant_background(is_idle=False)
+        self._answer()
+
+    def _step(self, inputs: Sequence[Input]) -> None:
+        """Run a step of the core if there is an input, a timer is due or entries must be applied.
+        Repeat it while the result must be reported to the core at once.
         """
         if self._inputs:
             first, self._inputs = self._inputs, []
             inputs = [*first, *inputs]
-        if (
+        if not (
             inputs
             or self._now_us >= self._server.next_deadline()
+            or self._committed > self._state_machine.last_applied
             or (self._pacing is not None and self._now_us >= self._pacing.next_deadline_us)
         ):
-            while self._process_outputs(self._server.step(inputs, self._now_us)):
-                inputs, self._inputs = self._inputs, []
-            if self.latest_status.role is Role.EMPTY:
-                self.service.is_total_loss = self.state(self._now_us) == "total-loss"
-            elif self.service.is_total_loss:
-                self.service.is_total_loss = False  # another cluster was created
-        store = self._state_machine.store
+            return
+        while self._process_outputs(self._server.step(inputs, self._now_us)):
+            inputs, self._inputs = self._inputs, []
+        service, store = self.service, self._state_machine.store
+        if self.latest_status.role is Role.EMPTY:
+            service.is_total_loss = self.state(self._now_us) == "total-loss"
+        elif service.is_total_loss:
+            service.is_total_loss = False  # another cluster was created
+        if service.log_work.work:
+            service.log_work.update(self._server.last_log_index, self._state_machine.last_applied)
         if store.leases.has_renewed:
-            self.service.lease_expiry.note_renewals(self._now_us)
+            service.lease_expiry.note_renewals(self._now_us)
         if store.shared_leases.times.has_renewed:
-            self.service.shared_expiry.note_renewals(self._now_us)
-        if store.needs_clean_up:
-            store.clean_up()
-        if self.service.watches.is_active:
-            self.service.answer_watches(self._now_us, is_stopped=bool(self.machine_stopped_at))
-        if self.service.lock_queues.is_active:
-            self.service.lock_queues.answer(self._now_us)
-        if self.service.has_answers(self._now_us):
-            self._answer()
+            service.shared_expiry.note_renewals(self._now_us)
+
+    def _keep_up(self) -> None:
+        """Do the replica's own work, as far as the budget allows. Its kinds take turns."""
+        budget, service, now_us = self.budget, self.service, self._now_us
+        store, snapshots = self._state_machine.store, self._snapshots
+        inputs: list[Input] = []
+        while budget.upkeep > 0:
+            is_due = (
+                now_us >= service.lease_expiry.next_deadline_us,
+                now_us >= service.shared_expiry.next_deadline_us,
+                store.needs_clean_up,
+                snapshots.is_pending,
+            )
+            if not any(is_due):
+                break
+            self._upkeep_turn = (self._upkeep_turn + 1) % len(is_due)
+            if is_due[self._upkeep_turn]:
+                budget.upkeep -= (
+                    lambda: service.lease_expiry.step(inputs, now_us),
+                    lambda: service.shared_expiry.step(inputs, now_us),
+                    store.clean_up,
+                    lambda: snapshots.step(inputs),
+                )[self._upkeep_turn]()
+        if inputs:
+            self._step(inputs)
 
     def _answer(self) -> None:
-        """Send the answers to the clients, and report failed and slow requests."""
-        answers = self.service.take_answers(self._now_us)
-        if answers:
-            self._transport.send_answers(answers)
-        for report in self.service.reports:
-            self._observer.handle_request(report, self._now_us)
-        self.service.reports.clear()
+        """Read for the clients, send the answers, and report failed and slow requests."""
+        service, now_us = self.service, self._now_us
+        service.read(now_us, is_stopped=bool(self.machine_stopped_at))
+        if service.has_answers(now_us):
+            answers = service.take_answers(now_us)
+            if answers:
+                self._transport.send_answers(answers)
+            for report in service.reports:
+                self._observer.handle_request(report, now_us)
+            service.reports.clear()
+        self.budget.most_work.note(self.budget.work, now_us)
 
     # ---- outputs, in order
 
@@ -324,19 +368,24 @@ class Replica:
             self._restart_empty(outputs)
             return False
         persisted = self._make_durable(outputs)
+        if outputs.installed is not None:
+            self._applier.abandon()
+            self.service.drop_reading()
         snapshot_inputs = self._snapshots.handle_outputs(outputs)
         self._inputs += snapshot_inputs
         is_urgent = bool(snapshot_inputs)
         if outputs.pieces:
             identity, cluster = self.latest_status.identity, self.latest_status.cluster
             self._transport.send_messages(self._snapshots.fill(outputs.pieces, identity, cluster))
+        applied = self._state_machine.last_applied
         if self._pacing is not None:
             if progress := self._pacing.advance(self._now_us):
                 self._inputs += progress
                 is_urgent |= bool(self._pacing.stopped_at)
-        elif outputs.committed:
+        elif outputs.committed or self._committed > applied:
             self._apply(outputs.first_committed, outputs.committed)
-        if outputs.committed or outputs.proposals or outputs.reads or self._pacing is not None:
+        has_applied = self._state_machine.last_applied > applied or outputs.installed is not None
+        if has_applied or outputs.proposals or outputs.reads:
             self.service.handle_core_answers(outputs.proposals, outputs.reads, self._now_us)
         self.misaddressed += outputs.misaddressed
         if outputs.trace:
@@ -425,54 +474,20 @@ class Replica:
 
     # ---- the store
 
-    def _apply(self, index: Index, entries: Sequence[Entry]) -> None:
-        """Apply committed entries to the store. If a client wants a digest at an index, compute it
-        before the next entry is applied.
+    def _apply(self, first: Index, committed: Sequence[Entry]) -> None:
+        """Apply committed entries. Those that earlier iterations have left are taken from the log,
+        which is never compacted beyond the store.
         """
-        digests = self._snapshots.digests
-        while digests.next_index is not None and digests.next_index < index + len(entries) - 1:
-            count = digests.next_index + 1 - index
-            self._apply_entries(index, entries[:count])
-            self._snapshots.begin_digest()
-            index, entries = index + count, entries[count:]
-        self._apply_entries(index, entries)
-
-    def _apply_entries(self, index: Index, committed: Sequence[Entry]) -> None:
-        """Apply entries to the store in the order of the log, and send the results to the clients.
-        `index` is that of the first one.
-        """
-        state_machine = self._state_machine
-        writes = self.service.writes
-        # Results are collected only if a client waits here. On a follower, none does.
-        is_awaited = len(writes) > 0
-        entries = list(committed)
-        position = 0
-        puts: list[CommandKey] | None = [] if is_awaited else None
-        while position < len(entries):
-            count = state_machine.apply_puts(entries, position, EntryKind.COMMAND, puts)
-            if count:
-                if puts:
-                    writes.puts_applied(puts, index, self._now_us)
-                    puts = []
-                position += count
-                index += count
-                continue
-            term, kind, data = entries[position]
-            if kind is EntryKind.COMMAND:
-                assert isinstance(data, bytes)
-                command, result = state_machine.apply_command(index, term, data)
-                if is_awaited and command is not None:
-                    writes.applied(command, result, self._now_us)
-            elif kind is EntryKind.COMMAND_PART:
-                assert isinstance(data, bytes)
-                state_machine.apply_part(index, term, data)
-            elif kind is EntryKind.LEVEL:
-                assert isinstance(data, int)
-                state_machine.apply_level(index, data)
-            else:
-                state_machine.apply_other(index, term)
-            position += 1
-            index += 1
+        if committed:
+            self._committed = first + len(committed) - 1
+        applied = self._state_machine.last_applied
+        if self.budget.commands <= 0:
+            return
+        if first != applied + 1 or not committed:
+            count = min(self._committed - applied, self.budget.commands)
+            first, committed = self._server.latest_entries(applied + count, count)
+            assert first == applied + 1, "the log has all entries that are not applied"
+        self._applier.apply(committed, self._now_us)
 
     def _update_status(self) -> None:
         """The core reported an event: role, term, leader, membership or openness may have
@@ -492,6 +507,14 @@ class Replica:
     def last_applied(self) -> Index:
         """The index up to which the store holds the log."""
         return self._state_machine.last_applied
+
+    @property
+    def load(self) -> Load:
+        """How busy this replica is."""
+        budget = self.budget
+        budget.longest_wait.note(0, self._now_us)
+        waiting, most_work = self.service.waiting, budget.most_work.value
+        return Load(waiting, budget.longest_wait.value, budget.dropped, most_work)
 
     @property
     def log_entries(self) -> int:

@@ -12,23 +12,33 @@ from raftudp.consensus.inputs import Input
 from raftudp.consensus.outputs import Proposal, ReadGrant, ServerStatus
 from raftudp.consensus.vocabulary import Cluster, Role
 from raftudp.errors import DecodeError
-from raftudp.limits import MESSAGE_BYTES_MAXIMUM, NAME_BYTES_MAXIMUM
+from raftudp.limits import (
+    LEASE_ID_BYTES,
+    MESSAGE_BYTES_MAXIMUM,
+    NAME_BYTES_MAXIMUM,
+    PENDING_READS_MAXIMUM,
+    WAITING_WORK_MAXIMUM,
+)
 from raftudp.replica.admin_requests import Administration
 from raftudp.replica.application_rights import ApplicationRights, visible_status
 from raftudp.replica.backup_requests import Backups
+from raftudp.replica.budget import WorkBudget
 from raftudp.replica.data_limit import DataLimit
 from raftudp.replica.digest_requests import Digests
 from raftudp.replica.keyspace_requests import KeyspaceRequests
 from raftudp.replica.large_messages import LargeMessages
 from raftudp.replica.lease_expiry import LeaseExpiry
 from raftudp.replica.lock_queues import LockQueues
+from raftudp.replica.log_work import LogWork
 from raftudp.replica.machine_comparison import MachineComparison
 from raftudp.replica.read_requests import Reads
 from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher
+from raftudp.replica.turns import Turns
 from raftudp.replica.watch_requests import Watches
 from raftudp.replica.write_requests import PROPOSAL, WriteRequests
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, Steps, work_of
 from raftudp.wire import client_messages as wire
 from raftudp.wire.client_messages import (
     WAITS_FOR_LOCK,
@@ -81,6 +91,10 @@ LARGE: Final = (
     wire.LeasesAnswer,
     wire.EventsAnswer,
 )
+SMALL_COMMAND_BYTES: Final = 1_536
+"""A Write with one such command, such as the renewal of a lock, never waits for its turn."""
+SMALL_GETS: Final = 8
+"""The same for a Read of so many keys."""
 _OnStore: TypeAlias = (
     Write
     | Read
@@ -101,7 +115,7 @@ class ClientService:
 
     The order of calls in an iteration: `receive`; the core's step with the inputs that it returned;
     then for each of the core's outputs `writes.applied` for each command, `handle_core_answers` and
-    `update`; at the end `take_answers`.
+    `update`; at the end `read` and `take_answers`.
     """
 
     def __init__(
@@ -117,12 +131,22 @@ class ClientService:
         backups: Backups,
         digests: Digests,
         data_limit: DataLimit,
+        budget: WorkBudget,
         time_of_day_us: Callable[[], int],
     ) -> None:
         """`describe` returns the answer to a Status request with this number. `body_bytes` is the
         size of the largest encoded message in one datagram.
         """
         self._process = process
+        self._state_machine = state_machine
+        self._budget = budget
+        self._arrived = Turns(budget, WAITING_WORK_MAXIMUM)
+        """Requests that an iteration had no budget for."""
+        self._reading = Turns(budget, PENDING_READS_MAXIMUM)
+        """Reads, watches and results that are being read from the store."""
+        self._inputs: list[Input] = []
+        """For the core, from the requests of this iteration."""
+        self.log_work = LogWork(budget.share)
         self._describe = describe
         self._tell_history = tell_history
         self._body_bytes = body_bytes
@@ -134,9 +158,9 @@ class ClientService:
         """Failed and slow requests, for the log. The caller empties the list."""
         # The envelope has room for two names of the maximum length, but clients have no name.
         spare_bytes = 2 * NAME_BYTES_MAXIMUM - len(status.identity.name.encode())
-        self.large_messages = LargeMessages(self._responses, body_bytes + spare_bytes)
-        self.lock_queues = LockQueues(state_machine, self._responses)
-        self._keyspace = KeyspaceRequests(state_machine, time_of_day_us)
+        self.large_messages = LargeMessages(self._responses, body_bytes + spare_bytes, budget)
+        self.lock_queues = LockQueues(state_machine, self._responses, budget)
+        self._keyspace = KeyspaceRequests(state_machine, self.log_work, time_of_day_us)
         self._note_epoch()
         self.writes = WriteRequests(
             process,
@@ -146,9 +170,12 @@ class ClientService:
             data_limit,
             lock_queues=self.lock_queues,
             keyspace=self._keyspace,
+            log_work=self.log_work,
+            turns=self._reading,
+            budget=budget,
             time_of_day_us=time_of_day_us,
         )
-        self.lease_expiry = LeaseExpiry(state_machine)
+        self.lease_expiry = LeaseExpiry(state_machine, self.log_work)
         self.shared_expiry = self._keyspace.expiry
         self.reads = Reads(
             state_machine,
@@ -158,19 +185,53 @@ class ClientService:
             self.lease_expiry,
             keyspace=self._keyspace,
             large_messages=self.large_messages,
+            turns=self._reading,
+            budget=budget,
         )
-        self.watches = Watches(state_machine, self._responses)
+        self.watches = Watches(state_machine, self._responses, self._reading, budget)
         self.administration = Administration(
             random_bytes, state_machine, self._responses, self.reports
         )
         self._machine_comparison = MachineComparison(state_machine)
         self._rights = ApplicationRights(self._responses, self.reports)
-        self.refusals: Counter[str] = Counter()
-        """Requests whose content is invalid, by reason. They get no answer."""
+        self._malformed = 0
         self.is_total_loss = False
         """Whether the marker file says that a cluster was created, and all replicas are empty. The
         replica keeps it current.
         """
+
+    @property
+    def refusals(self) -> Counter[str]:
+        """Requests whose content is invalid, by reason. They get no answer."""
+        return +Counter(malformed=self._malformed + self.reads.malformed)
+
+    @property
+    def waiting(self) -> int:
+        """How many requests wait for their turn."""
+        return len(self._arrived) + len(self.writes.long_commands) + len(self._reading)
+
+    @property
+    def has_requests(self) -> bool:
+        """Whether `receive` has something to do without new requests."""
+        return bool(self._arrived or (self.writes.long_commands and self.log_work.has_room))
+
+    @property
+    def next_deadline_us(self) -> int:
+        """When the next iteration must begin at the latest."""
+        if self._reading or self.reads.has_due or self.has_requests:
+            return 0
+        return min(
+            self.reads.next_deadline_us,
+            self.large_messages.next_deadline_us,
+            self.watches.next_deadline_us,
+            self.lock_queues.next_deadline_us,
+            self.lease_expiry.next_deadline_us,
+            self.shared_expiry.next_deadline_us,
+        )
+
+    def drop_reading(self) -> None:
+        """The store was replaced. Reads that have begun on the old one can't continue."""
+        self._reading.clear()
 
     @property
     def stop_requested(self) -> bool:
@@ -190,42 +251,110 @@ class ClientService:
         self.administration.refuse_pending()
 
     def receive(self, requests: Sequence[ReceivedRequest], now_us: int) -> list[Input]:
-        """Handle requests. Returns the inputs for the core."""
-        inputs: list[Input] = []
-        served, permitted_part = self._status.cluster, self._rights.permitted_part
-        self.writes.data_limit.begin_iteration(leads=self._status.role is Role.LEADER)
-        for origin, whole, cluster in requests:
-            try:
-                request = permitted_part(origin, whole) if origin.is_application else whole
-                # Writes and reads are the most frequent requests, so they are checked first.
-                is_served = cluster is not None and cluster == served
-                if is_served and type(request) is Write:
-                    self.writes.receive(origin, request, now_us)
-                elif is_served and (type(request) is Read or type(request) is wire.RangeRequest):
-                    self.reads.receive(origin, request, False, now_us)
-                elif request is not None:
-                    inputs += self._dispatch(origin, request, cluster, now_us)
-            except DecodeError:
-                self.refusals["malformed"] += 1
-        inputs += self.writes.core_inputs()
+        """Handle new requests and those that wait, as far as the budget allows. Returns the inputs
+        for the core.
+        """
+        budget, writes = self._budget, self.writes
+        writes.data_limit.begin_iteration(leads=self._status.role is Role.LEADER)
+        while writes.long_commands and self.log_work.has_room and budget.requests > 0:
+            work = writes.long_commands.run(1, now_us)
+            budget.requests -= work
+        for origin, request, cluster in requests:
+            self._admit(origin, request, cluster, now_us)
+        if self._arrived:
+            # Small requests come first, but they can't take all.
+            work = self._arrived.run(max(budget.requests, budget.share // 2), now_us)
+            budget.requests -= work
+        inputs, self._inputs = self._inputs, []
+        inputs += writes.core_inputs()
         if self._keyspace.is_advance_wanted and self._status.role is Role.LEADER:
             inputs += self._keyspace.core_inputs(now_us)
         if self._machine_comparison.is_wanted:
             inputs += self._machine_comparison.core_inputs(now_us)
         return inputs
 
+    def _admit(
+        self, origin: Origin, request: Request, cluster: Cluster | None, now_us: int
+    ) -> None:
+        """Handle a request now, or let it wait for its turn."""
+        budget = self._budget
+        if (self._arrived or budget.requests <= 0) and _is_large(request):
+            self._postpone(origin, request, cluster, now_us)
+        else:
+            work = self._handle(origin, request, cluster, now_us)
+            budget.requests -= work
+
+    def _postpone(
+        self,
+        origin: Origin,
+        request: Request,
+        cluster: Cluster | None,
+        now_us: int,
+        *,
+        is_long: bool = False,
+    ) -> None:
+        """If there is no room to wait, the request is dropped like a lost datagram. A refusal would
+        need the same checks as an acceptance, because a write may be a repetition.
+        """
+        turns = self.writes.long_commands if is_long else self._arrived
+
+        def steps() -> Steps[None]:
+            yield 0
+            yield self._handle(origin, request, cluster, turns.now_us, has_turn=is_long)
+
+        name: object = (origin, cluster, type(request), request)
+        if isinstance(request, Write):  # a repetition has another `attempt`
+            name = (origin, cluster, request.process, request.commands)
+            size = work_of(CHANGE_WORK * len(request.commands), sum(map(len, request.commands)))
+        else:
+            size = CHANGE_WORK * len(request.gets) if isinstance(request, Read) else COMMAND_WORK
+        turns.add((origin.process, type(request)), name, steps(), now_us, size=size)
+
+    def _handle(
+        self,
+        origin: Origin,
+        request: Request,
+        cluster: Cluster | None,
+        now_us: int,
+        *,
+        has_turn: bool = False,
+    ) -> int:
+        """Returns the work."""
+        is_served = cluster is not None and cluster == self._status.cluster
+        try:
+            # Writes and reads are the most frequent requests, so they are checked first.
+            if type(request) is Write:
+                refusal = None if is_served else self._refusal_of(request, cluster)
+                work = self.writes.receive(
+                    origin, request, now_us, refusal=refusal, has_turn=has_turn
+                )
+                while self.writes.postponed:
+                    rest, is_long = self.writes.postponed.pop()
+                    self._postpone(origin, rest, cluster, now_us, is_long=is_long)
+                return CHANGE_WORK + work
+            part = (
+                self._rights.permitted_part(origin, request) if origin.is_application else request
+            )
+            if is_served and (type(part) is Read or type(part) is wire.RangeRequest):
+                self.reads.receive(origin, part, False, now_us)
+            elif part is not None:
+                self._inputs += self._dispatch(origin, part, cluster, now_us)
+        except DecodeError:
+            self._malformed += 1
+        return _work_of(request)
+
     def _dispatch(
         self, origin: Origin, request: Request, cluster: Cluster | None, now_us: int
     ) -> Sequence[Input]:
         match request:
+            case Write():
+                raise AssertionError("`_handle` takes these")
             case _ if isinstance(request, _OnStore) and (
                 reason := self._refusal_of(request, cluster)
             ):
                 self._refuse(origin, request, reason)
             case WatchRequest() | wire.EventsRequest():
                 self._watch(origin, request, now_us)
-            case Write():
-                self.writes.receive(origin, request, now_us)
             case Read() | List() | ListPages() | Ask() | wire.RangeRequest() | wire.TxnRequest():
                 self.reads.receive(origin, request, self._status.role is Role.EMPTY, now_us)
             case LifetimeRequest() | wire.LeaseRequest() | wire.LeasesRequest():
@@ -235,7 +364,7 @@ class ClientService:
             case Part():
                 body = self.large_messages.receive_part(origin, request, now_us)
                 if body is not None:
-                    return self._dispatch_joined(origin, decode_request(body), cluster, now_us)
+                    self._admit_joined(origin, body, cluster, now_us)
             case PartsArrived() | PartsReceived():
                 self.large_messages.receive_acknowledgement(origin, request, now_us)
             case Hello(number) if self._loss is not None:
@@ -285,14 +414,15 @@ class ClientService:
             case _:
                 assert_never(request)
 
-    def _dispatch_joined(
-        self, origin: Origin, request: Request, cluster: Cluster | None, now_us: int
-    ) -> Sequence[Input]:
+    def _admit_joined(
+        self, origin: Origin, body: bytes, cluster: Cluster | None, now_us: int
+    ) -> None:
         """Handle a request that was sent in parts. All parts name the same cluster."""
+        self._budget.requests -= work_of(0, len(body))
+        request = decode_request(body)
         if isinstance(request, Part | PartsArrived | PartsReceived):
             raise DecodeError("a message in parts can't contain other parts")
-        part = self._rights.permitted_part(origin, request) if origin.is_application else request
-        return () if part is None else self._dispatch(origin, part, cluster, now_us)
+        self._admit(origin, request, cluster, now_us)
 
     def _refusal_of(
         self,
@@ -321,10 +451,9 @@ class ClientService:
         request: _OnStore,
         reason: RefusalReason,
     ) -> None:
-        """Refuse a request as a whole."""
-        if isinstance(request, Write):
-            self.writes.refuse_all(origin, request, reason)
-        elif isinstance(request, WatchRequest | wire.EventsRequest):
+        """Refuse a read or a watch as a whole."""
+        assert not isinstance(request, Write)
+        if isinstance(request, WatchRequest | wire.EventsRequest):
             self._responses.add_refused(origin, reason, request.request)
         else:
             self.reads.refuse_all(origin, request, reason)
@@ -351,7 +480,7 @@ class ClientService:
                 self.administration.handle_core_answer(proposal, hint)
         for grant in grants:
             self.reads.handle_grant(grant, now_us)
-        self.reads.answer_applied(now_us)
+        self.reads.note_applied(now_us)
 
     def update(self, status: ServerStatus, now_us: int) -> None:
         """The server's status has changed. If it is no longer the leader of the same term, refuse
@@ -367,6 +496,7 @@ class ClientService:
         if before.role is Role.LEADER and (status.role, status.term) != (before.role, before.term):
             self.writes.refuse_pending(now_us)
             self.administration.refuse_pending()
+            self.log_work.clear()
             self.lease_expiry.stop()
             self.shared_expiry.stop()
             self.lock_queues.refuse_all(RefusalReason.NOT_LEADER)
@@ -378,16 +508,25 @@ class ClientService:
         if self._status.cluster is not None:
             self._keyspace.epoch = self._status.cluster.epoch
 
-    def answer_watches(self, now_us: int, *, is_stopped: bool) -> None:
-        """Answer watches after the commands of this iteration were applied.
+    def read(self, now_us: int, *, is_stopped: bool) -> None:
+        """Answer reads and watches, after the commands of this iteration were applied.
 
         A replica that knows no leader may be cut off from the others, and would never learn of
-        changes. Nor would one whose state machine has stopped.
+        changes. Nor would one whose state machine has stopped. So these refuse quiet watches.
         """
-        refusal = self._loss
-        if refusal is None and (self._status.leader is None or is_stopped):
-            refusal = RefusalReason.NOT_READY
-        self.watches.answer(now_us, refusal)
+        if self._state_machine.is_half_applied:
+            return
+        if self.reads.has_due:
+            self.reads.answer_due(now_us)
+        if self.watches.is_active:
+            refusal = self._loss
+            if refusal is None and (self._status.leader is None or is_stopped):
+                refusal = RefusalReason.NOT_READY
+            self.watches.find_due(now_us, refusal)
+        if self.lock_queues.is_active:
+            self.lock_queues.answer(now_us)
+        if self._reading:
+            self._budget.reads -= self._reading.run(self._budget.reads, now_us)
 
     def has_answers(self, now_us: int) -> bool:
         """Whether `take_answers` must be called. Every report comes with an answer."""
@@ -402,7 +541,9 @@ class ClientService:
             self._responses.has_large = False
             taken = [one for one in taken if not self._send_in_parts(*one, now_us)]
         if now_us >= large_messages.next_deadline_us:
-            taken += large_messages.take_parts(now_us)
+            taken += large_messages.take_parts(
+                now_us, may_read=not self._state_machine.is_half_applied
+            )
         return taken
 
     def _send_in_parts(self, origin: Origin, answer: Answer, now_us: int) -> bool:
@@ -428,6 +569,24 @@ class ClientService:
         if isinstance(answer, wire.RangeAnswer) and len(answer.page.keys) <= 1:
             return sum(map(len, answer.page.keys + answer.page.records)) > self._body_bytes // 2
         return isinstance(answer, LARGE)
+
+
+def _is_large(request: Request) -> bool:
+    """Whether a request may have to wait. The number of datagrams limits the work of all others."""
+    if type(request) is Write:
+        return len(request.commands) != 1 or len(request.commands[0]) > SMALL_COMMAND_BYTES
+    return len(request.gets) > SMALL_GETS if type(request) is Read else type(request) is Backup
+
+
+def _work_of(request: Request) -> int:
+    """The work to take in a request other than a Write."""
+    if type(request) is Read:
+        return CHANGE_WORK + len(request.gets)
+    if type(request) is Part:
+        return work_of(CHANGE_WORK, len(request.data))
+    if type(request) is wire.LeaseRequest and request.is_renewal:
+        return COMMAND_WORK + len(request.first_key or b"") // LEASE_ID_BYTES
+    return 4 * COMMAND_WORK if isinstance(request, Status | HistoryRequest) else COMMAND_WORK // 2
 
 
 def _request_of(answer: Answer) -> int:

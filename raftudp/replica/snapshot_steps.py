@@ -17,15 +17,21 @@ from raftudp.consensus.vocabulary import Index, ServerId, SnapshotHead
 from raftudp.encoding.snapshots import SnapshotDecoder, SnapshotEncoder
 from raftudp.errors import DecodeError
 from raftudp.limits import (
+    DATAGRAMS_PER_WAKEUP,
     NAME_BYTES_MAXIMUM,
+    REORDER_BYTES_MAXIMUM,
     SNAPSHOT_BACKLOG_BYTES,
+    SNAPSHOT_BLOCK_BYTES,
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
     SNAPSHOT_PIECE_OVERHEAD_BYTES,
     SNAPSHOT_PIECES_AHEAD_MAXIMUM,
-    SNAPSHOT_TURN_BYTES,
 )
+from raftudp.replica.budget import WorkBudget
 from raftudp.replica.snapshot_saving import SnapshotFiles, SnapshotStream
+from raftudp.store.keyspace_reads import SEEK_WORK
+from raftudp.store.slices import slice_work
 from raftudp.store.state_machine import FrozenState, ReplicatedState
+from raftudp.store.work import work_of
 
 
 class SnapshotSource:
@@ -38,6 +44,8 @@ class SnapshotSource:
         self.head = head
         self.is_read = False
         """Whether all bytes were read."""
+        self.work = 0
+        """That of the latest `read`."""
         self._frozen: FrozenState = state_machine.freeze()
         self._encoder = SnapshotEncoder()
         self._begun = False
@@ -48,8 +56,10 @@ class SnapshotSource:
         self._begun = True
         taken = self._frozen.read()
         if taken is not None:
-            return head + self._encoder.slice(taken)
-        self.is_read = True
+            data = head + self._encoder.slice(taken)
+            self.work = work_of(SEEK_WORK + slice_work(taken), len(data))
+            return data
+        self.is_read, self.work = True, 1
         self._frozen.release()
         return head + self._encoder.end()
 
@@ -82,6 +92,8 @@ class OutgoingSnapshots:
         """
         self._rest = bytearray()
         """Bytes that do not fill a block yet."""
+        self.work = 0
+        """That of the latest `produce`."""
 
     @property
     def index(self) -> Index | None:
@@ -109,17 +121,18 @@ class OutgoingSnapshots:
         spare_bytes = 2 * (NAME_BYTES_MAXIMUM - longest) if longest else 0
         room_bytes = self._body_bytes + spare_bytes - SNAPSHOT_PIECE_OVERHEAD_BYTES
         self._piece_bytes = min(SNAPSHOT_PIECE_BYTES_MAXIMUM, room_bytes)
-        self._pieces_per_block = SNAPSHOT_TURN_BYTES // self._piece_bytes
+        self._pieces_per_block = SNAPSHOT_BLOCK_BYTES // self._piece_bytes
         self._source = SnapshotSource(self._state_machine, head)
 
     def produce(self) -> SnapshotProduced | None:
         """Produce more bytes, if some are missing. Returns how many pieces there are; None if there
         is no snapshot.
         """
-        source = self._source
+        source, self.work = self._source, 1
         if source is None:
             return None if self._head is None else self._produced()
         self._rest += source.read()
+        self.work = source.work
         if source.is_read:
             self._source = None
         self._cut()
@@ -194,6 +207,7 @@ class _Transfer:
         self._decoder = SnapshotDecoder()
         self._waiting: dict[int, bytes] = {}
         """Pieces that are not loaded yet, by number."""
+        self._waiting_bytes = 0
         self._next = 0
         """The number of the next piece to load. All before it are loaded."""
 
@@ -207,6 +221,12 @@ class _Transfer:
         """Whether the next piece to load has arrived."""
         return self._next in self._waiting
 
+    @property
+    def is_behind(self) -> bool:
+        """Whether pieces arrive faster than they are loaded, so that there is no room for more."""
+        is_full = len(self._waiting) >= SNAPSHOT_PIECES_AHEAD_MAXIMUM - DATAGRAMS_PER_WAKEUP
+        return self.has_work and (is_full or self._waiting_bytes >= REORDER_BYTES_MAXIMUM)
+
     def keep(self, message: InstallSnapshot) -> None:
         """Store a piece until it can be loaded. Raises DecodeError if it contradicts the others."""
         if message.index != self.index or (message.count and self.count not in {0, message.count}):
@@ -216,22 +236,26 @@ class _Transfer:
         # window is loaded, so twice as many are allowed.
         if message.number >= self._next + 2 * SNAPSHOT_PIECES_AHEAD_MAXIMUM:
             raise DecodeError("a piece too far ahead of the others")
+        if 0 < self.count == self._next:
+            raise DecodeError("an incomplete snapshot")
         if message.number >= self._next and not self._decoder.is_complete:
+            self._waiting_bytes += len(message.data) - len(self._waiting.get(message.number, b""))
             self._waiting[message.number] = message.data
 
-    def load(self, bytes_maximum: int) -> None:
-        """Load pieces in order: at least one if it has arrived, and more up to `bytes_maximum`.
-        Raises DecodeError if the content is invalid.
+    def load(self, budget: WorkBudget) -> None:
+        """Load pieces in order, as far as the budget allows. Raises DecodeError if the content is
+        invalid.
         """
-        loaded_bytes = 0
-        while loaded_bytes < bytes_maximum and self._next in self._waiting:
+        while budget.commands > 0 and self._next in self._waiting:
             data = self._waiting.pop(self._next)
             self._next += 1
-            loaded_bytes += len(data)
+            self._waiting_bytes -= len(data)
+            budget.commands -= work_of(1, len(data))
             if self.stream is not None:
                 self.stream.write(data)
             for each in self._decoder.feed(data):
                 self.state_machine.load(each)
+                budget.commands -= slice_work(each)
         head = self._decoder.head
         if head is not None and head.index != self.index:
             raise DecodeError("the index of the snapshot differs from that of its pieces")
@@ -248,9 +272,13 @@ class IncomingSnapshots:
     """Receives the snapshot that a leader sends, one at a time."""
 
     def __init__(
-        self, make_state_machine: Callable[[], ReplicatedState], files: SnapshotFiles | None = None
+        self,
+        make_state_machine: Callable[[], ReplicatedState],
+        budget: WorkBudget,
+        files: SnapshotFiles | None = None,
     ) -> None:
         """`files` stores the snapshot, if there is a disk."""
+        self._budget = budget
         self._make_state_machine = make_state_machine
         self._files = files
         self._transfer: _Transfer | None = None
@@ -259,8 +287,13 @@ class IncomingSnapshots:
 
     @property
     def has_work(self) -> bool:
-        """Whether `work` has something to do."""
-        return bool(self._retired) or (self._transfer is not None and self._transfer.has_work)
+        """Whether `load` has something to do."""
+        return self._transfer is not None and self._transfer.has_work
+
+    @property
+    def has_retired(self) -> bool:
+        """Whether `free_some` has something to do."""
+        return bool(self._retired)
 
     def is_overtaken(self, last_applied: Index) -> bool:
         """Whether a snapshot is held that has nothing after this index."""
@@ -268,14 +301,14 @@ class IncomingSnapshots:
 
     @property
     def is_congested(self) -> bool:
-        """Whether too many bytes wait for the disk."""
+        """Whether too many bytes wait to be loaded, or for the disk."""
         transfer = self._transfer
-        if transfer is None or transfer.stream is None:
-            return False
+        if transfer is None or transfer.is_behind or transfer.stream is None:
+            return transfer is not None and transfer.is_behind
         return transfer.stream.backlog_bytes >= SNAPSHOT_BACKLOG_BYTES
 
     def receive(self, piece: PieceReceived) -> SnapshotArrived | SnapshotDamaged | None:
-        """Store a piece, and load about as much as one piece.
+        """Store a piece, and load what the budget allows.
 
         A piece may arrive twice, and in any order. A piece of another leader or another snapshot
         starts a new transfer.
@@ -294,16 +327,26 @@ class IncomingSnapshots:
             transfer.keep(piece.message)
         except DecodeError:
             return self._reject(transfer)
-        # After a gap is closed, megabytes may wait. `work` loads them a little at a time.
-        return self._load(transfer, len(piece.message.data) or 1)
+        return self.load()
 
-    def work(self) -> SnapshotArrived | SnapshotDamaged | None:
-        """Do one iteration's share of loading and freeing."""
-        if self._retired and not self._retired[-1].free_some():
-            self._retired.pop()
-        if self._transfer is None or not self._transfer.has_work:
+    def load(self) -> SnapshotArrived | SnapshotDamaged | None:
+        """Load pieces that wait. After a gap was closed, there may be megabytes."""
+        transfer = self._transfer
+        if transfer is None or not transfer.has_work:
             return None
-        return self._load(self._transfer, SNAPSHOT_TURN_BYTES)
+        try:
+            transfer.load(self._budget)
+        except DecodeError:
+            return self._reject(transfer)
+        head = transfer.arrived
+        return None if head is None else SnapshotArrived(transfer.leader, transfer.snapshot, head)
+
+    def free_some(self) -> int:
+        """Free a part of a state machine that is no longer used. Returns the work."""
+        work = self._retired[-1].free_some()
+        if not work:
+            self._retired.pop()
+        return work or 1
 
     def take_state_machine(self) -> ReplicatedState:
         """Returns the state machine of the complete snapshot."""
@@ -322,18 +365,8 @@ class IncomingSnapshots:
             self._transfer = None
 
     def retire(self, state_machine: ReplicatedState) -> None:
-        """Free a state machine over many calls of `work`."""
+        """Free a state machine over many calls of `free_some`."""
         self._retired.append(state_machine)
-
-    def _load(
-        self, transfer: _Transfer, bytes_maximum: int
-    ) -> SnapshotArrived | SnapshotDamaged | None:
-        try:
-            transfer.load(bytes_maximum)
-        except DecodeError:
-            return self._reject(transfer)
-        head = transfer.arrived
-        return None if head is None else SnapshotArrived(transfer.leader, transfer.snapshot, head)
 
     def _reject(self, transfer: _Transfer) -> SnapshotDamaged:
         self.abandon()

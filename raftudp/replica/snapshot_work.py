@@ -1,5 +1,4 @@
-"""Does the work for snapshots and for log compaction, a limited amount in each event-loop
-iteration.
+"""Does the work for snapshots and for log compaction, in steps.
 
 The core decides which snapshot is needed and who gets it. The module `snapshots` produces and loads
 the bytes. This module connects the two, and reports the results to the core.
@@ -16,16 +15,17 @@ from raftudp.consensus.server import Server
 from raftudp.consensus.vocabulary import Cluster, ServerId, SnapshotHead
 from raftudp.limits import (
     SNAPSHOT_BACKLOG_BYTES,
-    SNAPSHOT_PAUSE_US,
     SNAPSHOT_WANTS_RUNS,
     SNAPSHOTS_PER_PROCESS_BITS,
 )
 from raftudp.replica.backup_requests import Backups
+from raftudp.replica.budget import WorkBudget
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.digest_requests import Digests
 from raftudp.replica.snapshot_saving import SnapshotFiles, SnapshotStream
 from raftudp.replica.snapshot_steps import IncomingSnapshots, OutgoingSnapshots, SnapshotSource
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import PASSED_PER_KEY
 
 
 class SnapshotWork:
@@ -37,6 +37,7 @@ class SnapshotWork:
         state_machine: ReplicatedState,
         *,
         make_state_machine: Callable[[], ReplicatedState],
+        budget: WorkBudget,
         body_bytes: int,
         compaction: Compaction,
         files: SnapshotFiles | None,
@@ -50,7 +51,8 @@ class SnapshotWork:
         # the numbers of snapshots never repeat.
         number = server.status(0).term << SNAPSHOTS_PER_PROCESS_BITS | SNAPSHOT_WANTS_RUNS
         self._outgoing = OutgoingSnapshots(state_machine, body_bytes, number)
-        self._incoming = IncomingSnapshots(make_state_machine, files)
+        self._incoming = IncomingSnapshots(make_state_machine, budget, files)
+        self._budget = budget
         self.backups = Backups(state_machine)
         """The backup that a client downloads."""
         self.digests = Digests(state_machine)
@@ -65,19 +67,25 @@ class SnapshotWork:
         """Cached, because it is checked in each iteration."""
         self._has_grown = True
         """Entries were added to the log since its length was checked last."""
-        self._made_us = 0
-        """When a part of a snapshot was produced last."""
+        self._is_wanted = False
+        """A follower needs a snapshot, but the store is in the middle of a command."""
 
     @property
     def is_pending(self) -> bool:
-        """Whether `continue_work` has something to do."""
+        """Whether `step` has something to do."""
         return self._has_work or (self._stream is not None and self._may_save)
+
+    @property
+    def is_loading(self) -> bool:
+        """Whether `load` has something to do."""
+        return self._incoming.has_work
 
     def without_excess_pieces(
         self, addressed_messages: Sequence[AddressedMessage]
     ) -> Sequence[AddressedMessage]:
-        """The messages that the core gets. If the disk is too slow for the snapshot that a leader
-        sends, its pieces are dropped, as in a slow network. Then the leader sends more slowly.
+        """The messages that the core gets. If this replica is too slow for the snapshot that a
+        leader sends, its pieces are dropped, as in a slow network. Then the leader sends more
+        slowly.
         """
         if not self._incoming.is_congested:
             return addressed_messages
@@ -87,26 +95,29 @@ class SnapshotWork:
             if not isinstance(addressed.message, InstallSnapshot)
         ]
 
-    def continue_work(self, now_us: int, *, is_idle: bool) -> list[Input]:
-        """Do one iteration's share of producing and loading snapshots. Returns inputs for the core.
-
-        `is_idle`: nothing else arrived in this iteration. Otherwise, snapshots are produced only at
-        intervals, so that a write does not wait for a part of a snapshot in each of its iterations.
+    def step(self, inputs: list[Input]) -> int:
+        """Produce or free a part of a snapshot. Adds what the core must know to `inputs`, and
+        returns the work.
         """
-        produced = None
-        if is_idle or now_us - self._made_us >= SNAPSHOT_PAUSE_US:
-            self._made_us = now_us
-            if self._may_save:
-                self._save()
-            elif self._outgoing.is_producing:
-                produced = self._outgoing.produce()
-            elif self.backups.is_producing:
-                self.backups.produce()
-            elif self.digests.is_computing:
-                self.digests.compute()
-        arrived = self._incoming.work() if self._incoming.has_work else None
+        if self._may_save:
+            work = self._save()
+        elif self._outgoing.is_producing:
+            inputs += filter(None, [self._outgoing.produce()])
+            work = self._outgoing.work
+        elif self.backups.is_producing:
+            work = self.backups.produce()
+        elif self.digests.is_computing:
+            work = self.digests.compute()
+        else:
+            work = self._incoming.free_some() if self._incoming.has_retired else 1
         self._update_has_work()
-        return [each for each in (produced, arrived) if each is not None]
+        return work
+
+    def load(self) -> list[Input]:
+        """Load pieces of a leader's snapshot that wait. Returns inputs for the core."""
+        arrived = self._incoming.load()
+        self._update_has_work()
+        return [] if arrived is None else [arrived]
 
     def handle_outputs(self, outputs: Outputs) -> list[Input]:
         """Process the snapshot outputs of a step, before its commands are applied. Returns inputs
@@ -116,17 +127,19 @@ class SnapshotWork:
         if outputs.entries:
             self._has_grown = True
         is_needed = outputs.serves_snapshot or self._outgoing.index is None
-        if is_needed and not (
-            outputs.installed or outputs.pieces_received or outputs.wants_snapshot
-        ):
+        is_wanted = outputs.wants_snapshot or self._is_wanted
+        if is_needed and not (outputs.installed or outputs.pieces_received or is_wanted):
             return []
         if outputs.installed is not None:
             self._install(outputs.installed)
         if outputs.pieces_received:
             inputs += [self._incoming.receive(piece) for piece in outputs.pieces_received]
-        if outputs.wants_snapshot:
+        self._is_wanted = False
+        if outputs.wants_snapshot or (is_wanted and outputs.serves_snapshot):
             self._begin()
-            inputs.append(self._outgoing.produce())
+            if not self._is_wanted:
+                inputs.append(self._outgoing.produce())
+                self._budget.upkeep -= self._outgoing.work
         elif not outputs.serves_snapshot and self._outgoing.index is not None:
             self._outgoing.release()
         self._update_has_work()
@@ -136,7 +149,7 @@ class SnapshotWork:
         is_reading = (
             self._outgoing.is_producing or self.backups.is_producing or self.digests.is_computing
         )
-        self._has_work = is_reading or self._incoming.has_work
+        self._has_work = is_reading or self._incoming.has_retired
 
     def fill(
         self, pieces: Sequence[PieceToSend], identity: ServerId, cluster: Cluster | None
@@ -171,7 +184,11 @@ class SnapshotWork:
             return None
         first, applied = server.first_log_index, self._state_machine.last_applied
         first_needed_index = server.first_needed_index(now_us)
-        last = self._compaction.drop_up_to(first, applied, first_needed_index, entries, size_bytes)
+        most = self._budget.share * PASSED_PER_KEY // 4
+        last = self._compaction.drop_up_to(
+            first, applied, first_needed_index, entries, size_bytes, count_maximum=most
+        )
+        self._budget.upkeep -= max(0, last + 1 - first) // PASSED_PER_KEY
         return LogCompacted(last) if last >= first else None
 
     def _save_if_due(self) -> None:
@@ -198,13 +215,20 @@ class SnapshotWork:
     @property
     def _can_freeze(self) -> bool:
         """Whether the store can be frozen now."""
-        return not self._is_frozen and self._state_machine.own_machine.is_savable()
+        state = self._state_machine
+        return not (self._is_frozen or state.is_applying) and state.own_machine.is_savable()
 
     @property
     def _is_frozen(self) -> bool:
         """Whether the store is frozen for something."""
         others = self._outgoing.is_producing or self.backups.is_producing
         return others or self.digests.is_computing or self._source is not None
+
+    @property
+    def awaits_pause(self) -> bool:
+        """Whether the store must be frozen before the next command begins."""
+        is_due = self.backups.is_wanted or (self._files is not None and self._files.is_due)
+        return self._is_wanted or (is_due and not self._is_frozen)
 
     def abandon(self) -> None:
         """The instance has ended: drop everything."""
@@ -219,12 +243,14 @@ class SnapshotWork:
         stream = self._stream
         return stream is not None and stream.backlog_bytes < SNAPSHOT_BACKLOG_BYTES
 
-    def _save(self) -> None:
+    def _save(self) -> int:
         assert self._source is not None and self._stream is not None and self._files is not None
         self._stream.write(self._source.read())
+        work = self._source.work
         if self._source.is_read:
             self._files.finish_own(self._source.head.index)
             self._source = self._stream = None
+        return work
 
     def _abandon_saving(self) -> None:
         if self._source is not None and self._stream is not None:
@@ -250,6 +276,9 @@ class SnapshotWork:
         """
         index = self._outgoing.index
         if index is None or index < self._server.first_log_index - 1:
+            if self._state_machine.is_applying:
+                self._is_wanted = True
+                return
             self._abandon_saving()  # a follower that needs a snapshot has priority
             self.backups.drop_unfinished()
             self.digests.abandon()

@@ -1,33 +1,40 @@
-"""Handles the watches of clients. A watch waits here until a key with its prefix changes, or until
-its time is up.
+"""Handles the watches of clients. A watch waits here until one of its keys changes, or until its
+time is up.
 
 The client repeats a request that gets no answer, and asks again after each answer. So nothing is
 lost if a datagram or this process is, and a client that disappears leaves nothing behind.
 
-Many watches of one prefix share all work except the datagrams: the prefix is looked up once for
-each change, and the changes are read and encoded once.
+A watch that may have changes takes turns with the other reads. Many watches of one prefix share all
+work except the datagrams: the prefix is looked up once for each change, and the changes are read
+and encoded once.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, TypeAlias
 
 from raftudp.encoding.changes import encode_changes
 from raftudp.limits import (
+    LIST_ITEMS_MAXIMUM,
     MESSAGE_BYTES_MAXIMUM,
+    SYSTEM_PREFIX,
     WATCH_ANSWER_BYTES,
     WATCHES_MAXIMUM,
 )
-from raftudp.replica.application_rights import is_visible
+from raftudp.replica.budget import WorkBudget
 from raftudp.replica.keyspace_requests import next_events
 from raftudp.replica.received import Origin
 from raftudp.replica.response_batcher import ANSWER_OVERHEAD_BYTES, ResponseBatcher
-from raftudp.store.change_history import ChangesMissing
+from raftudp.replica.turns import Turns
+from raftudp.store.change_log import ChangesMissing
 from raftudp.store.changes import Place
-from raftudp.store.key_intervals import common_prefix
+from raftudp.store.event_reads import read_changes
+from raftudp.store.key_intervals import common_prefix, prefix_end, without
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY, Steps, work_of
 from raftudp.wire.client_messages import (
     EventsAnswer,
     EventsRequest,
@@ -39,238 +46,178 @@ from raftudp.wire.client_messages import (
 NEVER_US: Final = 2**62
 TICK_US: Final = 50_000
 """Waiting ends at multiples of this time, so that many watches need few iterations of the loop."""
-ANSWERS_PER_ITERATION: Final = 256
-"""More are sent in the next iterations, so that other messages do not wait for them."""
-BYTES_PER_ANSWER: Final = 8 * 1024
-"""Larger answers count as several."""
-PAUSE_US_PER_ANSWER: Final = 200
-"""After a batch of answers, the next batch begins later. So while keys change all the time, watches
-take a limited part of the processor, and each answer has more changes.
-"""
+SHARED_RESULTS_MAXIMUM: Final = 16
 
 _Found: TypeAlias = tuple[int, bytes]
 """The revision up to which the changes are complete, and the encoded changes."""
 
 
 @dataclass(slots=True, eq=False)
-class _Waiting:
+class _Watch:
     """One watch that was not answered yet."""
 
     origin: Origin
-    request: int
+    request: WatchRequest | EventsRequest
     prefix: bytes
+    """For a watch of etcd's API, one that its whole range has."""
     after: int
-    """There are no changes up to this revision that the client does not have."""
-    until_us: int
+    """There are no changes up to this log index that the client does not have."""
+    offset: int
+    """What made log indexes into revisions when it arrived."""
+    until_us: int = 0
     is_answered: bool = False
-    events: EventsRequest | None = None
-    """For a watch of etcd's API: its request. The prefix is then one that its whole range has."""
-    offset: int = 0
-    """For such a watch: what made log indexes into revisions when it arrived."""
 
 
 class Watches:
     """All watches that wait for an answer from this replica.
 
-    Call `answer` once in each iteration while `is_active`.
+    While `is_active`, call `find_due` in each iteration in which the store can be read, before the
+    turns are run.
     """
 
-    def __init__(self, state_machine: ReplicatedState, responses: ResponseBatcher) -> None:
+    def __init__(
+        self,
+        state_machine: ReplicatedState,
+        responses: ResponseBatcher,
+        turns: Turns,
+        budget: WorkBudget,
+    ) -> None:
         self._state_machine = state_machine
         self._responses = responses
-        self._waiting: dict[tuple[bytes, int], _Waiting] = {}
+        self._turns = turns
+        self._budget = budget
+        self._watches: dict[tuple[bytes, int], _Watch] = {}
         """By the client's process and the number of the request."""
-        self._without_changes: dict[bytes, dict[_Waiting, None]] = {}
+        self._without_changes: dict[bytes, dict[_Watch, None]] = {}
         """By prefix: watches without changes up to `_searched`."""
         self._lengths: dict[int, int] = {}
         """The lengths of these prefixes, and how many prefixes have each."""
         self._searched = 0
         """The revision up to which changes were compared with the prefixes."""
-        self._due: deque[_Waiting] = deque()
-        """Watches that may have changes, for the next batch."""
-        self._batch: deque[_Waiting] = deque()
-        """Watches of the current batch."""
-        self._batch_size = 0
-        self._next_batch_us = 0
-        self._ends: dict[int, list[_Waiting]] = {}
+        self._woken: deque[tuple[int, dict[bytes, dict[_Watch, None]]]] = deque()
+        """Watches that wait for a turn, by prefix. They have no changes up to this revision."""
+        self._ends: dict[int, list[_Watch]] = {}
         """By time: watches whose waiting ends then."""
+        self._shared: dict[tuple[bytes, int, bool], _Found] = {}
+        """The latest results for prefixes. They are dropped when the store changes."""
+        self._now_us = 0
+        self._refusal: RefusalReason | None = None
         self.next_deadline_us = NEVER_US
-        """When `answer` must be called at the latest."""
+        """When `find_due` must be called at the latest."""
 
     def __len__(self) -> int:
-        return len(self._waiting)
+        return len(self._watches)
 
     @property
     def is_active(self) -> bool:
-        """Whether any watch waits."""
-        return bool(self._waiting)
+        """Whether `find_due` must be called."""
+        return bool(self._watches) or self.next_deadline_us < NEVER_US
 
     def receive(self, origin: Origin, request: WatchRequest | EventsRequest, now_us: int) -> None:
-        """Handle a request. It is answered in this iteration if there are changes."""
-        key = (origin.process, request.request)
-        if key in self._waiting:  # a repetition, perhaps from a new address
-            self._end(self._waiting[key])
-        if len(self._waiting) >= WATCHES_MAXIMUM:
-            self._responses.add_refused(origin, RefusalReason.OVERLOADED, request.request)
-            return
-        until_us = now_us + request.wait_ms * 1_000
-        if isinstance(request, WatchRequest):
-            watch = _Waiting(origin, request.request, request.prefix, request.after, until_us)
+        """Handle a request. If there are changes, it is answered when it has its turn."""
+        watch = self._watches.get((origin.process, request.request))
+        if watch is not None and watch.request[:-1] == request[:-1]:
+            # A repetition, perhaps from a new address. The search so far is not lost.
+            watch.origin = origin
+            if self._stop_waiting(watch):
+                self._add_turn(watch, now_us)
+            self._turns.repeat(watch, now_us)
         else:
-            prefix = common_prefix(request.key, request.end)
+            if watch is not None:
+                self._end(watch)
+            if len(self._watches) >= WATCHES_MAXIMUM:
+                self._budget.dropped += 1
+                self._responses.add_refused(origin, RefusalReason.OVERLOADED, request.request)
+                return
             offset = self._state_machine.store.revisions.offset
-            after = request.place.after - offset
-            watch = _Waiting(
-                origin, request.request, prefix, after, until_us, False, request, offset
-            )
-        self._waiting[key] = watch
-        self._due.append(watch)
+            if isinstance(request, WatchRequest):
+                prefix, after = request.prefix, request.after
+            else:
+                prefix, after = (
+                    common_prefix(request.key, request.end),
+                    request.place.after - offset,
+                )
+            watch = _Watch(origin, request, prefix, after, offset)
+            self._watches[origin.process, request.request] = watch
+            self._add_turn(watch, now_us)
+        watch.until_us = now_us + request.wait_ms * 1_000
         if request.wait_ms:
-            self._ends.setdefault(-(-until_us // TICK_US) * TICK_US, []).append(watch)
+            tick_us = -(-watch.until_us // TICK_US) * TICK_US
+            self._ends.setdefault(tick_us, []).append(watch)
+            self.next_deadline_us = min(self.next_deadline_us, tick_us)
 
     def refuse_all(self, reason: RefusalReason) -> None:
         """Refuse all watches: what they wait for will not come from this replica."""
-        for watch in list(self._waiting.values()):
+        for watch in list(self._watches.values()):
             self._refuse(watch, reason)
-        self._set_deadline(0)
 
-    def answer(self, now_us: int, refusal: RefusalReason | None) -> None:
-        """Answer watches that have changes, or whose time is up.
+    def find_due(self, now_us: int, refusal: RefusalReason | None) -> None:
+        """Give a turn to watches that may have changes, or whose time is up.
 
         `refusal` is the reason why this replica may not learn of changes now. Watches without
         changes are refused then, so that their clients ask another replica.
         """
+        self._now_us, self._refusal, budget = now_us, refusal, self._budget
         self._find_changed()
-        for time_us in [time_us for time_us in self._ends if time_us <= now_us]:
-            for watch in self._ends.pop(time_us):
-                if watch in self._without_changes.get(watch.prefix, ()):
-                    self._remove_unchanged(watch)
-                    watch.after = max(watch.after, self._searched)
-                if not watch.is_answered:
-                    self._due.append(watch)
-        if not self._batch and self._due and now_us >= self._next_batch_us:
-            self._batch, self._due = self._due, self._batch
-            self._batch_size = 0
-        if self._batch:
-            self._answer_batch(now_us, refusal)
-        self._set_deadline(now_us)
+        if now_us >= self.next_deadline_us:
+            if (tick_us := min(self._ends, default=NEVER_US)) <= now_us:
+                self._end_waiting(tick_us)
+        for _ in range(max(1, budget.share // (4 * CHANGE_WORK))):
+            if not self._woken:
+                break
+            since, by_prefix = self._woken[0]
+            prefix, group = by_prefix.popitem()
+            watch, _ = group.popitem()
+            if group:
+                by_prefix[prefix] = group
+            elif not by_prefix:
+                self._woken.popleft()
+            watch.after = max(watch.after, since)  # equal for all, so that they share one search
+            if not watch.is_answered:
+                self._add_turn(watch, now_us)
+            budget.answers -= CHANGE_WORK
+        if not self._watches:
+            self._ends.clear()
+            self._woken.clear()
+            self._shared.clear()
+        self.next_deadline_us = now_us if self._woken else min(self._ends, default=NEVER_US)
+
+    # ---- waiting
 
     def _find_changed(self) -> None:
         """Find the watches whose prefixes have changed since the last call."""
         since, self._searched = self._searched, self._state_machine.last_applied
-        if since == self._searched or not self._without_changes:
+        if since == self._searched:
             return
-        history = self._state_machine.history
-        if not history.knows_keys_after(since):  # after a snapshot, or a large deletion
-            for prefix in list(self._without_changes):
-                self._wake(prefix, since)
+        self._shared.clear()
+        if not self._without_changes:
             return
-        for key in history.keys_after(since):
-            if not self._without_changes:
-                return
-            for length in list(self._lengths):
-                if key[:length] in self._without_changes:
-                    self._wake(key[:length], since)
+        lookups_maximum = self._budget.share * PASSED_PER_KEY // 2
+        keys = self._state_machine.history.keys_after(since, lookups_maximum // len(self._lengths))
+        if keys is None:  # after a snapshot, or very many changes: each watch uses the index
+            self._woken.append((since, self._without_changes))
+            self._without_changes, self._lengths = {}, {}
+            return
+        self._budget.answers -= len(keys) * len(self._lengths) // PASSED_PER_KEY
+        waiting = self._without_changes
+        changed = [key[:length] for length in self._lengths for key in keys]
+        woken = {prefix: self._take(prefix) for prefix in changed if prefix in waiting}
+        if woken:
+            self._woken.append((since, woken))
+            self._budget.answers -= len(woken) // 2
 
-    def _wake(self, prefix: bytes, since: int) -> None:
-        """A key with this prefix has changed after the revision `since`, and none before."""
-        for watch in list(self._without_changes[prefix]):
-            self._remove_unchanged(watch)
-            watch.after = max(watch.after, since)  # equal for all, so that they share one search
-            self._due.append(watch)
+    def _end_waiting(self, tick_us: int) -> None:
+        """The watches of this time get a turn, like those with changes."""
+        watches = self._ends.pop(tick_us)
+        ended: dict[bytes, dict[_Watch, None]] = {}
+        for watch in watches:
+            if watch.until_us <= self._now_us and self._stop_waiting(watch):
+                ended.setdefault(watch.prefix, {})[watch] = None
+        if ended:
+            self._woken.append((0, ended))
+        self._budget.answers -= len(watches) // 2
 
-    def _answer_batch(self, now_us: int, refusal: RefusalReason | None) -> None:
-        """Answer some watches of the current batch."""
-        found: dict[tuple[bytes, int, bool], _Found] = {}
-        size = 0
-        while self._batch and size < ANSWERS_PER_ITERATION:
-            watch = self._batch.popleft()
-            if watch.is_answered:
-                continue
-            if watch.events is not None:
-                size += self._settle_events(watch, watch.events, now_us, refusal)
-                continue
-            try:
-                size += self._settle(watch, found, now_us, refusal)
-            except ChangesMissing as missing:
-                self._answer(watch, watch.after, b"", missing.index)
-                size += ANSWERS_PER_ITERATION
-        self._batch_size += size
-        if not self._batch:
-            self._next_batch_us = now_us + self._batch_size * PAUSE_US_PER_ANSWER
-
-    def _settle(
-        self,
-        watch: _Waiting,
-        found: dict[tuple[bytes, int, bool], _Found],
-        now_us: int,
-        refusal: RefusalReason | None,
-    ) -> int:
-        """Answer a watch, or let it wait. Returns how much work that was, in small answers."""
-        applied = self._state_machine.last_applied
-        if watch.after < self._state_machine.history.begins_after:
-            self._answer(watch, watch.after, b"")
-            return 1
-        if watch.after <= applied:
-            place = (watch.prefix, watch.after, watch.origin.is_application)
-            if place not in found:
-                found[place] = self._read(*place)
-            revision, changes = found[place]
-            if changes:
-                self._answer(watch, revision, changes)
-                return 1 + len(changes) // BYTES_PER_ANSWER
-            watch.after = revision
-            if revision < applied:
-                self._due.append(watch)  # the rest of a long history is searched later
-                return 1
-        if now_us < watch.until_us:
-            self._let_wait(watch)
-            return 0
-        if watch.after > applied:
-            refusal = refusal or RefusalReason.NOT_READY
-        if refusal is None:
-            self._answer(watch, watch.after, b"")
-        else:
-            self._refuse(watch, refusal)
-        return 1
-
-    def _settle_events(
-        self, watch: _Waiting, request: EventsRequest, now_us: int, refusal: RefusalReason | None
-    ) -> int:
-        """The same for a watch of etcd's API."""
-        store = self._state_machine.store
-        searched = min(watch.after, store.changed_at) + watch.offset
-        if searched > request.place.after and watch.offset == store.revisions.offset:
-            request = request._replace(place=Place(searched), is_new=False)
-        answer = next_events(self._state_machine, request)
-        is_quiet = not answer.failure and not answer.events
-        if is_quiet and answer.place.after >= answer.revision:
-            if now_us < watch.until_us and watch.offset == store.revisions.offset:
-                watch.events = request._replace(place=answer.place, is_new=False)
-                self._let_wait(watch)
-                return 0
-            if refusal is not None:
-                self._refuse(watch, refusal)
-                return 1
-        self._end(watch)
-        self._responses.add(watch.origin, answer)
-        return 1 + _size_of(answer) // BYTES_PER_ANSWER
-
-    def _read(self, prefix: bytes, after: int, is_application: bool) -> _Found:
-        machine = self._state_machine
-        changes, revision = machine.history.read(
-            prefix, after, WATCH_ANSWER_BYTES, machine.last_applied
-        )
-        if is_application:
-            changes = [change for change in changes if is_visible(change.key)]
-        encoded = encode_changes(changes) if changes else b""
-        if (
-            len(encoded) > MESSAGE_BYTES_MAXIMUM - ANSWER_OVERHEAD_BYTES
-        ):  # one deletion of long keys
-            raise ChangesMissing(revision)
-        return revision, encoded
-
-    def _let_wait(self, watch: _Waiting) -> None:
+    def _let_wait(self, watch: _Watch) -> None:
         """There are no changes yet."""
         prefix = watch.prefix
         if prefix not in self._without_changes:
@@ -278,44 +225,110 @@ class Watches:
             self._lengths[len(prefix)] = self._lengths.get(len(prefix), 0) + 1
         self._without_changes[prefix][watch] = None
 
-    def _remove_unchanged(self, watch: _Waiting) -> None:
-        prefix = watch.prefix
-        del self._without_changes[prefix][watch]
-        if not self._without_changes[prefix]:
-            del self._without_changes[prefix]
-            self._lengths[len(prefix)] -= 1
-            if not self._lengths[len(prefix)]:
-                del self._lengths[len(prefix)]
+    def _stop_waiting(self, watch: _Watch) -> bool:
+        """Returns False if the watch was not waiting for changes."""
+        group = self._without_changes.get(watch.prefix)
+        if group is None or watch not in group:
+            return False
+        del group[watch]
+        if not group:
+            self._take(watch.prefix)
+        watch.after = max(watch.after, self._searched)
+        return True
 
-    def _answer(self, watch: _Waiting, revision: int, changes: bytes, missing: int = 0) -> None:
+    def _take(self, prefix: bytes) -> dict[_Watch, None]:
+        self._lengths[len(prefix)] -= 1
+        if not self._lengths[len(prefix)]:
+            del self._lengths[len(prefix)]
+        return self._without_changes.pop(prefix)
+
+    # ---- searching
+
+    def _add_turn(self, watch: _Watch, now_us: int) -> None:
+        caller, drop = (watch.origin.process, _Watch), partial(self._end, watch)
+        if not self._turns.add(caller, watch, self._settle(watch), now_us, on_drop=drop):
+            self._refuse(watch, RefusalReason.OVERLOADED)
+
+    def _settle(self, watch: _Watch) -> Steps[None]:
+        """Answer a watch, or let it wait."""
+        machine, request = self._state_machine, watch.request
+        yield min(machine.store.changed_at - watch.after, LIST_ITEMS_MAXIMUM)
+        while not watch.is_answered:
+            answer: WatchAnswer | EventsAnswer
+            if isinstance(request, WatchRequest):
+                answer, is_quiet = yield from self._changes(watch, request)
+            else:
+                answer, is_quiet = yield from self._events(watch, request)
+            if watch.is_answered:
+                return
+            if is_quiet and self._now_us < watch.until_us:
+                if watch.after < machine.store.changed_at:
+                    continue  # the store has changed between the steps
+                self._let_wait(watch)
+                return
+            refusal = self._refusal
+            if isinstance(request, WatchRequest) and watch.after > machine.last_applied:
+                refusal = refusal or RefusalReason.NOT_READY
+            if is_quiet and refusal is not None:
+                self._refuse(watch, refusal)
+            else:
+                self._end(watch)
+                self._responses.add(watch.origin, answer)
+
+    def _events(self, watch: _Watch, request: EventsRequest) -> Steps[tuple[EventsAnswer, bool]]:
+        """The answer to a watch of etcd's API, and whether it has no news."""
+        store = self._state_machine.store
+        searched = min(watch.after, store.changed_at) + watch.offset
+        if searched > request.place.after and watch.offset == store.revisions.offset:
+            request = request._replace(place=Place(searched), is_new=False)
+        answer = yield from next_events(self._state_machine, request)
+        if answer.failure or answer.events or watch.offset != store.revisions.offset:
+            return answer, False
+        watch.after = answer.place.after - watch.offset
+        return answer, True
+
+    def _changes(self, watch: _Watch, request: WatchRequest) -> Steps[tuple[WatchAnswer, bool]]:
+        """The same for a watch of a prefix."""
+        machine, after = self._state_machine, watch.after
+        wanted = (watch.prefix, after, watch.origin.is_application)
+        if (found := self._shared.get(wanted)) is None:
+            try:
+                found = yield from self._read(*wanted)
+            except ChangesMissing as missing:
+                begins_after = max(machine.history.begins_after, missing.index)
+                return WatchAnswer(request.request, begins_after, after, True, b""), False
+            if found[1]:
+                if len(self._shared) >= SHARED_RESULTS_MAXIMUM:
+                    self._shared.clear()
+                self._shared[wanted] = found
+        revision, changes = found
+        watch.after = after if changes else revision
+        yield work_of(0, len(changes))
+        # The client takes a later beginning for a loss. But none of its changes were dropped.
+        begins_after = min(machine.history.begins_after, request.after)
+        more = revision < machine.last_applied
+        return WatchAnswer(request.request, begins_after, revision, more, changes), not changes
+
+    def _read(self, prefix: bytes, after: int, is_application: bool) -> Steps[_Found]:
+        """Raises ChangesMissing, also if a revision has deleted too many keys for one answer."""
+        store, applied = self._state_machine.store, self._state_machine.last_applied
+        intervals = without((prefix, prefix_end(prefix)), [SYSTEM_PREFIX] * is_application)
+        changed_at = store.changed_at
+        changes, revision = yield from read_changes(store, intervals, after, WATCH_ANSWER_BYTES)
+        encoded = encode_changes(changes) if changes else b""
+        yield work_of(len(changes) // 2, len(encoded))
+        if len(encoded) > MESSAGE_BYTES_MAXIMUM - ANSWER_OVERHEAD_BYTES:
+            raise ChangesMissing(changes[0].revision)  # one deletion of long keys
+        return max(revision, applied) if revision >= changed_at else revision, encoded
+
+    # ---- ending
+
+    def _refuse(self, watch: _Watch, reason: RefusalReason) -> None:
         self._end(watch)
-        begins_after = max(self._state_machine.history.begins_after, missing)
-        more = revision < self._state_machine.last_applied
-        answer = WatchAnswer(watch.request, begins_after, revision, more, changes)
-        self._responses.add(watch.origin, answer)
+        self._responses.add_refused(watch.origin, reason, watch.request.request)
 
-    def _refuse(self, watch: _Waiting, reason: RefusalReason) -> None:
-        self._end(watch)
-        self._responses.add_refused(watch.origin, reason, watch.request)
-
-    def _end(self, watch: _Waiting) -> None:
-        watch.is_answered = True
-        if watch in self._without_changes.get(watch.prefix, ()):
-            self._remove_unchanged(watch)
-        del self._waiting[watch.origin.process, watch.request]
-
-    def _set_deadline(self, now_us: int) -> None:
-        if not self._waiting:
-            self._ends.clear()
-            self._due.clear()
-            self._batch.clear()
-        deadline_us = min(self._ends, default=NEVER_US)
-        if self._batch:
-            deadline_us = now_us
-        elif self._due:
-            deadline_us = min(deadline_us, max(now_us, self._next_batch_us))
-        self.next_deadline_us = deadline_us
-
-
-def _size_of(answer: EventsAnswer) -> int:
-    return sum(len(event.key) + len(event.record) + len(event.previous) for event in answer.events)
+    def _end(self, watch: _Watch) -> None:
+        if not watch.is_answered:
+            watch.is_answered = True
+            self._stop_waiting(watch)
+            del self._watches[watch.origin.process, watch.request.request]

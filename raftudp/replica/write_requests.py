@@ -14,13 +14,24 @@ from raftudp.consensus.inputs import CommandsProposed
 from raftudp.consensus.outputs import Refusal
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import DecodeError
-from raftudp.limits import PENDING_WRITES_MAXIMUM, TOKEN_MINIMUM_MAXIMUM, TOKEN_RECORD_PREFIX
+from raftudp.limits import (
+    ENTRY_DATA_BYTES_MAXIMUM,
+    PENDING_WRITES_MAXIMUM,
+    SMALL_WORK,
+    TOKEN_MINIMUM_MAXIMUM,
+    TOKEN_RECORD_PREFIX,
+    WAITING_WORK_MAXIMUM,
+)
+from raftudp.replica.application_rights import may_run
+from raftudp.replica.budget import WorkBudget
 from raftudp.replica.data_limit import DataLimit
 from raftudp.replica.keyspace_requests import KeyspaceRequests
 from raftudp.replica.lock_queues import LockQueues
+from raftudp.replica.log_work import LogWork
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.replica.token_audit import TokenAudit
+from raftudp.replica.turns import Turns
 from raftudp.store.commands import (
     OF_LEADERS,
     CallStatus,
@@ -28,20 +39,25 @@ from raftudp.store.commands import (
     CommandKey,
     Operation,
     Outcome,
+    Put,
     PutLeased,
+    RenewLease,
     RestoreMachine,
     Result,
     Transaction,
+    decoding_work,
 )
 from raftudp.store.keyspace_commands import (
     AdvanceRevision,
     Branches,
     DeletePrefix,
+    KeepLease,
     PlainAssign,
     is_keyspace_operation,
 )
 from raftudp.store.revisions import revision_at
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, STEP_WORK, Steps
 from raftudp.wire.client_messages import (
     LEVEL_SEQUENCE,
     MACHINE_SEQUENCE,
@@ -62,6 +78,12 @@ FAILURES: Final = frozenset(Outcome) - {
     Outcome.ANSWERED,
 }
 
+RENEWALS_RESERVE: Final = 4_096
+"""So many renewals can still wait when other requests are refused."""
+_RENEWALS: Final = (RenewLease, KeepLease)
+_PUTS: Final = (Put, PlainAssign)
+_BYTES_PER_KEY: Final = ENTRY_DATA_BYTES_MAXIMUM // 2
+"""A large command becomes many entries, which are sent and written one by one."""
 _OF_MANY_KEYS: Final = (Transaction, Branches)
 """The data limit is always checked for these."""
 PROPOSAL: Final = "writes"
@@ -73,7 +95,9 @@ class ProposedWrite(NamedTuple):
 
     origin: Origin
     received_us: int
-    wants_revision: bool = False
+    proposal: int
+    """The number of the proposal that has it."""
+    wants_revision: bool
     """Whether it is a PlainAssign."""
 
 
@@ -101,6 +125,9 @@ class WriteRequests:
         *,
         lock_queues: LockQueues,
         keyspace: KeyspaceRequests,
+        log_work: LogWork,
+        turns: Turns,
+        budget: WorkBudget,
         time_of_day_us: Callable[[], int],
     ) -> None:
         self._process = process
@@ -111,6 +138,17 @@ class WriteRequests:
         """Commands to propose in this iteration."""
         self._proposed: list[_Proposed] = []
         """The requests to refuse if the core refuses the proposal."""
+        self._proposal = 0
+        """The number of the next proposal."""
+        self.postponed: list[tuple[Write, bool]] = []
+        """Commands that were neither accepted nor refused, and whether they are long. The caller
+        empties the list, and gives them again later.
+        """
+        self.long_commands = Turns(budget, WAITING_WORK_MAXIMUM)
+        """Where the long ones wait until the log has room."""
+        self._log_work = log_work
+        self._turns = turns
+        self._budget = budget
         self._reports = reports
         self._audit = TokenAudit(state_machine, reports)
         self.data_limit = data_limit
@@ -125,57 +163,112 @@ class WriteRequests:
     def __len__(self) -> int:
         return len(self._pending)
 
-    def receive(self, origin: Origin, write: Write, now_us: int) -> None:
+    def receive(
+        self,
+        origin: Origin,
+        write: Write,
+        now_us: int,
+        *,
+        refusal: RefusalReason | None = None,
+        has_turn: bool = False,
+    ) -> int:
         """Handle a Write: answer commands whose result is known, and collect the others for a
-        proposal.
+        proposal. With `refusal`, refuse all. Returns the work.
+
+        What can't be handled now is added to `postponed`: the commands beyond one step of work, and
+        long ones, unless it is their turn.
 
         Raises DecodeError before anything is changed, if its content is not commands of one client.
         """
         state_machine, all_pending = self._state_machine, self._pending
-        data_limit = self.data_limit
-        commands = [state_machine.read_command(data) for data in write.commands]
-        if len(commands) != 1 and len({key[0] for key, _ in commands}) != 1:
-            raise DecodeError("a Write must have commands of one client only")
-        pending = new_tuple(ProposedWrite, (origin, now_us, False))
-        keys = []
-        for (key, operation), data in zip(commands, write.commands, strict=True):
+        commands, work = self._read_commands(origin, write)
+        pending = new_tuple(ProposedWrite, (origin, now_us, self._proposal, False))
+        keys, is_checked = [], refusal is not None or origin.is_application
+        for (key, operation), data in zip(commands, write.commands, strict=False):
+            if is_checked and (reason := _forbidden(origin, data, operation) or refusal):
+                self._refuse(origin, key, write.attempt, reason, 0)
             # The order of these checks matters. A write that is pending or has a result must never
             # be refused as new: its client would report "not done" for a write that was executed.
-            if key in all_pending:
+            elif key in all_pending:
                 all_pending[key] = all_pending[key]._replace(origin=origin)
                 # A command that arrives twice in one iteration is refused twice.
-                if self._is_proposed_now(key):
+                if all_pending[key].proposal == self._proposal:
                     keys.append(key)
-                continue
-            result = state_machine.result_of(*key)
-            if result is not None:
-                self._answer(origin, key, result, operation)
+            elif (result := state_machine.result_of(*key)) is not None:
+                self._answer(origin, key, result, now_us, operation)
             elif write.process != self._process:
                 # The earlier process may have refused this write, so that its client reported "not
                 # done". A late copy of the datagram must not execute it now.
                 self._refuse(origin, key, write.attempt, RefusalReason.OTHER_PROCESS, 0)
-            elif len(all_pending) >= PENDING_WRITES_MAXIMUM:
-                self._refuse(origin, key, write.attempt, RefusalReason.OVERLOADED, 0)
-            elif operation is not None and (reason := self._refusal_of(operation)):
-                self._refuse(origin, key, write.attempt, reason, 0)
-            elif (data_limit.is_near or type(operation) in _OF_MANY_KEYS) and not data_limit.admits(
-                key, operation or decode_command(data)[4]
-            ):
-                self._refuse(origin, key, write.attempt, RefusalReason.STORE_FULL, 0)
             else:
-                # Searching is cheaper than decoding each command.
-                if data.find(TOKEN_RECORD_PREFIX) >= 0 or type(operation) is DeletePrefix:
-                    self._audit.begin(origin, decode_command(data))
-                is_plain = type(operation) is PlainAssign
-                all_pending[key] = ProposedWrite(origin, now_us, True) if is_plain else pending
-                keys.append(key)
-                self._gathered.append(
-                    data if operation is None else self._prepare(data, operation, now_us)
-                )
+                applying = 0 if operation is None else state_machine.work_of(operation)
+                if applying > SMALL_WORK and not (has_turn or self._has_room_for_long()):
+                    self.postponed.append((write._replace(commands=(data,)), True))
+                elif reason := self._refusal_of(key, operation, data):
+                    self._refuse(origin, key, write.attempt, reason, 0)
+                else:
+                    is_plain = type(operation) is PlainAssign
+                    all_pending[key] = ProposedWrite(*pending[:3], True) if is_plain else pending
+                    keys.append(key)
+                    work += self._gather(origin, data, operation, applying, now_us)
         if keys:
             self._proposed.append(new_tuple(_Proposed, (origin, write.attempt, keys)))
+        return work
 
-    def _refusal_of(self, operation: Operation) -> RefusalReason | None:
+    def _read_commands(
+        self, origin: Origin, write: Write
+    ) -> tuple[list[tuple[CommandKey, Operation | None]], int]:
+        """The first commands of a Write, and the work to take them in."""
+        read_command, commands, work = self._state_machine.read_command, [], 0
+        for data in write.commands:
+            if work >= STEP_WORK:
+                break
+            commands.append(command := read_command(data))
+            work += CHANGE_WORK + len(data) // _BYTES_PER_KEY
+            if (operation := command[1]) is not None and type(operation) not in _PUTS:
+                work += COMMAND_WORK + 2 * decoding_work(operation)  # it is checked too
+        if len(commands) != 1 and len({key[0] for key, _ in commands}) != 1:
+            raise DecodeError("a Write must have commands of one client only")
+        if len(commands) < len(write.commands):
+            self.postponed.append((write._replace(commands=write.commands[len(commands) :]), False))
+        return commands, work + CHANGE_WORK * len(commands) * origin.is_application
+
+    def _has_room_for_long(self) -> bool:
+        return self._log_work.has_room and not self.long_commands
+
+    def _gather(
+        self, origin: Origin, data: bytes, operation: Operation | None, applying: int, now_us: int
+    ) -> int:
+        """Add a command to the proposal. A short one counts with the work to apply it, so that the
+        log does not grow faster than it is applied. Returns that work.
+        """
+        # Searching is cheaper than decoding each command.
+        if data.find(TOKEN_RECORD_PREFIX) >= 0 or type(operation) is DeletePrefix:
+            self._audit.begin(origin, decode_command(data))
+        self._gathered.append(data if operation is None else self._prepare(data, operation, now_us))
+        if applying <= SMALL_WORK:
+            return applying
+        self._log_work.add(applying)
+        return 0
+
+    def _refusal_of(
+        self, key: CommandKey, operation: Operation | None, data: bytes
+    ) -> RefusalReason | None:
+        """Why a new command is refused."""
+        reserve = RENEWALS_RESERVE if type(operation) in _RENEWALS else 0
+        if len(self._pending) >= PENDING_WRITES_MAXIMUM + reserve:
+            self._budget.dropped += 1
+            return RefusalReason.OVERLOADED
+        if operation is not None and (reason := self._refusal_of_kind(operation)):
+            return reason
+        data_limit = self.data_limit
+        if (data_limit.is_near or type(operation) in _OF_MANY_KEYS) and not data_limit.admits(
+            key, operation or decode_command(data)[4]
+        ):
+            return RefusalReason.STORE_FULL
+        return None
+
+    def _refusal_of_kind(self, operation: Operation) -> RefusalReason | None:
         kind = type(operation)
         if kind in OF_LEADERS or (
             type(operation) is RestoreMachine and not self._is_portable(operation.name)
@@ -218,20 +311,12 @@ class WriteRequests:
         operation = operation._replace(token_minimum=minimum)
         return encode_command(decode_command(data)._replace(operation=operation))
 
-    def _is_proposed_now(self, key: CommandKey) -> bool:
-        return any(key in proposed.keys for proposed in self._proposed)
-
     def core_inputs(self) -> list[CommandsProposed]:
         """The input for the core: a proposal with the commands of this iteration."""
         if not self._gathered:
             return []
         gathered, self._gathered = self._gathered, []
         return [CommandsProposed(PROPOSAL, gathered)]
-
-    def refuse_all(self, origin: Origin, write: Write, reason: RefusalReason) -> None:
-        """Refuse a Write as a whole. Raises DecodeError as `receive` does."""
-        for key, _ in [self._state_machine.read_command(data) for data in write.commands]:
-            self._refuse(origin, key, write.attempt, reason, 0)
 
     def handle_core_answer(self, refusal: Refusal | None) -> None:
         """The core accepted all commands of this iteration, or refused all.
@@ -240,6 +325,7 @@ class WriteRequests:
         step.
         """
         proposed, self._proposed = self._proposed, []
+        self._proposal += 1
         if refusal is None:
             return
         for origin, attempt, keys in proposed:
@@ -259,7 +345,7 @@ class WriteRequests:
             self.data_limit.forget(key)
         if self._audit.pending:
             self._audit.end(key, "done" if result.outcome is Outcome.DONE else "not done")
-        self._answer(pending.origin, key, result, command.operation)
+        self._answer(pending.origin, key, result, now_us, command.operation)
         duration_us = now_us - pending.received_us
         self.durations.note(duration_us)
         if duration_us > SLOW_US or result.outcome in FAILURES:
@@ -281,7 +367,7 @@ class WriteRequests:
             pending = take_pending(key, None)
             if pending is None:
                 continue
-            origin, received_us, wants_revision = pending
+            origin, received_us, _, wants_revision = pending
             client_id, _, sequence = key
             served += 1
             revision = position + offset if wants_revision else position
@@ -302,7 +388,12 @@ class WriteRequests:
         self.data_limit.forget_all()
 
     def _answer(
-        self, origin: Origin, key: CommandKey, result: Result, operation: Operation | None = None
+        self,
+        origin: Origin,
+        key: CommandKey,
+        result: Result,
+        now_us: int,
+        operation: Operation | None = None,
     ) -> None:
         self.served += 1
         client_id, _, sequence = key
@@ -315,9 +406,12 @@ class WriteRequests:
             # The offset of a write from before the latest advance is not known any more.
             if type(operation) is not PlainAssign or revision + revisions.offset <= revisions.floor:
                 data = self._keyspace.result_of(operation, revision)
-                self._responses.add(
-                    origin, Called(client_id, sequence, revision, CallStatus.DONE, data)
-                )
+                called = Called(client_id, sequence, revision, CallStatus.DONE, b"")
+                if isinstance(data, bytes):
+                    self._responses.add(origin, called._replace(data=data))
+                else:  # if there is no room for it, the client repeats the command
+                    steps = self._answer_later(origin, called, data)
+                    self._turns.add((origin.process, Called), (origin, key), steps, now_us)
                 return
             revision += revisions.offset
         written = new_tuple(WriteResult, (sequence, outcome, revision))
@@ -330,6 +424,9 @@ class WriteRequests:
             if own.in_use is not None and own.in_use == own.latest:
                 told = WriteResult(MACHINE_SEQUENCE, Outcome.DONE, own.in_use.version)
                 self._responses.add_written(origin, client_id, told)
+
+    def _answer_later(self, origin: Origin, called: Called, steps: Steps[bytes]) -> Steps[None]:
+        self._responses.add(origin, called._replace(data=(yield from steps)))
 
     def _answer_call(self, origin: Origin, key: CommandKey, revision: int) -> None:
         """Send what a user's own state machine answered."""
@@ -351,3 +448,11 @@ class WriteRequests:
         self._reports.append(
             RequestReport("write", origin, client_id, sequence, outcome.lower(), duration_us)
         )
+
+
+def _forbidden(origin: Origin, data: bytes, operation: Operation | None) -> RefusalReason | None:
+    if origin.is_application and not may_run(
+        decode_command(data)[4] if operation is None else operation
+    ):
+        return RefusalReason.FORBIDDEN
+    return None

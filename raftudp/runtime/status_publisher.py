@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from raftudp.common.clock import time_of_day_us
+from raftudp.common.recent_maximum import RecentMaximum
 from raftudp.consensus.outputs import ServerStatus
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.path_figures import path_figures
@@ -17,7 +18,6 @@ from raftudp.runtime.datagram_transport import DatagramTransport
 from raftudp.runtime.disk_storage import DiskStorage
 from raftudp.runtime.graceful_shutdown import GracefulShutdown
 from raftudp.runtime.health import HealthState, StatusSnapshot, message_label
-from raftudp.runtime.longest_iteration import LongestIteration
 from raftudp.runtime.pod_events import MAY_HOLD_ONLY_COPY, REASONS_OF_STATES, WAITS_FOR_OTHERS
 from raftudp.runtime.telemetry import Telemetry
 from raftudp.wire import replica_states
@@ -62,9 +62,9 @@ class StatusPublisher:
         self._report_event = report_event
         self._refused_logged: Counter[str] = Counter()
         self._refusals_logged_us = now_us - REFUSALS_INTERVAL_US
-        self._longest_delay = LongestIteration(now_us)
-        self.longest_iteration = LongestIteration(now_us)
-        self.longest_cpu = LongestIteration(now_us)
+        self._longest_delay = RecentMaximum(now_us)
+        self.longest_iteration = RecentMaximum(now_us)
+        self.longest_cpu = RecentMaximum(now_us)
         self.delay_us = 0
         """By how much the loop woke up too late, at most, since the last `publish`."""
         self.wakeups = self.datagrams_received = 0
@@ -131,8 +131,8 @@ class StatusPublisher:
         self.delay_us = 0
         stopped = self._stopped_machine()
         return {
-            "pause_us": max(self.longest_iteration.us, self._longest_delay.us),
-            "pause_cpu_us": self.longest_cpu.us,
+            "pause_us": max(self.longest_iteration.value, self._longest_delay.value),
+            "pause_cpu_us": self.longest_cpu.value,
             "disk_write_us": 0 if self._disk is None else self._disk.latest_write_us,
             "reads_served": service.reads.served,
             "writes_served": service.writes.served,
@@ -159,8 +159,8 @@ class StatusPublisher:
             "last_log_index": status.last_log_index,
             "pending_writes": len(service.writes),
             "pending_reads": len(service.reads),
-            "longest_turn_us": self.longest_iteration.us,
-            "longest_turn_processor_us": self.longest_cpu.us,
+            "longest_turn_us": self.longest_iteration.value,
+            "longest_turn_processor_us": self.longest_cpu.value,
             "receive_buffer_bytes": self._socket.receive_buffer_bytes,
             "log_entries": replica.log_entries,
             "log_bytes": replica.log_bytes,

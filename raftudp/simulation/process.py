@@ -43,6 +43,7 @@ from raftudp.store.change_history import HistoryLimits
 from raftudp.store.commands import Command, Item, Result
 from raftudp.store.machine_runner import MachineRunner
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import Steps
 
 RECEIVE_BUFFER_PACKETS: Final = 512
 """The number of packets that the socket of a paused process keeps. Further ones are lost."""
@@ -119,9 +120,11 @@ class WatchedStateMachine(ReplicatedState):
         """Its owner. A process sets it later, when it has read its disk."""
         self._checks = checks
 
-    def apply_command(self, index: int, term: int, data: bytes) -> tuple[Command | None, Result]:
+    def command_steps(
+        self, index: int, term: int, data: bytes
+    ) -> Steps[tuple[Command | None, Result]]:
         """Apply the command, then compare."""
-        applied = super().apply_command(index, term, data)
+        applied = yield from super().command_steps(index, term, data)
         self._checks.after_apply(self.identity, self)
         return applied
 

@@ -70,7 +70,7 @@ RARE: Final = {"disaster": 0.3, "disks": 0.3, "distance": 0.2, "full-stores": 0.
 """The probability that a seed draws a fault, if all faults are allowed. The default is one half."""
 BODY_BYTES: Final = 944
 """The largest body of a datagram."""
-SHORT_HISTORY: Final = HistoryLimits(changes=40, block_changes=4, single_deletions=1)
+SHORT_HISTORY: Final = HistoryLimits(size_bytes=16_000, block_changes=4, single_deletions=1)
 BATCH_INTERVALS_US: Final = (1, 1_000)
 
 

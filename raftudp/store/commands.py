@@ -7,6 +7,7 @@ from raftudp.feature_level import KEYSPACE, LEASES, MACHINES, TRANSACTIONS
 from raftudp.store.keyspace_commands import (
     KEYSPACE_OPERATIONS,
     AdvanceEpoch,
+    Branches,
     ExpireSharedLease,
     KeyspaceOperation,
 )
@@ -145,6 +146,7 @@ Operation: TypeAlias = (
 LEASE_OPERATIONS: Final = (PutLeased, RenewLease, ExpireLease)
 OF_LEADERS: Final = (ExpireLease, UseMachine, CompareMachines, ExpireSharedLease, AdvanceEpoch)
 """Operations that a leader appends by itself. No client can request them."""
+BRANCH_PART_WORK: Final = 3
 _LEVELS: Final[dict[type[Operation], int]] = {
     Transaction: TRANSACTIONS,
     **dict.fromkeys(LEASE_OPERATIONS, LEASES),
@@ -156,6 +158,13 @@ _LEVELS: Final[dict[type[Operation], int]] = {
 def level_of(operation: Operation) -> int:
     """The feature level that the log needs for this operation."""
     return _LEVELS.get(type(operation), 0)
+
+
+def decoding_work(operation: Operation) -> int:
+    """The work to decode the parts of a transaction (`store.work`); 0 for other operations."""
+    if type(operation) is Transaction:
+        return sum(map(len, operation))
+    return BRANCH_PART_WORK * operation.size if type(operation) is Branches else 0
 
 
 class Command(NamedTuple):

@@ -7,7 +7,6 @@ would stop the event loop for longer than a heartbeat. None of this changes the 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
 from typing import Final
 
 from raftudp.store.ordered_records import OrderedRecords
@@ -18,6 +17,8 @@ class DeletedRange:
 
     def __init__(self, records: OrderedRecords) -> None:
         self.records: Final = records
+        self.name = b""
+        """The record of its entry in the history."""
         self.size_bytes = 0
         """The size of the keys and records that were visited so far."""
         self.visited_blocks = 0
@@ -36,25 +37,22 @@ class Leftovers:
         self.unvisited.append(deleted)
         self.unvisited_keys += len(deleted.records)
 
-    def visit(self, blocks: int) -> Iterator[tuple[dict[bytes, bytes], int]]:
-        """The next blocks, each with the size of its keys and records."""
-        for _ in range(blocks):
-            if not self.unvisited:
-                return
-            deleted = self.unvisited[0]
-            block = deleted.records.blocks[deleted.visited_blocks]
-            size_bytes = sum(map(len, block)) + sum(map(len, block.values()))
-            deleted.size_bytes += size_bytes
-            deleted.visited_blocks += 1
-            self.unvisited_keys -= len(block)
-            if deleted.visited_blocks == len(deleted.records.blocks):
-                self.unvisited.popleft()
-            yield block, size_bytes
+    def visit(self) -> tuple[dict[bytes, bytes], int, DeletedRange | None]:
+        """The next block, the size of its keys and records, and its range if it was the last."""
+        deleted = self.unvisited[0]
+        block = deleted.records.blocks[deleted.visited_blocks]
+        size_bytes = sum(map(len, block)) + sum(map(len, block.values()))
+        deleted.size_bytes += size_bytes
+        deleted.visited_blocks += 1
+        self.unvisited_keys -= len(block)
+        is_last = deleted.visited_blocks == len(deleted.records.blocks)
+        return block, size_bytes, self.unvisited.popleft() if is_last else None
 
-    def free_some(self, blocks: int) -> bool:
-        """Free some blocks. Returns False if there were none."""
+    def free_some(self) -> int:
+        """Free one block. Returns the work; 0 if nothing is left."""
         if not self.unused:
-            return False
-        if not self.unused[-1].free_some(blocks):
+            return 0
+        work = self.unused[-1].free_some()
+        if not work:
             self.unused.pop()
-        return True
+        return work or 1

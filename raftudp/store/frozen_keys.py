@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from operator import itemgetter
 
-from raftudp.store.ordered_records import OrderedRecords
+from raftudp.store.key_intervals import ALL, Interval
+from raftudp.store.ordered_records import BLOCK_KEYS_MAXIMUM, OrderedRecords
 from raftudp.store.slices import RecordsSlice
 
 _ABSENT = b""
@@ -23,7 +25,7 @@ class FrozenKeys:
         self._saved = OrderedRecords()
         """Old records of changed keys above `_read_up_to`. `_ABSENT` for keys that did not exist.
         """
-        self._deleted: list[OrderedRecords] = []
+        self._deleted: list[tuple[Interval, OrderedRecords]] = []
         """Ranges that were cut out of the live records since the freeze."""
         self._read_up_to: bytes | None = None
         self._is_read = False
@@ -40,14 +42,15 @@ class FrozenKeys:
         if self._saved.get(key) is None:
             record = self._live.get(key)
             # A key that was not saved is in one place at most: to be in two, it must be written.
-            for deleted in self._deleted:
-                record = record or deleted.get(key)
+            for (start, end), deleted in self._deleted:
+                if record is None and start <= key < end:
+                    record = deleted.get(key)
             self._saved.put(key, record or _ABSENT)
 
-    def save_range(self, deleted: OrderedRecords) -> None:
+    def save_range(self, interval: Interval, deleted: OrderedRecords) -> None:
         """Save records that were cut out. They must not change until the freeze ends."""
         if not self._is_read:
-            self._deleted.append(deleted)
+            self._deleted.append((interval, deleted))
 
     def read(self, bytes_maximum: int) -> RecordsSlice | None:
         """Return the next keys, or None after the last one.
@@ -79,11 +82,16 @@ class FrozenKeys:
         """
         merged = dict(zip(keys, records, strict=True))
         end = keys[-1] if has_more else None
-        for saved in (*self._deleted, self._saved):
+        after = self._read_up_to or b""
+        self._deleted = [each for each in self._deleted if each[0][1] > after]
+        # A range that begins after `end` can wait. There may be thousands.
+        for (start, _), saved in (*sorted(self._deleted, key=itemgetter(0)), (ALL, self._saved)):
+            if end is not None and start > end:
+                continue
             saved_keys, saved_records, has_more_saved = saved.page(self._read_up_to)
             if saved_keys and (end is None or saved_keys[0] <= end):
                 merged.update(zip(saved_keys, saved_records, strict=True))
-                if has_more_saved:
+                if has_more_saved or len(merged) > 2 * BLOCK_KEYS_MAXIMUM:
                     end = saved_keys[-1] if end is None else min(end, saved_keys[-1])
         known = sorted(merged if end is None else [key for key in merged if key <= end])
         return known, [merged[key] for key in known], end is not None

@@ -10,6 +10,7 @@ from raftudp.limits import KEY_BYTES_MAXIMUM, LOCK_PREFIX, RESERVED_PREFIX, SYST
 Interval: TypeAlias = tuple[bytes, bytes]
 
 ABOVE_ALL_KEYS: Final = b"\xff" * (KEY_BYTES_MAXIMUM + 1)
+ALL: Final[Interval] = (b"", ABOVE_ALL_KEYS)
 NO_END: Final = b"\0"
 """As the end of one of etcd's ranges: all keys from the first one on."""
 
@@ -26,7 +27,7 @@ def visible_intervals(key: bytes, end: bytes) -> list[Interval]:
     """
     if not end:
         return [] if key.startswith(RESERVED_PREFIX) else [(key, key + b"\0")]
-    return _without((key, ABOVE_ALL_KEYS if end == NO_END else end), [RESERVED_PREFIX])
+    return without((key, ABOVE_ALL_KEYS if end == NO_END else end), [RESERVED_PREFIX])
 
 
 def deletable_intervals(prefix: bytes) -> list[Interval]:
@@ -34,10 +35,11 @@ def deletable_intervals(prefix: bytes) -> list[Interval]:
     unless the prefix names them: a deleted lock may get a second holder.
     """
     kept = [each for each in (LOCK_PREFIX, SYSTEM_PREFIX) if not prefix.startswith(each)]
-    return _without((prefix, prefix_end(prefix)), kept)
+    return without((prefix, prefix_end(prefix)), kept)
 
 
-def _without(interval: Interval, sorted_prefixes: Iterable[bytes]) -> list[Interval]:
+def without(interval: Interval, sorted_prefixes: Iterable[bytes]) -> list[Interval]:
+    """The parts of an interval whose keys have none of these prefixes."""
     start, end = interval
     parts = []
     for prefix in sorted_prefixes:

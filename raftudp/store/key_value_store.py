@@ -6,11 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from raftudp.common.quick import new_tuple
-from raftudp.limits import (
-    FREED_BLOCKS_PER_STEP,
-    KEY_MEMORY_BYTES,
-    REVISION_BYTES,
-)
+from raftudp.limits import KEY_MEMORY_BYTES, REVISION_BYTES
 from raftudp.store.change_history import ChangeHistory, HistoryLimits
 from raftudp.store.commands import Item
 from raftudp.store.deleted_ranges import DeletedRange, Leftovers
@@ -30,6 +26,7 @@ from raftudp.store.ordered_records import OrderedRecords
 from raftudp.store.revisions import Revisions
 from raftudp.store.shared_leases import SharedLeases
 from raftudp.store.slices import RecordsSlice
+from raftudp.store.work import PASSED_PER_KEY
 
 
 class KeyValueStore:
@@ -52,7 +49,7 @@ class KeyValueStore:
         """Whether the log has the feature level `KEYSPACE`."""
         self.revisions = Revisions()
         self.changed_at = 0
-        """The log index of the current revision. Only valid with `counts_versions`."""
+        """The log index of the current revision. No key has changed since."""
         self.long_heads_bytes = 0
         """How much larger all heads of records are than those of short records."""
         self._single_deletions = history_limits.single_deletions
@@ -108,7 +105,7 @@ class KeyValueStore:
         if self._frozen is not None:
             self._frozen.save_before_change(key)
         previous = self.records.put(key, record) or b""
-        self.history.add(key, record, previous)
+        self.history.changes.add(key, record, previous)
         if self.leases.records.size_bytes:  # saves two calls in most stores
             self.leases.end(key)
         self.changed_at = index
@@ -160,7 +157,7 @@ class KeyValueStore:
             return count
         deleted = DeletedRange(self.records.cut(start, end))
         if self._frozen is not None:
-            self._frozen.save_range(deleted.records)
+            self._frozen.save_range((start, end), deleted.records)
         self.history.add_range((start, end), index, deleted)
         self._leftovers.add(deleted)
         self._leftovers.unused.append(self.leases.end_between(start, end))
@@ -170,24 +167,27 @@ class KeyValueStore:
     @property
     def needs_clean_up(self) -> bool:
         """Whether `clean_up` has work to do now."""
-        if self._leftovers.unvisited:
+        if self._leftovers.unvisited or self.history.has_surplus:
             return True
-        return self._frozen is None and (bool(self._leftovers.unused) or self.history.has_old_range)
+        return self._frozen is None and bool(self._leftovers.unused)  # a freeze may read them
 
-    def clean_up(self) -> None:
-        """Do a part of the work that is left after large ranges were deleted. Until it is done,
-        `size_bytes` includes some of their keys.
+    def clean_up(self) -> int:
+        """Do one step of dropping old values, and of what is left after large ranges were deleted.
+        Until that is done, `size_bytes` includes some of their keys. Returns the work.
         """
         leftovers = self._leftovers
-        for block, size_bytes in leftovers.visit(FREED_BLOCKS_PER_STEP // 4):
-            self.records.size_bytes -= size_bytes
-            for key, record in block.items():
-                if record[0] & LONG_FLAG:
-                    self._uncount(key, record)
+        if self.history.has_surplus:
+            return self.history.drop_old_values(leftovers.unused)
         if not leftovers.unvisited:
-            leftovers.unused.extend(self.history.drop_ranges())
-            if self._frozen is None:  # a freeze may still read them
-                leftovers.free_some(FREED_BLOCKS_PER_STEP)
+            return leftovers.free_some()
+        block, size_bytes, visited = leftovers.visit()
+        self.records.size_bytes -= size_bytes
+        long_records = [item for item in block.items() if item[1][0] & LONG_FLAG]
+        for key, record in long_records:
+            self._uncount(key, record)
+        if visited is not None and not self.history.count_range(visited):
+            leftovers.unused.append(visited.records)
+        return 1 + 2 * len(block) // PASSED_PER_KEY + 2 * len(long_records)
 
     def advance_revision(self, index: int, minimum: int, epoch: int) -> None:
         """Continue with higher revisions. See `Revisions.advanced`."""
@@ -256,18 +256,20 @@ class KeyValueStore:
     def finish_loading(self, revision: int) -> None:
         """All keys are loaded, as they were at `revision`. Earlier changes are not known."""
         self.history = self.history.started_after(revision)
+        self.changed_at = revision
 
-    def free_some(self, blocks: int) -> bool:
-        """Free some of the memory (see `OrderedRecords.free_some`)."""
+    def free_some(self) -> int:
+        """Free a part of a store that is no longer needed. Returns the work; 0 if nothing is
+        left.
+        """
         self._leftovers.unvisited.clear()
-        self._leftovers.unused.extend(self.history.drop_ranges(all_of_them=True))
         return (
-            self.history.free_some(blocks)
-            or self._leftovers.free_some(blocks)
-            or self.shared_leases.times.free_some(blocks)
-            or self.shared_leases.index.free_some(blocks)
-            or self.leases.free_some(blocks)
-            or self.records.free_some(blocks)
+            self.history.free_some(self._leftovers.unused)
+            or self._leftovers.free_some()
+            or self.shared_leases.times.free_some()
+            or self.shared_leases.index.free_some()
+            or self.leases.free_some()
+            or self.records.free_some()
         )
 
     def _keys_from(self, prefix: bytes, after: bytes | None) -> Iterator[bytes]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Iterator
+from itertools import islice
 from typing import Any, Final, assert_never
 
 from raftudp.limits import (
@@ -17,9 +18,11 @@ from raftudp.limits import (
     KEY_MEMORY_BYTES,
     RECEIPT_NUMBERS_KEPT,
     RESERVED_PREFIX,
+    SINGLY_DELETED_KEYS_MAXIMUM,
 )
+from raftudp.store.changes import Place
 from raftudp.store.key_intervals import Interval, deletable_intervals, visible_intervals
-from raftudp.store.key_records import KeyValue, key_value_of
+from raftudp.store.key_records import KeyValue, head_bytes, key_value_of, lease_of
 from raftudp.store.key_value_store import KeyValueStore
 from raftudp.store.keyspace_commands import (
     FIELDS,
@@ -44,10 +47,75 @@ from raftudp.store.keyspace_commands import (
     Step,
     Target,
 )
+from raftudp.store.keyspace_reads import SEEK_WORK, window_at
 from raftudp.store.shared_leases import lease_name
+from raftudp.store.work import BYTES_PER_KEY, CHANGE_WORK, STEP_WORK, Steps, finish, work_of
 
 _RELATIONS: Final[tuple[Any, ...]] = (operator.eq, operator.gt, operator.lt, operator.ne)
 """In the order of `Relation`."""
+CUT_WORK: Final = 4 * SEEK_WORK
+"""To delete a range, besides the keys that are deleted one by one."""
+LEASED_KEY_WORK: Final = 2 * CHANGE_WORK
+"""To delete a key, and to take it off its lease."""
+DELETED_PER_STEP: Final = STEP_WORK // LEASED_KEY_WORK
+
+
+class _Comparisons:
+    """The comparisons of one transaction. All of them see the keys at one place."""
+
+    def __init__(self, store: KeyValueStore, place: Place) -> None:
+        self._store = store
+        self._place = place
+        self._compared = 0
+        self._succeeded: list[bool] = []
+
+    @classmethod
+    def choose(
+        cls, store: KeyValueStore, branches: Branches
+    ) -> Steps[tuple[list[Step], tuple[bool, ...]]]:
+        """The steps to execute, and the outcome of each transaction on the way. The only step is a
+        refusal if the comparisons must look at too many keys.
+        """
+        comparisons = cls(store, Place(store.changed_at))
+        steps = yield from comparisons._steps_of(branches)
+        if comparisons._compared > COMPARED_KEYS_MAXIMUM:
+            return [Refuse(Failure.TOO_LARGE)], ()
+        return steps, tuple(comparisons._succeeded)
+
+    def _steps_of(self, branches: Branches) -> Steps[list[Step]]:
+        succeeds = True
+        for compare in branches.compares:
+            if not (succeeds := (yield from self.holds(compare))):
+                break
+        self._succeeded.append(succeeds)
+        steps: list[Step] = []
+        for step in branches.success if succeeds else branches.failure:
+            if isinstance(step, Branches):
+                steps += yield from self._steps_of(step)
+            else:
+                steps.append(step)
+        return steps
+
+    def holds(self, compare: Compare) -> Steps[bool]:
+        """Whether a comparison is true."""
+        key, end, target, relation, operand = compare
+        relates, field, is_empty = _RELATIONS[relation], FIELDS[target], True
+        # One byte more than the operand has decides each relation. The rest is not copied.
+        value_bytes = len(operand) + 1 if isinstance(operand, bytes) else 0
+        for first, last in visible_intervals(key, end):
+            start = first
+            while start < last:
+                items, start = yield from window_at(self._store, start, last, self._place)
+                for name, record in items:
+                    head = head_bytes(record)
+                    self._compared += 1 + (len(record) - head) // COMPARED_KEY_BYTES
+                    item = key_value_of(name, record[: head + value_bytes])
+                    if self._compared > COMPARED_KEYS_MAXIMUM or not relates(item[field], operand):
+                        return False
+                    is_empty = False
+                    if len(item.value) >= BYTES_PER_KEY:
+                        yield work_of(0, len(item.value))
+        return not is_empty or (target is not Target.VALUE and relates(0, operand))
 
 
 class KeyspaceExecutor:
@@ -64,16 +132,16 @@ class KeyspaceExecutor:
         self._older_receipts: dict[int, Receipt] = {}
         self._numbers_kept = 0
 
-    def execute(self, operation: KeyspaceOperation, index: int) -> None:
-        """Execute the command at this log index."""
+    def execute(self, operation: KeyspaceOperation, index: int) -> Steps[None]:
+        """Execute the command at this log index. Nothing else may change the store meanwhile."""
         if isinstance(operation, PlainAssign):
             self.store.put(operation.key, operation.value, index)
             return
         if isinstance(operation, Branches):
-            receipt = self.transact(operation, index)
+            receipt = yield from self._transact(operation, index)
         else:
             before = self.store.revision
-            failure, number = self._execute_other(operation, index)
+            failure, number = yield from self._execute_other(operation, index)
             receipt = Receipt(failure, before, self.store.revision, numbers=(number,))
         if self._numbers_kept > RECEIPT_NUMBERS_KEPT:
             self._older_receipts, self._receipts, self._numbers_kept = self._receipts, {}, 0
@@ -91,63 +159,90 @@ class KeyspaceExecutor:
             case PlainAssign(key, value) | RestoreKey(key=key, value=value):
                 return self.store.growth_of_put(key, value)
             case Branches():
-                steps, _ = self._choose_steps(operation)
-                writes = [s for s in steps if isinstance(s, Assign) and not s.keeps_value]
-                return sum(self.store.growth_of_put(step.key, step.value) for step in writes)
+                return self._growth_of_branches(operation)
             case GrantLease():
                 return KEY_MEMORY_BYTES
             case _:
                 return 0
 
+    def work_of(self, operation: KeyspaceOperation) -> int:
+        """An estimate of the work if the operation was executed now, without its bytes."""
+        match operation:
+            case Branches():
+                return self._work_of_branches(operation)
+            case DeletePrefix():
+                return self._work_of_erase(deletable_intervals(operation.prefix))
+            case RevokeLease(lease) | ExpireSharedLease(lease):
+                return 2 * SEEK_WORK + LEASED_KEY_WORK * self.store.shared_leases.count_keys(lease)
+            case _:
+                return CHANGE_WORK
+
+    def _work_of_branches(self, branches: Branches) -> int:
+        work, records = 0, self.store.records
+        for element in (*branches.compares, *branches.success, *branches.failure):
+            if isinstance(element, Branches):
+                work += self._work_of_branches(element)
+            elif isinstance(element, Compare) and element.end:
+                intervals = visible_intervals(element.key, element.end)
+                count = sum(records.count_roughly(*interval) for interval in intervals)
+                work += min(count, COMPARED_KEYS_MAXIMUM)
+            elif isinstance(element, Erase) and element.end:
+                work += self._work_of_erase(visible_intervals(*element))
+            work += CHANGE_WORK
+        return work
+
+    def _work_of_erase(self, intervals: list[Interval]) -> int:
+        count = sum(self.store.records.count_roughly(*interval) for interval in intervals)
+        return CUT_WORK + CHANGE_WORK * min(count, SINGLY_DELETED_KEYS_MAXIMUM)
+
+    def _growth_of_branches(self, branches: Branches) -> int:
+        """Comparisons of ranges take too long here. Either branch may follow them."""
+        single = [each for each in branches.compares if not each.end]
+        place = Place(self.store.changed_at)
+        if not all(finish(_Comparisons(self.store, place).holds(each)) for each in single):
+            possible = [branches.failure]
+        elif len(single) == len(branches.compares):
+            possible = [branches.success]
+        else:
+            possible = [branches.success, branches.failure]
+        return max(sum(map(self._growth_of_step, steps)) for steps in possible)
+
+    def _growth_of_step(self, step: Step | Branches) -> int:
+        if isinstance(step, Branches):
+            return self._growth_of_branches(step)
+        if isinstance(step, Assign) and not step.keeps_value:
+            return self.store.growth_of_put(step.key, step.value)
+        return 0
+
     # ---- transactions
 
-    def transact(self, branches: Branches, index: int) -> Receipt:
+    def read_only(self, branches: Branches) -> Steps[Receipt]:
+        """The receipt of a transaction that only reads, at the revision of its first step. Raises
+        ChangesMissing.
+        """
+        revision = self.store.revision
+        steps, succeeded = yield from _Comparisons.choose(self.store, branches)
+        if failure := next(self._failures(steps), Failure.NONE):
+            return Receipt(failure, revision, revision)
+        return Receipt(failure, revision, revision, succeeded, *[(0,) * len(steps)] * 2)
+
+    def _transact(self, branches: Branches, index: int) -> Steps[Receipt]:
         """Execute a transaction completely, or not at all."""
         store, before = self.store, self.store.revision
-        steps, succeeded = self._choose_steps(branches)
+        steps, succeeded = yield from _Comparisons.choose(store, branches)
         failure = next(self._failures(steps), Failure.NONE)
         if failure:
             return Receipt(failure, before, before)
-        changes, numbers = [], []
+        changes, numbers, first = [], [], store.history.changes.end
         for step in steps:
+            deleted = 0
             if isinstance(step, Assign):
-                self._assign(step, index)
-            is_erase = isinstance(step, Erase)
-            numbers.append(self._erase(visible_intervals(*step), index) if is_erase else 0)
-            changes.append(store.history.count_at(index))
+                yield self._assign(step, index)
+            elif isinstance(step, Erase):
+                deleted = yield from self._erase(visible_intervals(*step), index)
+            numbers.append(deleted)
+            changes.append(store.history.changes.end - first)
         return Receipt(failure, before, store.revision, succeeded, tuple(changes), tuple(numbers))
-
-    def _choose_steps(self, branches: Branches) -> tuple[list[Step], tuple[bool, ...]]:
-        """The only step is a refusal if the comparisons must look at too many keys."""
-        succeeded: list[bool] = []
-        compared = 0
-
-        def holds(compare: Compare) -> bool:
-            nonlocal compared
-            key, end, target, relation, operand = compare
-            relates, field = _RELATIONS[relation], FIELDS[target]
-            is_empty = True
-            for item in self._items(key, end):
-                compared += 1 + len(item.value) // COMPARED_KEY_BYTES
-                if compared > COMPARED_KEYS_MAXIMUM or not relates(item[field], operand):
-                    return False
-                is_empty = False
-            return not is_empty or (target is not Target.VALUE and relates(0, operand))
-
-        def succeeds(nested: Branches) -> bool:
-            succeeded.append(all(map(holds, nested.compares)))
-            return succeeded[-1]
-
-        steps = list(branches.steps(succeeds))
-        if compared > COMPARED_KEYS_MAXIMUM:
-            return [Refuse(Failure.TOO_LARGE)], ()
-        return steps, tuple(succeeded)
-
-    def _items(self, key: bytes, end: bytes) -> Iterator[KeyValue]:
-        records = self.store.records
-        for interval in visible_intervals(key, end):
-            for found in records.keys_between(*interval):
-                yield key_value_of(found, records[found])
 
     def _failures(self, steps: list[Step]) -> Iterator[Failure]:
         """In the order in which etcd checks: first all writes, then all reads."""
@@ -174,36 +269,45 @@ class KeyspaceExecutor:
                 written[step.key] = step.value
         return size_bytes
 
-    def _assign(self, step: Assign, index: int) -> None:
+    def _assign(self, step: Assign, index: int) -> int:
+        """Returns the work."""
         store = self.store
         key, value, lease, keeps_value, keeps_lease = step
         own_lease = store.leases.get(key) if keeps_lease else None
         # An earlier step may have deleted the key.
         if (keeps_value or keeps_lease) and (record := store.records.get(key)):
-            present = key_value_of(key, record)
-            value = present.value if keeps_value else value
-            lease = present.lease if keeps_lease else lease
+            value = record[head_bytes(record) :] if keeps_value else value
+            lease = lease_of(record) if keeps_lease else lease
         store.put(key, value, index, lease)
         if own_lease is not None:
             store.leases.begin(key, index, own_lease.ttl_ms)
+        return work_of(CHANGE_WORK, len(value))
 
-    def _erase(self, intervals: list[Interval], index: int) -> int:
-        return sum(self.store.delete_interval(*interval, index) for interval in intervals)
+    def _erase(self, intervals: list[Interval], index: int) -> Steps[int]:
+        """Returns the number of deleted keys."""
+        deleted, changes = 0, self.store.history.changes
+        for start, end in intervals:
+            first = changes.end
+            deleted += self.store.delete_interval(start, end, index)
+            yield CHANGE_WORK * (changes.end - first) + (1 if end == start + b"\0" else CUT_WORK)
+        return deleted
 
     # ---- all other commands
 
-    def _execute_other(self, operation: KeyspaceOperation, index: int) -> tuple[Failure, int]:
+    def _execute_other(
+        self, operation: KeyspaceOperation, index: int
+    ) -> Steps[tuple[Failure, int]]:
         """Returns the failure and the number for the receipt."""
         store = self.store
         match operation:
             case DeletePrefix(prefix):
-                return Failure.NONE, self._erase(deletable_intervals(prefix), index)
+                return Failure.NONE, (yield from self._erase(deletable_intervals(prefix), index))
             case GrantLease(lease, ttl_ms):
                 if store.shared_leases.get(lease) is not None:
                     return Failure.LEASE_EXISTS, 0
                 store.shared_leases.times.begin(lease_name(lease), index, ttl_ms)
             case KeepLease() | RevokeLease() | ExpireSharedLease():
-                return self._change_lease(operation, index)
+                return (yield from self._change_lease(operation, index))
             case Compact(revision):
                 return self._compact(revision), 0
             case AdvanceRevision(minimum):
@@ -221,7 +325,7 @@ class KeyspaceExecutor:
 
     def _change_lease(
         self, operation: KeepLease | RevokeLease | ExpireSharedLease, index: int
-    ) -> tuple[Failure, int]:
+    ) -> Steps[tuple[Failure, int]]:
         leases, name = self.store.shared_leases, lease_name(operation.lease)
         lease = leases.get(operation.lease)
         if lease is None:
@@ -229,8 +333,12 @@ class KeyspaceExecutor:
         if isinstance(operation, KeepLease):
             leases.times.begin(name, index, lease.ttl_ms)
         elif isinstance(operation, RevokeLease) or operation.renewed_at == lease.renewed_at:
-            for key in list(leases.keys_of(operation.lease)):
-                self.store.delete(key, index)
+            first = b""
+            while keys := [*islice(leases.keys_of(operation.lease, first), DELETED_PER_STEP)]:
+                for key in keys:
+                    self.store.delete(key, index)
+                first = keys[-1]
+                yield 2 * SEEK_WORK + LEASED_KEY_WORK * len(keys)
             leases.times.end(name)
         return Failure.NONE, lease.ttl_ms
 

@@ -125,6 +125,13 @@ class Branches(NamedTuple):
             for step in (*self.success, *self.failure)
         )
 
+    @property
+    def size(self) -> int:
+        """The number of its comparisons and steps, in all branches."""
+        steps = (*self.success, *self.failure)
+        nested = sum([step.size for step in steps if isinstance(step, Branches)])
+        return len(self.compares) + len(steps) + nested
+
     def steps(self, succeeds: Callable[[Branches], bool]) -> Iterator[Step]:
         """The steps that are executed. `succeeds` is called for each transaction on the way."""
         for step in self.success if succeeds(self) else self.failure:

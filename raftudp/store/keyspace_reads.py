@@ -1,28 +1,45 @@
-"""Reads ranges, now or at an earlier place in the history, and the changes for etcd's watches.
+"""Reads ranges of keys, now or at an earlier place in the history.
 
-The results depend on how much history this replica has. So no command may depend on them.
+A read takes several steps, and the store may change between them. It still shows one moment,
+because it undoes all changes since its place. An earlier state depends on how much history this
+replica has. So no command may read one.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from heapq import merge
-from itertools import filterfalse, islice
-from typing import Final
+from collections.abc import Sequence
+from itertools import islice
+from typing import Final, NamedTuple
 
-from raftudp.limits import LIST_ITEMS_MAXIMUM, RESERVED_PREFIX
-from raftudp.store.change_history import ChangesMissing, is_deletion
+from raftudp.limits import LIST_ITEMS_MAXIMUM, RESERVED_PREFIX, SMALL_WORK
+from raftudp.store.change_history import RANGE_KEY
+from raftudp.store.change_log import Block, ChangesMissing
 from raftudp.store.changes import Place
 from raftudp.store.key_intervals import visible_intervals
 from raftudp.store.key_records import head_bytes, index_of
 from raftudp.store.key_value_store import KeyValueStore
-from raftudp.store.keyspace_commands import Fetch, Page, StoredEvent
+from raftudp.store.keyspace_commands import Fetch, Page
+from raftudp.store.ordered_records import BLOCK_KEYS_MAXIMUM
+from raftudp.store.work import PASSED_PER_KEY, Steps, work_of
 
 ITEM_OVERHEAD_BYTES: Final = 24
 """An upper limit for what the encoding adds to a key and its records."""
+WINDOW_KEYS: Final = 512
+"""A range is read in windows of about so many keys."""
+SEEK_WORK: Final = BLOCK_KEYS_MAXIMUM // (2 * PASSED_PER_KEY)
+"""To find the beginning of a range among the keys of a block."""
 
 
-def read_page(store: KeyValueStore, fetch: Fetch, place: Place, bytes_maximum: int) -> Page:
+class Window(NamedTuple):
+    """The first keys of an interval."""
+
+    items: list[tuple[bytes, bytes]]
+    """Keys and records, in order. There may be none, although more follow."""
+    end: bytes
+    """These are all keys below this one."""
+
+
+def read_page(store: KeyValueStore, fetch: Fetch, place: Place, bytes_maximum: int) -> Steps[Page]:
     """The first keys of a range at a place in the history. Raises ChangesMissing.
 
     The page has no keys if the first one is larger than `bytes_maximum`.
@@ -34,80 +51,129 @@ def read_page(store: KeyValueStore, fetch: Fetch, place: Place, bytes_maximum: i
             return Page(0, (), ())
         size_bytes = len(fetch.key) + len(found) + ITEM_OVERHEAD_BYTES
         if limit and not fetch.keys_only and size_bytes <= bytes_maximum:
+            yield work_of(1, size_bytes)
             return Page(1, (fetch.key,), (found,))
-    total = 0
+    total, room = 0, bytes_maximum
     keys: list[bytes] = []
     records: list[bytes] = []
-    for start, end in visible_intervals(fetch.key, fetch.end):
-        count, items = _interval_at(store, start, end, place)
-        total += count
-        for key, whole in islice(items, limit - len(keys)):
-            record = whole[: head_bytes(whole)] if fetch.keys_only else whole
-            bytes_maximum -= len(key) + len(record) + ITEM_OVERHEAD_BYTES
-            if bytes_maximum < 0:
-                break
-            keys.append(key)
-            records.append(record)
+    for first, end in visible_intervals(fetch.key, fetch.end):
+        start = first
+        while start < end and len(keys) < limit and room >= 0:
+            items, start = yield from window_at(store, start, end, place, limit - len(keys))
+            total += len(items)
+            for key, whole in islice(items, limit - len(keys)):
+                record = whole[: head_bytes(whole)] if fetch.keys_only else whole
+                room -= len(key) + len(record) + ITEM_OVERHEAD_BYTES
+                if room < 0:
+                    break
+                keys.append(key)
+                records.append(record)
+        if start < end:
+            total += yield from _count_at(store, start, end, place)
+    yield work_of(0, bytes_maximum - max(room, 0))
     return Page(total, tuple(keys), tuple(records))
 
 
-def _interval_at(
+def estimate_page(store: KeyValueStore, fetch: Fetch, place: Place) -> int:
+    """About how much work `read_page` is. Up to two blocks of keys are counted for it."""
+    if not fetch.end:
+        return work_of(1, len(store.records.get(fetch.key) or b""))
+    limit = LIST_ITEMS_MAXIMUM if fetch.limit is None else min(fetch.limit, LIST_ITEMS_MAXIMUM)
+    if limit > SMALL_WORK:
+        intervals = visible_intervals(fetch.key, fetch.end)
+        limit = min(limit, sum(store.records.count(*interval) for interval in intervals))
+    return limit + max(0, store.changed_at - place.after) // PASSED_PER_KEY
+
+
+def window_at(
+    store: KeyValueStore, start: bytes, end: bytes, place: Place, wanted: int = WINDOW_KEYS
+) -> Steps[Window]:
+    """The first keys that an interval had at a place. Raises ChangesMissing."""
+    live, is_single = store.records, end == start + b"\0"
+    if is_single:
+        record = live.get(start)
+        is_old = record is not None and index_of(record) <= place.after
+        if is_old or place.after >= store.changed_at:
+            yield 1
+            return Window([] if record is None else [(start, record)], end)
+    is_current = place.after >= store.changed_at
+    count = min(wanted, WINDOW_KEYS) if is_current else WINDOW_KEYS
+    items = list(islice(live.items_between(start, end), count + 1))
+    if len(items) > count:
+        end = items.pop()[0]
+    work = len(items) + (0 if is_single else SEEK_WORK)
+    if not is_current:
+        yield work
+        earlier, end, work = yield from _undo(store, start, end, place)
+        merged = dict(live.items_between(start, end)) | earlier
+        items = sorted([item for item in merged.items() if item[1]])
+        work += len(merged)
+    yield work
+    return Window(items, end)
+
+
+def _undo(
     store: KeyValueStore, start: bytes, end: bytes, place: Place
-) -> tuple[int, Iterator[tuple[bytes, bytes]]]:
-    """How many keys the interval had, and these keys in order with their records."""
-    live = store.records
-    if place.after >= store.changed_at:
-        items = ((key, live[key]) for key in live.keys_between(start, end))
-        return live.count(start, end), items
-    earlier, deleted = store.history.undo(start, end, place)
-    # A key that is not in `earlier` is in one of these at most.
-    layers = [live, *deleted]
-    count = sum(map(bool, earlier.values()))
-    for layer in layers:
-        count += layer.count(start, end) - sum(layer.get(key) is not None for key in earlier)
-
-    def record_of(key: bytes) -> bytes:
-        return earlier.get(key) or next(filter(None, (layer.get(key) for layer in layers)))
-
-    unchanged = [filterfalse(earlier.__contains__, one.keys_between(start, end)) for one in layers]
-    keys = merge(sorted(filter(earlier.__getitem__, earlier)), *unchanged)
-    return count, ((key, record_of(key)) for key in keys)
-
-
-def read_events(
-    store: KeyValueStore,
-    key_range: tuple[bytes, bytes],
-    place: Place,
-    *,
-    with_previous: bool,
-    bytes_maximum: int,
-) -> tuple[list[StoredEvent], Place]:
-    """The next changes in a range, and the place from which to read on. That may be in the middle
-    of a revision. Raises ChangesMissing, if there are no changes before the missing ones.
+) -> Steps[tuple[dict[bytes, bytes], bytes, int]]:
+    """The record that each changed key had at a place; empty if it was absent. If there are many,
+    the interval is cut. So this also returns its end, and the work of the last step.
     """
-    history, offset = store.history, store.revisions.offset
-    events: list[StoredEvent] = []
-    reached = place
-    if place.after >= store.changed_at:
-        return events, place  # this replica may be behind the one that was asked before
-    try:
-        for key, record, previous, after in history.changes(visible_intervals(*key_range), place):
-            if with_previous and previous is None:
-                raise ChangesMissing(index_of(record))  # noqa: TRY301  # as in `changes`
-            event = StoredEvent(
-                index_of(record) + offset,
-                key,
-                b"" if is_deletion(record) else record,
-                previous if with_previous and previous else b"",
-            )
-            bytes_maximum -= sum(map(len, event[1:])) + ITEM_OVERHEAD_BYTES
-            if events and (bytes_maximum < 0 or len(events) == LIST_ITEMS_MAXIMUM):
-                return events, reached
-            events.append(event)
-            reached = after
-    except ChangesMissing as missing:
-        complete = [event for event in events if event.revision < missing.index + offset]
-        if not complete:
-            raise
-        return complete, Place(missing.index - 1)
-    return events, Place(history.searched_up_to(place.after, store.changed_at))
+    history, is_single = store.history, end == start + b"\0"
+    earlier: dict[bytes, bytes] = {}
+    position = history.position_of(place)
+    while True:
+        block, entries, position, work = history.changes.find(position, start, end)
+        keys = block.keys
+        for at in entries:
+            if (key := keys[at]) is RANGE_KEY:
+                deleted = history.deleted_between(block.records[at], start, end)
+                if deleted is not None:
+                    some = dict(islice(deleted.items_between(start, end), 2 * WINDOW_KEYS + 1))
+                    earlier, end = _cut(some | earlier, end)
+                    yield SEEK_WORK + len(some) + len(earlier) // PASSED_PER_KEY
+            elif key not in earlier and key < end:
+                earlier[key] = _previous(block, at)[at]
+        work += (2 * len(entries) + len(earlier)) // PASSED_PER_KEY
+        earlier, end = _cut(earlier, end)
+        # The caller reads the present keys in the same step, so no later change may be missed.
+        if position == history.changes.end or (is_single and earlier):
+            return earlier, end, work
+        yield work
+
+
+def _cut(earlier: dict[bytes, bytes], end: bytes) -> tuple[dict[bytes, bytes], bytes]:
+    if len(earlier) <= 2 * WINDOW_KEYS:
+        return earlier, end
+    keys = sorted(earlier)
+    return {key: earlier[key] for key in keys[:WINDOW_KEYS]}, keys[WINDOW_KEYS]
+
+
+def _count_at(store: KeyValueStore, start: bytes, end: bytes, place: Place) -> Steps[int]:
+    """How many keys an interval had at a place."""
+    history, lost, work = store.history, 0, 0
+    position = history.changes.end
+    if place.after < store.changed_at:
+        position = history.position_of(place)
+    while position < history.changes.end:
+        yield work
+        block, entries, position, work = history.changes.find(position, start, end)
+        records, single = block.records, entries
+        if block.ranges:
+            single = [at for at in entries if block.keys[at] is not RANGE_KEY]
+        if single:
+            previous = _previous(block, single[0])
+            lost += sum([(records[at][0] >> 7) - (not previous[at]) for at in single])
+        work += 2 * len(entries) // PASSED_PER_KEY
+        for at in sorted(set(entries).difference(single)) if block.ranges else ():
+            if (deleted := history.deleted_between(records[at], start, end)) is not None:
+                lost += deleted.count(start, end)
+                yield 2 * SEEK_WORK
+    count = store.records.count(start, end) + lost
+    yield work + 2 * SEEK_WORK
+    return count
+
+
+def _previous(block: Block, at: int) -> Sequence[bytes]:
+    if block.previous is None:
+        raise ChangesMissing(index_of(block.records[at]))
+    return block.previous

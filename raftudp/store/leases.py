@@ -66,7 +66,7 @@ class Leases:
         """A large range of keys was deleted. Returns their records, which the caller frees."""
         ended = self.records.cut(start, end)
         if self._frozen is not None and len(ended):
-            self._frozen.save_range(ended)
+            self._frozen.save_range((start, end), ended)
         return ended
 
     def next_token(self, minimum: int) -> int:
@@ -108,10 +108,10 @@ class Leases:
         self.latest_token = loaded.latest_token
         self.records.append(loaded.keys, loaded.records)
 
-    def free_some(self, blocks: int) -> bool:
-        """Free some of the memory. Returns False if nothing was left."""
+    def free_some(self) -> int:
+        """Free some of the memory. Returns the work; 0 if nothing is left."""
         self._renewed.clear()
-        return bool(len(self.records)) and self.records.free_some(blocks)
+        return self.records.free_some()
 
 
 class FrozenLeases:

@@ -16,6 +16,7 @@ from itertools import pairwise
 from typing import Final
 
 from raftudp.store.untracked import untracked
+from raftudp.store.work import PASSED_PER_KEY
 
 BLOCK_KEYS_MAXIMUM: Final = 682
 """A dict with 1,024 slots holds this many keys before it grows. Half of them fit exactly into 512
@@ -121,6 +122,14 @@ class OrderedRecords:
             block = self.blocks[position]
             yield from sorted(block if first < position < last else _inside(block, start, end))
 
+    def items_between(self, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """The same keys with their records."""
+        first, last = self._positions(start, end)
+        for position in range(first, last + 1):
+            block = self.blocks[position]
+            keys = sorted(block if first < position < last else _inside(block, start, end))
+            yield from zip(keys, map(block.__getitem__, keys), strict=True)
+
     def count(self, start: bytes, end: bytes) -> int:
         """The number of these keys. Only the keys of the first and last block are visited."""
         first, last = self._positions(start, end)
@@ -128,6 +137,11 @@ class OrderedRecords:
             len(_inside(self.blocks[edge], start, end)) for edge in sorted({first, last})
         )
         return at_edges + sum(map(len, self.blocks[first + 1 : last]))
+
+    def count_roughly(self, start: bytes, end: bytes) -> int:
+        """An upper limit of that number. No key is visited."""
+        first, last = self._positions(start, end)
+        return min(self._length, (last + 1 - first) * BLOCK_KEYS_MAXIMUM)
 
     def cut(self, start: bytes, end: bytes) -> OrderedRecords:
         """Remove these keys and return them. Only the keys of the first and last block are visited.
@@ -180,17 +194,16 @@ class OrderedRecords:
             keys = sorted(block)
         return keys, list(map(block.__getitem__, keys)), position + 1 < len(self.blocks)
 
-    def free_some(self, blocks: int) -> bool:
-        """Free the last `blocks` blocks. Returns False once nothing is left.
+    def free_some(self) -> int:
+        """Free the last block. Returns the work; 0 if nothing is left.
 
         Used when the records are no longer needed: freeing a million of them at once would take 60
         ms.
         """
-        for block in self.blocks[-blocks:]:
-            self._length -= len(block)
-            self.size_bytes -= sum(map(len, block)) + sum(map(len, block.values()))
-        del self.blocks[-blocks:], self.lower_bounds[-blocks:]
-        return bool(self.blocks)
+        if not self.blocks:
+            return 0
+        self.lower_bounds.pop()
+        return 1 + len(self.blocks.pop()) // PASSED_PER_KEY
 
     def _split(self, position: int) -> None:
         block = self.blocks[position]

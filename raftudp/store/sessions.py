@@ -11,13 +11,13 @@ from collections.abc import Iterator
 from raftudp.limits import (
     CALL_RESULT_OVERHEAD_BYTES,
     CALL_RESULTS_BYTES_MAXIMUM,
-    FREED_SESSIONS_PER_STEP,
     SESSION_OUTSTANDING_MAXIMUM,
     SESSION_RESULTS_MAXIMUM,
     SESSIONS_MAXIMUM,
 )
 from raftudp.store.commands import Command, Outcome, Result
 from raftudp.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
+from raftudp.store.work import PASSED_PER_KEY
 
 _OUTCOMES = tuple(Outcome)
 OUTCOME_BITS = 3
@@ -188,11 +188,11 @@ class Sessions:
                 session.results[sequence] = revision << OUTCOME_BITS | outcome
             self.results_count += len(session.results)
 
-    def free_some(self) -> bool:
-        """Free some sessions when none is needed any more. Returns False once nothing is left."""
-        for _ in range(min(len(self.by_client), FREED_SESSIONS_PER_STEP)):
-            self.by_client.popitem(last=False)
-        return bool(self.by_client)
+    def free_some(self) -> int:
+        """Free a session when none is needed any more. Returns the work; 0 if none is left."""
+        if not self.by_client:
+            return 0
+        return 1 + len(self.by_client.popitem()[1].results) // PASSED_PER_KEY
 
     def drop_results_below(self, session: StoredSession, first_incomplete: int) -> None:
         """Drop the results below `first_incomplete`, because the client has them."""

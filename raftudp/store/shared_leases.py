@@ -57,6 +57,11 @@ class SharedLeases:
             if self._has(key := entry[LEASE_ID_BYTES:], lease):
                 yield key
 
+    def count_keys(self, lease: int) -> int:
+        """At most how many keys a lease has. They are not visited."""
+        name = lease_name(lease)
+        return self.index.count(name, name + ABOVE_ALL_KEYS)
+
     def _has(self, key: bytes, lease: int) -> bool:
         record = self._records.get(key)
         return record is not None and lease_of(record) == lease

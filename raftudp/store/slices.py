@@ -101,3 +101,16 @@ Slice: TypeAlias = (
     | RevisionsSlice
     | PartsSlice
 )
+
+
+def slice_work(content: Slice) -> int:
+    """The work to read and encode a slice, or to decode and load it, without its bytes."""
+    match content:
+        case SessionsSlice(sessions):
+            return sum(2 + len(session.results) // 3 for session in sessions)
+        case RecordsSlice() | LeasesSlice() | SharedLeasesSlice():
+            return len(content.records)
+        case CallResultsSlice(revisions):
+            return len(revisions)
+        case _:
+            return 1

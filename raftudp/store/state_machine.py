@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, Final, assert_never
 
 from raftudp import native
@@ -18,7 +18,6 @@ from raftudp.errors import DecodeError
 from raftudp.feature_level import KEYSPACE, LEASES, MACHINES
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
-    FREED_BLOCKS_PER_STEP,
     KEY_MEMORY_BYTES,
     LIST_BYTES_MAXIMUM,
     LIST_ITEMS_MAXIMUM,
@@ -50,8 +49,10 @@ from raftudp.store.commands import (
     Result,
     Transaction,
     UseMachine,
+    decoding_work,
     level_of,
 )
+from raftudp.store.key_records import head_bytes, index_of
 from raftudp.store.key_value_store import KeyValueStore
 from raftudp.store.keyspace import KeyspaceExecutor
 from raftudp.store.keyspace_commands import AdvanceEpoch, ExpireSharedLease, is_keyspace_operation
@@ -71,6 +72,7 @@ from raftudp.store.slices import (
     Slice,
 )
 from raftudp.store.state_digest import StateDigest
+from raftudp.store.work import CHANGE_WORK, Steps, finish, work_of
 
 APPLIER: Final = None if native.PutApplier is None else native.PutApplier()
 """Applies ordinary puts. None if the native module is not active."""
@@ -93,6 +95,8 @@ class ReplicatedState:
         can't do what the log or a snapshot says. Then this object can't be used any more.
         """
         self.last_applied = 0
+        self.is_applying = False
+        """Whether the next command has begun, and has not ended."""
         self._level = 0
         """The log's feature level."""
         self._decode = decode
@@ -152,14 +156,21 @@ class ReplicatedState:
         return count
 
     def apply_command(self, index: int, term: int, data: bytes) -> tuple[Command | None, Result]:
-        """Apply a whole command, or the last part of one (COMMAND).
+        """Do all steps of `command_steps` at once."""
+        return finish(self.command_steps(index, term, data))
+
+    def command_steps(
+        self, index: int, term: int, data: bytes
+    ) -> Steps[tuple[Command | None, Result]]:
+        """Apply a whole command, or the last part of one (COMMAND). `last_applied` rises with the
+        last step. The state can't be frozen while `is_applying`, nor read while `is_half_applied`.
 
         Returns the command (None if it can't be decoded, or is left out) and its result. A command
         that was already applied returns its first result and changes nothing.
 
         After MachineOutOfMemory the entry is not applied, and must be given again.
         """
-        self._advance(index)
+        assert index == self.last_applied + 1, "entries are applied in order, each once"
         parts = None
         if self._parts_term or len(data) > COMMAND_BYTES_MAXIMUM:
             parts = (self._parts.copy(), self._parts_bytes, self._parts_term)
@@ -168,24 +179,33 @@ class ReplicatedState:
             self._drop_parts()
         else:
             whole = data
-        if whole is None:
-            return None, Result(Outcome.INVALID, index)
-        try:
-            command = self._decode(whole)
-        except DecodeError:
-            return None, Result(Outcome.INVALID, index)
-        if 0 < self._skipped < index and isinstance(command.operation, Call | RestoreMachine):
+        command = None
+        with suppress(DecodeError):
+            command = None if whole is None else self._decode(whole)
+        if command and 0 < self._skipped < index and isinstance(command[4], Call | RestoreMachine):
             self._sessions.admit(command, index)  # later writes of keys depend on the session
-            return None, Result(Outcome.INVALID, index)
+            command = None
+        result = new_tuple(Result, (Outcome.INVALID, index))
+        self.is_applying = True
         try:
-            return command, self._apply(command, index)
+            if command is not None:
+                if work := work_of(decoding_work(command[4]), len(whole or b"")):
+                    yield work
+                result = yield from self._apply(command, index)
         except MachineOutOfMemory as error:
+            self.is_applying = False
             # `Sessions.admit` has run. Running it again for the same command changes nothing more.
-            self.last_applied = index - 1
             if parts is not None:
                 self._parts, self._parts_bytes, self._parts_term = parts
             self.own_machine.report_out_of_memory(error, index)
             raise
+        self.last_applied, self.is_applying = index, False
+        return command, result
+
+    @property
+    def is_half_applied(self) -> bool:
+        """Whether the next command has made some of its changes."""
+        return self._store.changed_at > self.last_applied
 
     def apply_other(self, index: int, term: int) -> None:  # noqa: ARG002  # like its siblings
         """Apply an entry that does not concern the store."""
@@ -267,6 +287,12 @@ class ReplicatedState:
             case _:
                 assert_never(operation)
 
+    def work_of(self, operation: Operation) -> int:
+        """An estimate of the work to apply the operation now, without its bytes."""
+        if is_keyspace_operation(operation):
+            return self.keyspace.work_of(operation)
+        return CHANGE_WORK * (sum(map(len, operation)) if type(operation) is Transaction else 1)
+
     @property
     def store(self) -> KeyValueStore:
         """The keys, for reading."""
@@ -333,6 +359,7 @@ class ReplicatedState:
         There can be only one freeze at a time. Until it is released, the first change to a key or
         session that was not read yet copies its old state.
         """
+        assert not self.is_applying, "the state is between two indexes"
         return FrozenState(
             self._store,
             self._sessions,
@@ -393,6 +420,7 @@ class ReplicatedState:
         """Swap the complete state with `other`, in constant time. Neither may be frozen."""
         assert not self._store.is_frozen and not other._store.is_frozen
         self.last_applied, other.last_applied = other.last_applied, self.last_applied
+        self.is_applying, other.is_applying = other.is_applying, self.is_applying
         self._level, other._level = other._level, self._level
         self._store, other._store = other._store, self._store
         self.keyspace, other.keyspace = other.keyspace, self.keyspace
@@ -402,13 +430,13 @@ class ReplicatedState:
         self._parts_bytes, other._parts_bytes = other._parts_bytes, self._parts_bytes
         self._parts_term, other._parts_term = other._parts_term, self._parts_term
 
-    def free_some(self) -> bool:
-        """Free a limited part of the state. Returns False once nothing is left.
+    def free_some(self) -> int:
+        """Free a limited part of the state. Returns the work; 0 if nothing is left.
 
         Used when this state machine is no longer needed. Freeing a million keys at once would block
         the event loop for longer than a heartbeat.
         """
-        return self._sessions.free_some() or self._store.free_some(FREED_BLOCKS_PER_STEP)
+        return self._sessions.free_some() or self._store.free_some()
 
     def _advance(self, index: int) -> None:
         assert index == self.last_applied + 1, "entries are applied in order, each once"
@@ -429,16 +457,25 @@ class ReplicatedState:
         self._parts_bytes = 0
         self._parts_term = 0
 
-    def _apply(self, command: Command, index: int) -> Result:
+    def _apply(self, command: Command, index: int) -> Steps[Result]:
         operation = command.operation
         if type(operation) is not Put:  # the most frequent operation needs no other check
             result = self._apply_without_session(command, index)
             if result is not None:
                 return result
+            if isinstance(operation, ExpireSharedLease | AdvanceEpoch):
+                yield from self.keyspace.execute(operation, index)
+                return Result(Outcome.DONE, index)
         session = self._sessions.admit(command, index)
         if isinstance(session, Result):
             return session
-        outcome = self._execute(operation, index)
+        if is_keyspace_operation(operation):
+            yield from self.keyspace.execute(operation, index)
+            outcome = Outcome.DONE  # the receipt has its outcome
+        elif type(operation) is Transaction:
+            outcome = yield from self._transact(operation, index)
+        else:
+            outcome = self._execute(operation, index)
         self._sessions.record(session, command.sequence, outcome, index)
         return new_tuple(Result, (outcome, index))
 
@@ -453,9 +490,6 @@ class ReplicatedState:
             return Result(Outcome.INVALID, index)  # as in versions that don't know the operation
         if isinstance(operation, ExpireLease):
             return Result(self._expire(operation, index), index)
-        if isinstance(operation, ExpireSharedLease | AdvanceEpoch):
-            self.keyspace.execute(operation, index)
-            return Result(Outcome.DONE, index)
         if isinstance(operation, UseMachine | CompareMachines):
             self._apply_for_machine(operation, index)
             return Result(Outcome.INVALID, index)  # no client waits for a result
@@ -495,8 +529,8 @@ class ReplicatedState:
         match operation:
             case Put():
                 store.put(operation.key, operation.value, index)
-            case _ if is_keyspace_operation(operation):
-                self.keyspace.execute(operation, index)  # the receipt has its outcome
+            case _ if is_keyspace_operation(operation) or isinstance(operation, Transaction):
+                raise AssertionError("these take several steps")
             case Delete():
                 if not store.delete(operation.key, index):
                     return Outcome.ABSENT
@@ -505,13 +539,6 @@ class ReplicatedState:
                 if (None if item is None else item.value) != operation.expected:
                     return Outcome.DIFFERENT
                 store.put(operation.key, operation.value, index)
-            case Transaction(expected, puts, deletes):
-                if not all(self._is_met(key, content) for key, content in expected):
-                    return Outcome.DIFFERENT
-                for key, value in puts:
-                    store.put(key, value, index)
-                for key in deletes:
-                    store.delete(key, index)
             case Call() | RestoreMachine():
                 return self._call(operation, index)
             case PutLeased():
@@ -526,6 +553,19 @@ class ReplicatedState:
                 assert_never(operation)
         return Outcome.DONE
 
+    def _transact(self, transaction: Transaction, index: int) -> Steps[Outcome]:
+        for key, content in transaction.expected:
+            if not self._is_met(key, content):
+                return Outcome.DIFFERENT
+            yield 1
+        for key, value in transaction.puts:
+            self._store.put(key, value, index)
+            yield CHANGE_WORK
+        for key in transaction.deletes:
+            self._store.delete(key, index)
+            yield CHANGE_WORK
+        return Outcome.DONE
+
     def _put_leased(self, operation: PutLeased, index: int) -> Outcome:
         key, value, ttl_ms, expected, token_minimum = operation
         if expected is not None and not self._is_met(key, expected):
@@ -538,10 +578,12 @@ class ReplicatedState:
 
     def _is_met(self, key: bytes, expected: bytes | int) -> bool:
         """Whether a key has the expected value or revision."""
-        item = self._store.get(key)
+        record = self._store.records.get(key)
         if isinstance(expected, int):
-            return expected == (0 if item is None else item.revision)
-        return item is not None and item.value == expected
+            return expected == (0 if record is None else index_of(record))
+        # The value is not copied: a small command can name thousands of large ones.
+        is_as_long = record is not None and len(record) - head_bytes(record) == len(expected)
+        return record is not None and is_as_long and record.endswith(expected)
 
 
 def _call_results_slices(results: dict[int, bytes]) -> Iterator[CallResultsSlice]:

@@ -24,7 +24,6 @@ from raftudp.encoding.fields import (
 )
 from raftudp.encoding.keyspace import (
     bound,
-    decode_reading,
     failure_from,
     fetch_from,
     page_from,
@@ -262,11 +261,6 @@ def _whole_names(request: wire.LeaseRequest) -> wire.LeaseRequest:
     return request
 
 
-def _reading(request: wire.TxnRequest) -> wire.TxnRequest:
-    decode_reading(request.transaction)
-    return request
-
-
 def _record_or_empty(value: object) -> bytes:
     return b"" if value == b"" else record_from(value)
 
@@ -354,9 +348,7 @@ REQUESTS: dict[int, Row[wire.Request]] = {
     35: row(wire.HistoryRequest, entries_maximum=in_range(0, LOG_ENTRIES_MAXIMUM)),
     36: row(wire.LifetimeRequest, key=key),
     70: row(wire.RangeRequest, stale=boolean, fetch=fetch_from, entries=or_none(integer)),
-    71: row(
-        wire.TxnRequest, _reading, stale=boolean, transaction=bytes_up_to(COMMAND_BYTES_MAXIMUM)
-    ),
+    71: row(wire.TxnRequest, stale=boolean, transaction=bytes_up_to(COMMAND_BYTES_MAXIMUM)),
     72: row(wire.LeaseRequest, _whole_names, lease=signed, first_key=or_none(bound)),
     73: row(wire.LeasesRequest, after=or_none(signed)),
     74: row(

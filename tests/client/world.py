@@ -75,6 +75,7 @@ from raftudp.wire.client_messages import (
     WriteResult,
 )
 from raftudp.wire.codec import decode_request, encode_answer
+from tests.store.applying import changes_of
 from tests.wire.old_parts import OldIncoming, OldOutgoing
 
 MS = 1_000
@@ -306,7 +307,7 @@ class Replica:
         begins_after = max(history.begins_after, self.knows_after)
         if after < begins_after:
             return [WatchAnswer(number, begins_after, after, True, b"")]
-        changes, revision = history.read(prefix, after, WATCH_ANSWER_BYTES, applied)
+        changes, revision = changes_of(self.state.machine, prefix, after, WATCH_ANSWER_BYTES)
         if not changes:
             return [WatchAnswer(number, begins_after, revision, False, b"")] if not wait_ms else []
         more = revision < applied

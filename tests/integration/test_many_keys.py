@@ -14,7 +14,7 @@ import pytest
 
 from raftudp import Client, LocalCluster, OutcomeUnknown
 from raftudp.limits import (
-    HISTORY_BYTES_MAXIMUM,
+    HISTORY_BYTES_DEFAULT_MINIMUM,
     KEY_MEMORY_BYTES,
     SYSTEM_PREFIX,
     VALUE_BYTES_MAXIMUM,
@@ -274,7 +274,7 @@ def test_a_complete_history_is_only_a_table(capsys: Captured) -> None:
 def test_history_says_how_far_it_reaches(client: Client, capsys: Captured) -> None:
     """After many changes, it has the present value and what came later."""
     dropped, present = client.put("old", "1").revision, client.put("old", "2").revision
-    for _ in range(HISTORY_BYTES_MAXIMUM // VALUE_BYTES_MAXIMUM + 2):
+    for _ in range(HISTORY_BYTES_DEFAULT_MINIMUM // 2 // VALUE_BYTES_MAXIMUM):
         client.put("large", bytes(VALUE_BYTES_MAXIMUM))
     assert shell(client, "put new 1", "put new 2", "compare", "history old --json") == 0
     history = last_object(capsys)

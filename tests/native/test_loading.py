@@ -14,7 +14,7 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp import limits, native
-from raftudp.store import change_history, sessions
+from raftudp.store import sessions
 
 FOLDER = Path(native.__file__).parent
 
@@ -78,7 +78,6 @@ def test_a_missing_module_is_explained(
         ("native.h", "INTERFACE", native.INTERFACE),
         ("encryption.c", "WINDOW_BITS", limits.REPLAY_WINDOW_BITS),
         ("store.c", "KEY_BYTES_MAXIMUM", limits.KEY_BYTES_MAXIMUM),
-        ("store.c", "RECORD_BYTES", change_history.LARGE_RECORD_BYTES),
         ("store.c", "REVISION_BYTES", limits.REVISION_BYTES),
         ("store.c", "OUTCOME_BITS", sessions.OUTCOME_BITS),
         ("sockets.c", "GSO_DATAGRAMS", limits.GSO_DATAGRAMS_MAXIMUM),

@@ -81,7 +81,7 @@ def test_batches() -> None:
 
 def test_store() -> None:
     """Puts that replace the value of the same key, one that is not new, and other entries."""
-    machine = ReplicatedState(decode_command, HistoryLimits(changes=4, block_changes=2))
+    machine = ReplicatedState(decode_command, HistoryLimits(size_bytes=2_000, block_changes=2))
     entries = entries_of([(0, 0, b"key", b"value")] * (20 + ROUNDS))
     machine.apply_puts(entries, 0, COMMAND)  # none, because the first entries open sessions
     for entry in entries[:2]:

@@ -30,7 +30,7 @@ def small_limits() -> Iterator[None]:
     with (
         mock.patch.object(module, "BACKUP_BLOCK_BYTES", BLOCK_BYTES),
         mock.patch.object(module, "BACKUP_TIMEOUT_US", TIMEOUT_US),
-        mock.patch.object(snapshot_steps, "SNAPSHOT_TURN_BYTES", 1_000),
+        mock.patch.object(snapshot_steps, "SNAPSHOT_BLOCK_BYTES", 1_000),
         mock.patch.object(state_machine, "SNAPSHOT_SLICE_BYTES", 100),
     ):
         yield

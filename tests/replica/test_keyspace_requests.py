@@ -5,16 +5,16 @@ from __future__ import annotations
 import pytest
 
 from raftudp.encoding.keyspace import decode_result, encode_operation
-from raftudp.errors import DecodeError
 from raftudp.feature_level import KEYSPACE
 from raftudp.limits import KEY_BYTES_MAXIMUM, TOKEN_RECORD_PREFIX
 from raftudp.replica.keyspace_requests import RETRY_US, KeyspaceRequests, next_events
+from raftudp.replica.log_work import LogWork
 from raftudp.store import keyspace_commands as k
-from raftudp.store.change_history import HistoryLimits
 from raftudp.store.changes import Place
 from raftudp.store.commands import Put, Transaction
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import finish
 from raftudp.wire import client_messages as w
-from raftudp.wire.codec import decode_request, encode_request
 from tests.replica.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,
@@ -23,7 +23,7 @@ from tests.replica.in_memory_cluster import (
     Node,
     only,
 )
-from tests.store.applying import execute
+from tests.store.applying import SHORT_HISTORY, execute
 from tests.store.test_keyspace import enabled
 
 SECOND = 1_000_000
@@ -38,6 +38,10 @@ def feature_level(client: InMemoryClient, leader: Node) -> None:
 
 def receipt(client: InMemoryClient, operation: k.KeyspaceWrite) -> k.Receipt:
     return decode_result(only(client.execute(operation), w.Called).data)[0]
+
+
+def events_of(machine: ReplicatedState, watch: w.EventsRequest) -> w.EventsAnswer:
+    return finish(next_events(machine, watch))
 
 
 def keys_count(cluster: InMemoryCluster) -> int:
@@ -130,33 +134,33 @@ def test_a_recovery_ends_watches(
 
 def test_an_advance_is_proposed_again_only_after_a_pause() -> None:
     """Many clients may repeat their requests until it is committed."""
-    requests = KeyspaceRequests(enabled(), int)
+    requests = KeyspaceRequests(enabled(), LogWork(1), int)
     times_us = (0, RETRY_US - 1, RETRY_US)
     assert [len(requests.core_inputs(now_us)) for now_us in times_us] == [1, 0, 1]
 
 
 def test_a_watch_is_told_where_the_history_begins() -> None:
     """It gets no later changes in place of the dropped ones. From there on it can continue."""
-    machine = enabled(HistoryLimits(changes=4, block_changes=2))
+    machine = enabled(SHORT_HISTORY)
     execute(machine, *[Put(b"a", b"")] * 20)
     watch = w.EventsRequest(1, b"a", b"", Place(3), False, False, 0)
-    told = next_events(machine, watch)
+    told = events_of(machine, watch)
     assert (told.failure, told.events) == (k.Failure.FORGOTTEN, ())
-    assert next_events(machine, watch._replace(place=Place(told.revision - 2))).failure
-    events = next_events(machine, watch._replace(place=Place(told.revision - 1))).events
+    assert events_of(machine, watch._replace(place=Place(told.revision - 2))).failure
+    events = events_of(machine, watch._replace(place=Place(told.revision - 1))).events
     assert [event.revision for event in events] == list(range(told.revision, 23))
 
 
 def test_a_late_repetition_gets_no_values_of_a_later_state() -> None:
     """If the history no longer has what the command has read, its result lacks the page."""
-    machine = enabled(HistoryLimits(changes=4, block_changes=2))
+    machine = enabled(SHORT_HISTORY)
     read = k.Branches((), (k.Fetch(b"a", b"", None, False),), ())
     execute(machine, Put(b"a", b"first"), read)
-    requests = KeyspaceRequests(machine, int)
-    first, (page,) = decode_result(requests.result_of(read, 4))
+    requests = KeyspaceRequests(machine, LogWork(1), int)
+    first, (page,) = decode_result(finish(requests.result_of(read, 4)))
     assert page is not None and page.keys == (b"a",)
     execute(machine, *[Put(b"a", b"later")] * 20)
-    again, pages = decode_result(requests.result_of(read, 4))
+    again, pages = decode_result(finish(requests.result_of(read, 4)))
     assert (again, list(pages)) == (first, [None])
 
 
@@ -170,9 +174,10 @@ def test_a_watch_is_told_if_a_deletion_is_too_large_for_it(
         store.records.put((b"%d" % number).ljust(key_bytes), after.to_bytes(8))
     assert not client.send(leader, w.WatchRequest(1, b"", after, 1_000))
     answers = client.execute(k.DeletePrefix(b""))
+    cluster.run(1)
+    answers += client.take(leader)
     (told,) = (each for each in answers if isinstance(each, w.WatchAnswer))
     assert (told.begins_after, told.changes) == (after + 1, b"")
-    cluster.run(1)
     assert leader.replica.data_bytes == 0
 
 
@@ -198,11 +203,11 @@ def test_a_full_store_refuses_only_what_adds_data() -> None:
     assert receipt(client, k.RevokeLease(7)).failure is k.Failure.LEASE_NOT_FOUND
 
 
-def test_a_read_can_not_write() -> None:
+def test_a_read_can_not_write(client: InMemoryClient, leader: Node) -> None:
     """A transaction outside of the log would change only one replica."""
     nested = k.Branches((), (), (k.Branches((), (k.Erase(b"a", b""),), ()),))
-    with pytest.raises(DecodeError):
-        decode_request(encode_request(w.TxnRequest(1, True, encode_operation(nested))))
+    assert client.send(leader, w.TxnRequest(1, True, encode_operation(nested))) == []
+    assert leader.replica.service.refusals == {"malformed": 1}
 
 
 def test_a_change_reaches_a_watch_at_a_follower_within_10_ms(
@@ -217,4 +222,4 @@ def test_a_change_reaches_a_watch_at_a_follower_within_10_ms(
         assert not client.send(follower, w.WatchRequest(1, b"a", after, 1_000), events)
         client.execute(Put(b"a", b""))
         cluster.run(5_000)
-        assert [type(each) for each in client.take(follower)] == [w.WatchAnswer, w.EventsAnswer]
+        assert {type(each) for each in client.take(follower)} == {w.WatchAnswer, w.EventsAnswer}

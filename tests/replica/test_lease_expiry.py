@@ -6,8 +6,9 @@ from unittest import mock
 
 import pytest
 
-from raftudp.consensus.inputs import CommandsProposed
+from raftudp.consensus.inputs import CommandsProposed, Input
 from raftudp.replica import lease_expiry
+from raftudp.replica.log_work import LogWork
 from raftudp.store import ordered_records
 from raftudp.store.change_history import HistoryLimits
 from raftudp.store.commands import (
@@ -51,6 +52,12 @@ LEASED = PutLeased(b"k", b"me", TTL_MS, None, None)
 def feature_level(client: InMemoryClient, leader: Node) -> None:
     """The cluster may have times to live."""
     client.command(leader, RaiseLevel(2))
+
+
+def proposals(expiry: lease_expiry.LeaseExpiry, now_us: int) -> list[Input]:
+    inputs: list[Input] = []
+    expiry.step(inputs, now_us)
+    return inputs
 
 
 def stored(node: Node) -> Item | None:
@@ -142,17 +149,17 @@ def test_many_keys_are_read_and_expire_in_steps(
 ) -> None:
     """A new leader reads them page by page, and lets a limited number expire at a time."""
     steps: list[int] = []
-    requested = lease_expiry.LeaseExpiry.core_inputs
+    step = lease_expiry.LeaseExpiry.step
 
-    def counted(self: lease_expiry.LeaseExpiry, now_us: int) -> list[CommandsProposed]:
-        proposed = requested(self, now_us)
-        steps.extend(len(each.commands) for each in proposed)
-        return proposed
+    def counted(self: lease_expiry.LeaseExpiry, inputs: list[CommandsProposed], now_us: int) -> int:
+        before = len(inputs)
+        work = step(self, inputs, now_us)
+        steps.extend(len(each.commands) for each in inputs[before:])
+        return work
 
     with (
         mock.patch.multiple(ordered_records, BLOCK_KEYS_MAXIMUM=4, _HALF=2, _MERGE_KEYS_MAXIMUM=0),
-        mock.patch.object(lease_expiry, "EXPIRIES_PER_STEP", 7),
-        mock.patch.object(lease_expiry.LeaseExpiry, "core_inputs", counted),
+        mock.patch.object(lease_expiry.LeaseExpiry, "step", counted),
     ):
         for number in range(40):
             client.result(LEASED._replace(key=b"%d" % number))
@@ -160,7 +167,7 @@ def test_many_keys_are_read_and_expire_in_steps(
         cluster.run(ELECTION_US + LATEST_US)
         assert not cluster.leader().replica._state_machine.leases.records
     assert sum(steps) == 40
-    assert max(steps) == 7
+    assert 1 < max(steps) < 20
 
 
 def test_the_leader_tells_how_long_a_key_lives(
@@ -209,11 +216,11 @@ def test_a_token_is_at_least_the_time_of_day(
 def test_a_new_key_that_is_deleted_with_a_large_range_does_not_expire() -> None:
     """Both commands are applied in one iteration. Other keys still expire."""
     machine = enabled(HistoryLimits(single_deletions=1))
-    expiry = lease_expiry.LeaseExpiry(machine)
+    expiry = lease_expiry.LeaseExpiry(machine, LogWork(1))
     expiry.lead()
-    assert expiry.core_inputs(0) == []
+    assert proposals(expiry, 0) == []
     execute(machine, *(LEASED._replace(key=key) for key in (b"k1", b"k2", b"k3", b"other")))
     execute(machine, DeletePrefix(b"k"))
     expiry.note_renewals(0)
     expired = [lease_expiry.leader_command(ExpireLease(b"other", 6))]
-    assert expiry.core_inputs(LATEST_US) == [CommandsProposed(lease_expiry.PROPOSAL, expired)]
+    assert proposals(expiry, LATEST_US) == [CommandsProposed(lease_expiry.PROPOSAL, expired)]

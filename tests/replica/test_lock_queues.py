@@ -29,6 +29,7 @@ from raftudp.wire.client_messages import (
 )
 from tests.replica.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node, only
 from tests.replica.watched_store import SECOND, WatchedStore
+from tests.store.applying import SHORT_HISTORY
 
 KEY = b"raftudp/lock/a"
 TAKEN, FREE = Put(KEY, b"1 me"), Delete(KEY)
@@ -39,7 +40,7 @@ class Leader(WatchedStore):
 
     def __init__(self, limits: HistoryLimits | None = None) -> None:
         super().__init__(limits)
-        self.watches = self.queues = LockQueues(self.machine, self.responses)
+        self.watches = self.queues = LockQueues(self.machine, self.responses, self.budget)
         self.change(TAKEN)
 
     def wait(self, number: int, after: int, wait_ms: int = 1_000) -> list[Answer]:
@@ -83,7 +84,7 @@ def test_a_client_is_told_at_once_if_the_lock_is_free() -> None:
 
 def test_a_release_is_found_although_the_history_does_not_have_it() -> None:
     """The history may have dropped it within one iteration."""
-    leader = Leader(HistoryLimits(changes=4, block_changes=2))
+    leader = Leader(SHORT_HISTORY)
     leader.wait(1, 1)
     assert leader.change(*[Put(b"other", b"")] * 20) == []
     assert leader.change(FREE, *[Put(b"other", b"")] * 20) == [LockTurn(1)]

@@ -6,12 +6,15 @@ from raftudp.consensus.outputs import ReadGrant
 from raftudp.consensus.reading import ROUND_WAIT_US
 from raftudp.encoding.records import decode_command
 from raftudp.replica.backup_requests import Backups
+from raftudp.replica.budget import WorkBudget
 from raftudp.replica.keyspace_requests import KeyspaceRequests
 from raftudp.replica.large_messages import LargeMessages
 from raftudp.replica.lease_expiry import LeaseExpiry
+from raftudp.replica.log_work import LogWork
 from raftudp.replica.read_requests import Reads
 from raftudp.replica.received import Origin, ReceivedRequest
 from raftudp.replica.response_batcher import ResponseBatcher
+from raftudp.replica.turns import Turns
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import GetRequest, LeaderHint, Read, ReadAnswer, RequestRefused
 from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node
@@ -25,24 +28,29 @@ def test_a_granted_read_waits_until_its_index_is_applied() -> None:
     answer names it.
     """
     store, responses = ReplicatedState(decode_command), ResponseBatcher(944)
+    budget = WorkBudget(0)
     reads = Reads(
         store,
         responses,
         [],
         Backups(store),
-        LeaseExpiry(store),
-        keyspace=KeyspaceRequests(store, int),
-        large_messages=LargeMessages(responses, 1_000),
+        LeaseExpiry(store, LogWork(1)),
+        keyspace=KeyspaceRequests(store, LogWork(1), int),
+        large_messages=LargeMessages(responses, 1_000, budget),
+        turns=Turns(budget, 1),
+        budget=budget,
     )
     reads.receive(ORIGIN, Read(False, (GetRequest(5, b"a"),)), False, 0)
     requested = reads.start_round(0)
     reads.handle_grant(ReadGrant(requested.token, None, 2), 0)
     store.apply_other(1, 1)
-    reads.answer_applied(1)
+    reads.note_applied(1)
+    reads.answer_due(1)
     assert responses.take_answers(NOBODY) == []
     assert len(reads) == 1
     store.apply_other(2, 1)
-    reads.answer_applied(2)
+    reads.note_applied(2)
+    reads.answer_due(2)
     ((origin, answer),) = responses.take_answers(NOBODY)
     assert origin == ORIGIN
     assert isinstance(answer, ReadAnswer)

@@ -9,6 +9,7 @@ from raftudp.feature_level import KEYSPACE
 from raftudp.limits import BODY_BYTES_MINIMUM, INTEGER_MAXIMUM, SHARED_LEASE_MS_MAXIMUM
 from raftudp.replica import read_requests
 from raftudp.replica.lease_expiry import SHARED_MARGIN_US, SharedLeaseExpiry
+from raftudp.replica.log_work import LogWork
 from raftudp.replica.received import ReceivedRequest
 from raftudp.store import keyspace_commands as k
 from raftudp.store.shared_leases import lease_name
@@ -16,6 +17,7 @@ from raftudp.wire import client_messages as w
 from raftudp.wire.codec import decode_request, encode_answer, encode_request
 from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
 from tests.replica.test_keyspace_requests import GRANT, LEASED, SECOND, keys_count
+from tests.replica.test_lease_expiry import proposals
 from tests.store.applying import execute
 from tests.store.test_keyspace import enabled
 
@@ -73,11 +75,11 @@ def test_a_lease_does_not_end_while_its_renewal_waits(
 def test_a_proposed_expiry_leaves_the_renewal_to_the_log() -> None:
     """The expiry may still be committed. After a renewal in the log it would change nothing."""
     state = enabled()
-    expiry = SharedLeaseExpiry(state)
+    expiry = SharedLeaseExpiry(state, LogWork(1))
     expiry.lead()
     execute(state, GRANT)
-    expiry.core_inputs(0)
-    assert expiry.core_inputs(2 * END_US)
+    proposals(expiry, 0)
+    assert proposals(expiry, 2 * END_US)
     renewal = expiry.begin_renewal(RENEWAL, 2 * END_US)
     assert expiry.finish_renewal(renewal, 2 * END_US) == (0, state.store.revision, (None,))
     execute(state, k.KeepLease(7))
@@ -86,7 +88,7 @@ def test_a_proposed_expiry_leaves_the_renewal_to_the_log() -> None:
 
 def test_a_renewal_is_not_answered_in_a_later_term() -> None:
     """The replica no longer knows which expiries it has proposed."""
-    expiry = SharedLeaseExpiry(enabled())
+    expiry = SharedLeaseExpiry(enabled(), LogWork(1))
     expiry.lead()
     renewal = expiry.begin_renewal(RENEWAL, 0)
     expiry.stop()

@@ -19,13 +19,14 @@ from raftudp.consensus.vocabulary import Cluster, Member, Membership, ServerId, 
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     NAME_BYTES_MAXIMUM,
+    SNAPSHOT_BLOCK_BYTES,
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
     SNAPSHOT_PIECE_OVERHEAD_BYTES,
     SNAPSHOT_PIECES_AHEAD_MAXIMUM,
-    SNAPSHOT_TURN_BYTES,
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.replica import snapshot_steps as module
+from raftudp.replica.budget import WorkBudget
 from raftudp.replica.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
 from raftudp.store import state_machine
 from raftudp.store.commands import Delete, Operation, Put
@@ -44,7 +45,7 @@ BODY_BYTES = PIECE_BYTES + SNAPSHOT_PIECE_OVERHEAD_BYTES
 @pytest.fixture(scope="module", autouse=True)
 def small_limits() -> Iterator[None]:
     """Small steps, so that a small store takes several."""
-    limits = {"SNAPSHOT_TURN_BYTES": 3 * PIECE_BYTES, "SNAPSHOT_PIECE_BYTES_MAXIMUM": PIECE_BYTES}
+    limits = {"SNAPSHOT_BLOCK_BYTES": 3 * PIECE_BYTES, "SNAPSHOT_PIECE_BYTES_MAXIMUM": PIECE_BYTES}
     with (
         mock.patch.multiple(module, **limits),
         mock.patch.object(state_machine, "SNAPSHOT_SLICE_BYTES", 100),
@@ -98,13 +99,17 @@ def pieces_of(keys: int) -> list[InstallSnapshot]:
     return source.pieces()
 
 
+def receiver(share: int = 1_000_000) -> IncomingSnapshots:
+    return IncomingSnapshots(empty_machine, WorkBudget(0, share))
+
+
 def receive(
     incoming: IncomingSnapshots, pieces: list[InstallSnapshot], leader: ServerId = LEADER
 ) -> list[SnapshotArrived | SnapshotDamaged]:
     """All answers to these pieces, and to the work that follows."""
     answers = [incoming.receive(PieceReceived(leader, piece)) for piece in pieces]
     while incoming.has_work:
-        answers.append(incoming.work())
+        answers.append(incoming.load())
     return [answer for answer in answers if answer is not None]
 
 
@@ -181,7 +186,7 @@ def test_a_snapshot_of_another_index_is_an_error():
 def test_pieces_fit_into_datagrams(body_bytes: int):
     """For each size of datagrams."""
     limits = {
-        "SNAPSHOT_TURN_BYTES": SNAPSHOT_TURN_BYTES,
+        "SNAPSHOT_BLOCK_BYTES": SNAPSHOT_BLOCK_BYTES,
         "SNAPSHOT_PIECE_BYTES_MAXIMUM": SNAPSHOT_PIECE_BYTES_MAXIMUM,
     }
     with mock.patch.multiple(module, **limits):
@@ -194,7 +199,7 @@ def test_pieces_fit_into_datagrams(body_bytes: int):
         longest = max(len(member.name) for member in source.outgoing._head.membership.members)
         assert max(sizes) <= body_bytes + 2 * (NAME_BYTES_MAXIMUM - longest)
         assert len(pieces) > 30
-        incoming = IncomingSnapshots(empty_machine)
+        incoming = receiver()
         (arrived,) = receive(incoming, pieces)
         assert isinstance(arrived, SnapshotArrived)
         assert incoming.take_state_machine().digest() == source.machine.digest()
@@ -230,7 +235,7 @@ def test_pieces_can_arrive_in_any_order(
     order = data.draw(st.permutations(pieces))
     doubled = data.draw(st.lists(st.sampled_from(pieces), max_size=5))
     lost = data.draw(st.sets(st.integers(0, len(order) - 1), max_size=5))
-    incoming = IncomingSnapshots(empty_machine)
+    incoming = receiver()
     answers = receive(incoming, [p for at, p in enumerate(order) if at not in lost] + doubled)
     answers += receive(incoming, [order[at] for at in sorted(lost)])
     assert answers == [SnapshotArrived(LEADER, 1, head)]
@@ -252,7 +257,7 @@ def test_damaged_pieces_are_detected(before: list[Operation], data: st.DataObjec
     wrong[data.draw(st.integers(0, len(wrong) - 1))] ^= data.draw(st.integers(1, 255))
     damaged = [*pieces]
     damaged[place] = pieces[place]._replace(data=bytes(wrong))
-    incoming = IncomingSnapshots(empty_machine)
+    incoming = receiver()
     answers = []
     for piece in damaged:
         answers = receive(incoming, [piece])
@@ -284,7 +289,7 @@ def test_contradictory_pieces_are_rejected(data: st.DataObject):
         return
     rest = [piece for piece in pieces if piece is not pieces[place]]
     order = [*rest[:-1], changed] if data.draw(st.booleans()) else [changed, *rest]
-    incoming = IncomingSnapshots(empty_machine)
+    incoming = receiver()
     answers = receive(incoming, order)
     assert SnapshotDamaged(LEADER, 1) in answers
     assert not any(isinstance(answer, SnapshotArrived) for answer in answers)
@@ -293,14 +298,14 @@ def test_contradictory_pieces_are_rejected(data: st.DataObject):
 def test_a_wrong_index_is_rejected():
     """All pieces may have the same wrong index, which differs from that in the head."""
     pieces = [piece._replace(index=99) for piece in pieces_of(3)]
-    assert receive(IncomingSnapshots(empty_machine), pieces)[0] == SnapshotDamaged(LEADER, 1)
+    assert receive(receiver(), pieces)[0] == SnapshotDamaged(LEADER, 1)
 
 
 def test_a_snapshot_without_its_end_is_rejected():
     """All pieces have arrived, but the total was too small."""
     *pieces, _ = pieces_of(3)
     short = [piece._replace(count=len(pieces)) for piece in pieces]
-    assert receive(IncomingSnapshots(empty_machine), short) == [SnapshotDamaged(LEADER, 1)]
+    assert receive(receiver(), short) == [SnapshotDamaged(LEADER, 1)]
 
 
 def test_another_leader_or_snapshot_starts_again():
@@ -311,7 +316,7 @@ def test_another_leader_or_snapshot_starts_again():
     execute(source.machine, Put(b"one more", b"v"))
     head = source.begin()
     second = source.pieces()
-    incoming = IncomingSnapshots(empty_machine)
+    incoming = receiver()
     assert receive(incoming, first[:-1]) == []
     assert receive(incoming, second[:3]) == []
     assert receive(incoming, second[:-1], OTHER) == []
@@ -321,9 +326,9 @@ def test_another_leader_or_snapshot_starts_again():
 
 
 def test_loading_takes_several_iterations():
-    """When the only missing piece arrives, each call still loads a limited number of bytes."""
-    pieces = pieces_of(60)
-    incoming = IncomingSnapshots(empty_machine)
+    """When the only missing piece arrives, each iteration loads only what the budget allows."""
+    pieces, budget = pieces_of(60), WorkBudget(0, 3)
+    incoming = IncomingSnapshots(empty_machine, budget)
     for piece in pieces[:0:-1]:
         assert incoming.receive(PieceReceived(LEADER, piece)) is None
         assert not incoming.has_work
@@ -331,18 +336,32 @@ def test_loading_takes_several_iterations():
     with mock.patch.object(module.SnapshotDecoder, "feed", autospec=True) as feed:
         feed.side_effect = lambda _, data: loaded.append(len(data)) or []
         assert incoming.receive(PieceReceived(LEADER, pieces[0])) is None
-        assert sum(loaded) == PIECE_BYTES
-        assert incoming.has_work
-        loaded.clear()
-        assert incoming.work() is None
         assert sum(loaded) == 3 * PIECE_BYTES
+        assert incoming.has_work
+        assert incoming.load() is None
+        budget.begin_iteration()
+        assert incoming.load() is None
+        assert sum(loaded) == 6 * PIECE_BYTES
+
+
+def test_pieces_that_arrive_faster_than_they_are_loaded_are_dropped():
+    """Otherwise they would fill the memory, or be too far ahead."""
+    incoming = receiver(share=0)
+    for number in range(SNAPSHOT_PIECES_AHEAD_MAXIMUM):
+        if incoming.is_congested:
+            break
+        assert (
+            incoming.receive(PieceReceived(LEADER, InstallSnapshot(1, 1, 5, 1, number, 0, b"x")))
+            is None
+        )
+    assert incoming.is_congested and number > SNAPSHOT_PIECES_AHEAD_MAXIMUM // 2
 
 
 @pytest.mark.parametrize("beyond", [0, 1])
 def test_pieces_too_far_ahead_are_refused(beyond: int):
     """At most two windows are kept. The result reports the others."""
     piece = InstallSnapshot(1, 1, 5, 1, 2 * SNAPSHOT_PIECES_AHEAD_MAXIMUM - 1 + beyond, 0, b"x")
-    answer = IncomingSnapshots(empty_machine).receive(PieceReceived(LEADER, piece))
+    answer = receiver().receive(PieceReceived(LEADER, piece))
     assert answer == ([None, SnapshotDamaged(LEADER, 1)][beyond])
 
 
@@ -352,12 +371,12 @@ def test_pieces_after_the_end_are_rejected():
     behind = pieces[-1]._replace(number=len(pieces))
     announced = pieces[0]._replace(count=len(pieces) + 1)
     for order in ([behind, *pieces], [announced, *pieces[1:]]):
-        assert receive(IncomingSnapshots(empty_machine), order) == [SnapshotDamaged(LEADER, 1)]
+        assert receive(receiver(), order) == [SnapshotDamaged(LEADER, 1)]
 
 
 def test_old_state_machines_are_freed_in_steps():
-    """Each call of `work` frees a part, until nothing is left."""
-    incoming = IncomingSnapshots(empty_machine)
+    """Each call of `free_some` frees a part, until nothing is left."""
+    incoming = receiver()
     source = source_with(200)
     source.begin()
     assert receive(incoming, source.pieces()[:-1]) == []
@@ -367,7 +386,7 @@ def test_old_state_machines_are_freed_in_steps():
     with mock.patch.object(
         ReplicatedState, "free_some", side_effect=[True, True, False, True, False]
     ):
-        while incoming.has_work:
-            assert incoming.work() is None
+        while incoming.has_retired:
+            assert incoming.free_some()
             turns += 1
     assert turns == 5

@@ -13,7 +13,8 @@ from raftudp.consensus.messages import AddressedMessage, InstallSnapshot, Timeou
 from raftudp.consensus.outputs import Outputs, PieceReceived, PieceToSend
 from raftudp.consensus.server import Server, ServerConfiguration
 from raftudp.consensus.vocabulary import Member, Membership, ServerId, SnapshotHead
-from raftudp.limits import SNAPSHOT_BACKLOG_BYTES, SNAPSHOT_PAUSE_US
+from raftudp.limits import SNAPSHOT_BACKLOG_BYTES
+from raftudp.replica.budget import WorkBudget
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.snapshot_steps import OutgoingSnapshots
 from raftudp.replica.snapshot_work import SnapshotWork
@@ -35,6 +36,7 @@ def work_for(machine: ReplicatedState, files: SlowDisk | None = None) -> Snapsho
         Server(configuration, Random(1), 0),
         machine,
         make_state_machine=empty_machine,
+        budget=WorkBudget(0),
         body_bytes=BODY_BYTES,
         compaction=Compaction(),
         files=files,
@@ -52,38 +54,25 @@ def work() -> Iterator[SnapshotWork]:
         yield work
 
 
+def step(work: SnapshotWork) -> list[Input]:
+    """The news for the core after one step."""
+    news = work.load()
+    work.step(news)
+    return news
+
+
 def is_complete(news: list[Input]) -> bool:
     return any(isinstance(one, SnapshotProduced) and one.is_complete for one in news)
 
 
-def test_an_iteration_produces_one_slice(work: SnapshotWork) -> None:
+def test_a_step_produces_one_slice(work: SnapshotWork) -> None:
     """Even with little data, so that new messages wait only for one slice."""
     with mock.patch.object(
         FrozenState, "read", autospec=True, side_effect=FrozenState.read
     ) as read:
         for turn in range(1, 20):
-            work.continue_work(NOW_US, is_idle=True)
+            step(work)
             assert read.call_count == turn
-
-
-def test_slices_are_produced_under_constant_load(work: SnapshotWork) -> None:
-    """One after each pause, so the snapshot is finished."""
-    now_us = NOW_US
-    work.continue_work(now_us, is_idle=True)
-    with mock.patch.object(
-        FrozenState, "read", autospec=True, side_effect=FrozenState.read
-    ) as read:
-        assert work.continue_work(now_us, is_idle=False) == []
-        assert work.continue_work(now_us + SNAPSHOT_PAUSE_US - 1, is_idle=False) == []
-        assert read.call_count == 0
-        assert work.continue_work(now_us + SNAPSHOT_PAUSE_US, is_idle=False) != []
-        assert read.call_count == 1
-    news: list[Input] = []
-    while not is_complete(news):
-        assert work.is_pending
-        now_us += SNAPSHOT_PAUSE_US
-        news = work.continue_work(now_us, is_idle=False)
-    assert not work.is_pending
 
 
 def test_a_follower_that_lacks_the_state_comes_before_a_backup(work: SnapshotWork) -> None:
@@ -93,7 +82,7 @@ def test_a_follower_that_lacks_the_state_comes_before_a_backup(work: SnapshotWor
     work.compact(NOW_US)
     assert work.backups.is_wanted and not work.backups.is_producing
     while work.is_pending:
-        work.continue_work(NOW_US, is_idle=True)
+        step(work)
     head = SnapshotHead(60, 1, MEMBERSHIP, 1, 1, None)
     with mock.patch.object(Server, "snapshot_head", return_value=head):
         work.compact(NOW_US)
@@ -103,7 +92,7 @@ def test_a_follower_that_lacks_the_state_comes_before_a_backup(work: SnapshotWor
     assert any(isinstance(one, SnapshotProduced) for one in news)
     assert not work.backups.is_known(Backup(1, token, 0)) and not work.backups.is_producing
     while work.is_pending:
-        news = work.continue_work(NOW_US, is_idle=True)
+        news = step(work)
     assert is_complete(news)
 
 
@@ -180,7 +169,7 @@ class Scene:
         """Do all pending work."""
         news: list[Input] = []
         while self.work.is_pending:
-            news += self.work.continue_work(NOW_US, is_idle=True)
+            news += step(self.work)
         return news
 
     def serve_follower(self) -> None:
@@ -220,7 +209,7 @@ def test_an_interrupted_snapshot_never_replaces_the_log(
 ) -> None:
     """Its file is dropped. The next snapshot is saved completely."""
     scene.begin_saving()
-    scene.work.continue_work(NOW_US, is_idle=True)
+    step(scene.work)
     interrupt(scene)
     scene.finish()
     assert [call[0] for call in scene.own.method_calls] == ["write", "abandon"]

@@ -6,7 +6,7 @@ from unittest import mock
 
 from raftudp.encoding.changes import decode_changes
 from raftudp.encoding.records import decode_command
-from raftudp.limits import VALUE_BYTES_MAXIMUM, WATCHES_MAXIMUM
+from raftudp.limits import REPEATED_WITHIN_US, VALUE_BYTES_MAXIMUM, WATCHES_MAXIMUM
 from raftudp.replica import watch_requests
 from raftudp.replica.received import Origin
 from raftudp.replica.watch_requests import NEVER_US, TICK_US
@@ -28,6 +28,7 @@ from tests.replica.in_memory_cluster import (
     only,
 )
 from tests.replica.watched_store import SECOND, WatchedStore
+from tests.store.applying import SHORT_HISTORY
 
 
 def changes_in(answer: Answer) -> list[tuple[bytes, bytes | None, int]]:
@@ -56,12 +57,14 @@ def test_a_watch_that_is_behind_is_answered_at_once() -> None:
 
 
 def test_a_change_is_found_at_the_end_of_a_long_history() -> None:
-    """The search takes several iterations. The watch gets no answer without changes meanwhile."""
+    """The search takes several iterations. The watch gets no answer without changes meanwhile, and
+    a repeated request does not start it again.
+    """
     store = WatchedStore(HistoryLimits(block_changes=2))
-    store.change(*[Put(b"b", b"")] * 100, Put(b"a", b"1"))
-    assert store.watch(1, b"a", 1) == []
-    (answer,) = store.run_for(SECOND // 10)
-    assert changes_in(answer) == [(b"a", b"1", 102)]
+    store.change(*[Put(b"b", b"")] * 20_000, Put(b"a", b"1"))
+    assert store.watch(1, b"a", 1) == store.watch(1, b"a", 1) == []
+    (answer,) = store.watch(1, b"a", 1)
+    assert changes_in(answer) == [(b"a", b"1", 20_002)]
 
 
 def test_a_quiet_watch_learns_that_nothing_changed() -> None:
@@ -91,10 +94,20 @@ def test_a_repeated_request_has_one_answer() -> None:
 
 def test_changes_that_were_dropped_are_not_skipped() -> None:
     """The answer tells where the history begins, so that the client asks another replica."""
-    store = WatchedStore(HistoryLimits(changes=10, block_changes=2))
-    store.change(*[Put(b"a", b"")] * 50)
+    store = WatchedStore(SHORT_HISTORY)
+    store.change(*[Put(b"b", b"")] * 10, *[Put(b"a", b"")] * 50)
     begins_after = store.machine.history.begins_after
     assert store.watch(1, b"b", 5) == [WatchAnswer(1, begins_after, 5, True, b"")]
+
+
+def test_a_quiet_watch_resumes_from_before_the_history() -> None:
+    """None of its changes were dropped. The client must not take the answer for a loss."""
+    store = WatchedStore(SHORT_HISTORY)
+    store.change(Put(b"b1", b""), *[Put(b"a", b"")] * 50)
+    assert store.watch(1, b"b", 2, wait_ms=0) == [WatchAnswer(1, 2, 52, False, b"")]
+    store.change(Put(b"b2", b"x"))
+    (answer,) = store.watch(1, b"b", 2)
+    assert changes_in(answer) == [(b"b2", b"x", 53)]
 
 
 def test_an_installed_snapshot_ends_the_waiting() -> None:
@@ -139,23 +152,20 @@ def test_many_watches_of_one_prefix_share_the_work() -> None:
         watch_requests, "encode_changes", wraps=watch_requests.encode_changes
     ) as encode:
         answers = store.change(Put(b"a", b"1"))
-        assert len(answers) == watch_requests.ANSWERS_PER_ITERATION
-        while len(answers) < 1_000:
-            assert store.watches.next_deadline_us <= store.now_us
-            answers += store.answer()
-    assert encode.call_count <= 4
+        assert 1 < len(answers) < 1_000
+        answers += store.run_for(0)
+    assert encode.call_count == 1 and len(answers) == 1_000
     assert len({answer[1:] for answer in answers}) == 1
 
 
-def test_constant_changes_leave_time_for_other_requests() -> None:
-    """After a round of many answers, the next one begins later."""
-    store = WatchedStore()
-    for number in range(200):
-        store.watch(number, b"", 1)
-    assert len(store.change(Put(b"a", b"1"))) == 200
-    assert store.watch(1, b"", 1) == []
-    assert store.watches.next_deadline_us > store.now_us + 10_000
-    assert len(store.run_for(SECOND)) == 1
+def test_a_search_whose_client_has_gone_is_dropped() -> None:
+    """The request was not repeated. Nothing of the watch is left."""
+    store = WatchedStore(HistoryLimits(block_changes=2))
+    store.change(*[Put(b"b", b"")] * 20_000)
+    store.watch(1, b"a", 1)
+    store.now_us += REPEATED_WITHIN_US + 1
+    assert store.answer() == []
+    assert (len(store.watches), len(store.turns), store.budget.dropped) == (0, 0, 1)
 
 
 def test_a_replica_has_room_for_a_limited_number_of_watches() -> None:

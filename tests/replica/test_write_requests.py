@@ -36,6 +36,9 @@ def test_the_class_name_of_a_restore(running: str, restored: str, is_proposed: b
         Mock(),
         lock_queues=Mock(),
         keyspace=Mock(),
+        log_work=Mock(),
+        turns=Mock(),
+        budget=Mock(),
         time_of_day_us=lambda: 0,
     )
     command = encode_command(Command(CLIENT, 1, 1, 1, RestoreMachine(restored, 0, 0, b"", b"x")))

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from raftudp.limits import PENDING_READS_MAXIMUM
+from raftudp.replica.budget import WorkBudget
 from raftudp.replica.received import Origin
 from raftudp.replica.response_batcher import ResponseBatcher
+from raftudp.replica.turns import Turns
 from raftudp.replica.watch_requests import Watches
 from raftudp.store.change_history import HistoryLimits
 from raftudp.store.commands import Operation
@@ -19,7 +22,9 @@ class WatchedStore:
     def __init__(self, limits: HistoryLimits | None = None) -> None:
         self.machine = machine_with_session(limits)
         self.responses = ResponseBatcher(944)
-        self.watches = Watches(self.machine, self.responses)
+        self.budget = WorkBudget(0)
+        self.turns = Turns(self.budget, PENDING_READS_MAXIMUM)
+        self.watches = Watches(self.machine, self.responses, self.turns, self.budget)
         self.now_us = SECOND
         self.unable: RefusalReason | None = None
 
@@ -36,19 +41,21 @@ class WatchedStore:
 
     def answer(self) -> list[Answer]:
         """One iteration of the event loop."""
+        self.budget.begin_iteration()
         if self.watches.is_active:
             self._answer_requests()
         return [answer for _, answer in self.responses.take_answers(LeaderHint("", ""))]
 
     def _answer_requests(self) -> None:
-        self.watches.answer(self.now_us, self.unable)
+        self.watches.find_due(self.now_us, self.unable)
+        self.turns.run(self.budget.share, self.now_us)
 
     def run_for(self, duration_us: int) -> list[Answer]:
         """Iterate at each deadline."""
         end_us = self.now_us + duration_us
         answers: list[Answer] = []
-        while self.watches.next_deadline_us <= end_us:
-            self.now_us = max(self.now_us, self.watches.next_deadline_us)
+        while (due_us := 0 if self.turns else self.watches.next_deadline_us) <= end_us:
+            self.now_us = max(self.now_us, due_us)
             answers += self.answer()
         self.now_us = end_us
         return answers

@@ -28,6 +28,7 @@ from raftudp.consensus.vocabulary import (
 from raftudp.network.addresses import AddressBook
 from raftudp.network.paths import PathWatch
 from raftudp.network.udp import Datagram, SocketAddress, UdpSocket
+from raftudp.replica.budget import WorkBudget
 from raftudp.replica.large_messages import LargeMessages
 from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest
 from raftudp.replica.response_batcher import ResponseBatcher
@@ -327,7 +328,7 @@ def test_a_path_is_measured_with_a_request_that_every_version_acknowledges(
 
     assert [len(data) for data, _ in me.wire.whole] == [8_900, 512]
     responses = ResponseBatcher(1_000)
-    large_messages = LargeMessages(responses, 1_000)
+    large_messages = LargeMessages(responses, 1_000, WorkBudget(0))
     for origin, request, _ in peer.transport.open_batch(me.wire.whole, 3).requests:
         assert isinstance(request, Part)
         assert large_messages.receive_part(origin, request, 0) is None

@@ -4,12 +4,18 @@ from __future__ import annotations
 
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.store.change_history import HistoryLimits
+from raftudp.store.changes import KeyChange
 from raftudp.store.commands import Command, OpenSession, Operation, Outcome, Result
+from raftudp.store.event_reads import read_changes
+from raftudp.store.key_intervals import prefix_end
 from raftudp.store.machine_runner import MachineRunner
 from raftudp.store.slices import Slice
 from raftudp.store.state_machine import FrozenState, ReplicatedState
+from raftudp.store.work import finish
 
 CLIENT = bytes(16)
+SHORT_HISTORY = HistoryLimits(size_bytes=2_500, block_changes=2)
+"""It has about six small changes."""
 
 
 def empty_machine() -> ReplicatedState:
@@ -41,6 +47,16 @@ def execute(machine: ReplicatedState, *operations: Operation) -> None:
     """Apply new commands of `CLIENT`."""
     for operation in operations:
         apply(machine, write(machine.last_applied, operation))
+
+
+def changes_of(
+    machine: ReplicatedState, prefix: bytes, after: int, bytes_maximum: int = 10_000
+) -> tuple[list[KeyChange], int]:
+    """The next changes of a prefix, and the revision up to which these are all."""
+    intervals = [(prefix, prefix_end(prefix))]
+    changes, revision = finish(read_changes(machine.store, intervals, after, bytes_maximum))
+    is_current = revision >= machine.store.changed_at
+    return changes, max(revision, machine.last_applied) if is_current else revision
 
 
 def read_all(frozen: FrozenState) -> list[Slice]:

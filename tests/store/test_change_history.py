@@ -1,120 +1,257 @@
-"""The history has every change after its beginning, once and in order."""
+"""The history has every change after its beginning, once and in order. Reads of it cost as much as
+their own keys, and are right although the store changes between their steps.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from itertools import groupby
+from random import Random
+from typing import TypeVar
+from unittest import mock
 
-from hypothesis import given
-from hypothesis import strategies as st
+import pytest
 
 from raftudp.encoding.records import decode_command
-from raftudp.limits import HISTORY_CHANGES_MAXIMUM
-from raftudp.store.change_history import ChangeHistory, HistoryLimits
-from raftudp.store.changes import KeyChange
+from raftudp.limits import MIB
+from raftudp.store import change_log, event_reads, keyspace_reads, ordered_records
+from raftudp.store.change_history import HistoryLimits, default_history_bytes
+from raftudp.store.change_log import ChangesMissing
+from raftudp.store.changes import KeyChange, Place
 from raftudp.store.commands import CompareAndSet, Delete, Put
+from raftudp.store.event_reads import read_changes, read_events
+from raftudp.store.key_intervals import Interval
+from raftudp.store.key_records import key_value_of
 from raftudp.store.key_value_store import KeyValueStore
+from raftudp.store.keyspace_commands import Fetch
+from raftudp.store.keyspace_reads import read_page
 from raftudp.store.state_machine import ReplicatedState
-from tests.store.applying import execute, machine_with_session
+from raftudp.store.work import Steps, finish
+from tests.store.applying import SHORT_HISTORY, changes_of, execute, machine_with_session
 
-SMALL = HistoryLimits(changes=12, size_bytes=200, block_changes=3)
-
-keys = st.sampled_from([b"a", b"ab", b"abc", b"b", b""])
-values = st.none() | st.binary(max_size=20)
-changes = st.lists(st.tuples(st.integers(0, 2), keys, values), max_size=80)
-"""Each change: by how much the revision grows, the key, and its new value."""
-
-
-def filled(
-    steps: list[tuple[int, bytes, bytes | None]], limits: HistoryLimits = SMALL
-) -> tuple[KeyValueStore, list[KeyChange], int]:
-    """A store after these changes, all of them in order, and the last revision."""
-    store, made, revision = KeyValueStore(limits), [], 1
-    for step, key, value in steps:
-        revision += step
-        if value is not None:
-            store.put(key, value, revision)
-        elif not store.delete(key, revision):
-            continue
-        made.append(KeyChange(key, value, revision))
-    return store, made, revision
+T = TypeVar("T")
+KEYS = [bytes([letter]) for letter in b"abcdefghijklmnop"]
+LONG = HistoryLimits(block_changes=7, single_deletions=2)
+SHORT = LONG._replace(size_bytes=12_000)
 
 
-def read_all(
-    history: ChangeHistory, prefix: bytes, after: int, bytes_maximum: int, last: int
-) -> list[KeyChange]:
-    """Read on from each answer's revision, as a watch does."""
-    found: list[KeyChange] = []
-    while after < last:
-        some, reached = history.read(prefix, after, bytes_maximum, last)
-        assert reached > after, "it makes progress"
-        assert all(after < change.revision <= reached for change in some)
-        found += some
-        after = reached
-    return found
+@contextmanager
+def small_steps() -> Iterator[None]:
+    """A few keys take many blocks, windows and steps."""
+    with (
+        mock.patch.multiple(ordered_records, BLOCK_KEYS_MAXIMUM=4, _HALF=2, _MERGE_KEYS_MAXIMUM=0),
+        mock.patch.multiple(change_log, UNSORTED_MAXIMUM=2, STEP_WORK=2),
+        mock.patch.object(keyspace_reads, "WINDOW_KEYS", 2),
+        mock.patch.object(event_reads, "STEP_WORK", 3),
+    ):
+        yield
 
 
-@given(changes, keys, st.integers(0, 60), st.integers(1, 100))
+class ChangingStore:
+    """A store with random changes, and a plain record of all of them."""
+
+    def __init__(self, seed: int, limits: HistoryLimits) -> None:
+        self.random = Random(seed)
+        self.store = KeyValueStore(limits)
+        self.changes: list[KeyChange] = []
+        self.states: list[dict[bytes, bytes]] = [{}]
+        """By revision."""
+        self.busy = KEYS
+
+    def change(self) -> None:
+        """Make one revision, mostly with one change."""
+        random, store = self.random, self.store
+        state, revision = dict(self.states[-1]), len(self.states)
+        for _ in range(random.choice([1, 1, 1, 2, 9])):
+            key, kind = random.choice(self.busy), random.random()
+            if kind < 0.75:
+                state[key] = b"%d" % random.randrange(1_000)
+                store.put(key, state[key], revision)
+                self.changes.append(KeyChange(key, state[key], revision))
+                continue
+            end = key + b"\0" if kind < 0.93 else max(key, random.choice(self.busy)) + b"\0"
+            store.delete_interval(key, end, revision)
+            for gone in sorted(each for each in state if key <= each < end):
+                del state[gone]
+                self.changes.append(KeyChange(gone, None, revision))
+        self.states.append(state)
+        if store.needs_clean_up:
+            store.clean_up()
+
+    def fill(self) -> None:
+        """All keys change at first, and later only some."""
+        for _ in range(self.random.randrange(1, 40)):
+            self.change()
+        self.busy = KEYS[self.random.randrange(len(KEYS)) :]
+        for _ in range(self.random.randrange(60)):
+            self.change()
+
+    def interval(self) -> Interval:
+        first, last = sorted(self.random.choices(KEYS, k=2))
+        return first, self.random.choice([first, last]) + b"\0"
+
+    def interrupted(self, steps: Steps[T]) -> T:
+        """The result of steps between which the store changes."""
+        rate = self.random.choice([0, 0.2, 0.5])
+        try:
+            while True:
+                next(steps)
+                while self.random.random() < rate:
+                    self.change()
+        except StopIteration as end:
+            return end.value
+
+    def between(self, interval: Interval, after: int, last: int) -> list[KeyChange]:
+        start, end = interval
+        return [one for one in self.changes if after < one[2] <= last and start <= one.key < end]
+
+
+def for_seeds(check: Callable[[ChangingStore], None], limits: HistoryLimits) -> int:
+    """Returns how many of 400 runs have met missing changes."""
+    missing = 0
+    with small_steps():
+        for seed in range(400):
+            changing = ChangingStore(seed, limits)
+            changing.fill()
+            try:
+                check(changing)
+            except ChangesMissing:
+                missing += 1
+    return missing
+
+
+@pytest.mark.parametrize(("limits", "may_miss"), [(LONG, 0), (SHORT, 330)], ids=["long", "short"])
+def test_a_read_shows_one_revision(limits: HistoryLimits, may_miss: int) -> None:
+    """With the keys, values and count of that moment, or it says that changes are missing."""
+
+    def check(changing: ChangingStore) -> None:
+        revision = changing.random.choice([-1, changing.random.randrange(len(changing.states))])
+        revision %= len(changing.states)
+        (start, end), limit = changing.interval(), changing.random.choice([None, 0, 1, 3])
+        steps = read_page(changing.store, Fetch(start, end, limit, False), Place(revision), 10_000)
+        page = changing.interrupted(steps)
+        expected = sorted(one for one in changing.states[revision].items() if start <= one[0] < end)
+        assert page.total == len(expected)
+        assert [item[:2] for item in map(key_value_of, *page[1:])] == expected[:limit]
+
+    assert for_seeds(check, limits) <= may_miss
+
+
+@pytest.mark.parametrize(("limits", "may_miss"), [(LONG, 0), (SHORT, 330)], ids=["long", "short"])
 def test_reading_on_gives_every_change_once_and_in_order(
-    steps: list[tuple[int, bytes, bytes | None]], prefix: bytes, after: int, bytes_maximum: int
+    limits: HistoryLimits, may_miss: int
 ) -> None:
-    """This holds for any prefix, start and size, also while old changes are dropped."""
-    store, made, last = filled(steps)
-    after = max(after, store.history.begins_after)
-    expected = [each for each in made if each.revision > after and each.key.startswith(prefix)]
-    assert read_all(store.history, prefix, after, bytes_maximum, last) == expected
-    assert [*store.history.keys_after(after)] == [
-        each.key for each in made if each.revision > after
-    ]
+    """For any interval, start and size. Each answer has all changes up to its place, also if old
+    changes are dropped meanwhile.
+    """
+
+    def check(changing: ChangingStore) -> None:
+        store, interval = changing.store, changing.interval()
+        after, last = changing.random.randrange(len(changing.states)), store.changed_at
+        place, told = Place(after), []
+        while place.after < last:
+            room = changing.random.choice([1, 100, 10_000])
+            steps = read_events(store, [interval], place, with_previous=False, bytes_maximum=room)
+            events, place = changing.interrupted(steps)
+            told += [
+                (key, key_value_of(key, record).value if record else None, revision)
+                for revision, key, record, _ in events
+            ]
+            complete = [one for one in told if one[2] <= place.after]
+            assert complete == changing.between(interval, after, place.after)
+
+    assert for_seeds(check, limits) <= may_miss
 
 
-@given(changes, st.integers(1, 60))
-def test_changes_with_one_revision_stay_together(
-    steps: list[tuple[int, bytes, bytes | None]], bytes_maximum: int
-) -> None:
+@pytest.mark.parametrize("limits", [LONG, SHORT], ids=["long", "short"])
+def test_changes_with_one_revision_stay_together(limits: HistoryLimits) -> None:
     """Neither a limit nor the end of a block separates them."""
-    store, made, last = filled(steps)
-    after = store.history.begins_after
-    sets = {revision: [*each] for revision, each in groupby(made, lambda one: one.revision)}
-    while after < last:
-        some, after = store.history.read(b"", after, bytes_maximum, last)
-        for revision, each in groupby(some, lambda one: one.revision):
-            assert [*each] == sets[revision]
+
+    def check(changing: ChangingStore) -> None:
+        store, interval = changing.store, changing.interval()
+        after, last = changing.random.randrange(len(changing.states)), store.changed_at
+        while after < last:
+            steps = read_changes(store, [interval], after, changing.random.choice([1, 100]))
+            changes, reached = changing.interrupted(steps)
+            assert changes == changing.between(interval, after, reached)
+            assert reached > after
+            after = reached
+
+    assert for_seeds(check, limits) < 400
 
 
 def test_the_oldest_changes_are_dropped() -> None:
     """The history has limits, and tells where it begins."""
-    store, made, last = filled([(1, b"k%d" % number, b"v") for number in range(200)])
-    history = store.history
-    assert 0 < history.begins_after < last
-    kept, reached = history.read(b"", history.begins_after, 10_000, last)
-    assert (kept, reached) == (made[-len(kept) :], last)
-    assert len(kept) < 20
+    machine = machine_with_session(SHORT_HISTORY)
+    execute(machine, *[Put(b"k%d" % number, b"v") for number in range(200)])
+    begins_after = machine.history.begins_after
+    kept, reached = changes_of(machine, b"", begins_after)
+    assert [each.revision for each in kept] == list(range(begins_after + 1, reached + 1))
+    assert 2 < len(kept) < 20 and reached == 201
+    with pytest.raises(ChangesMissing):
+        changes_of(machine, b"", begins_after - 1)
 
 
-def test_a_long_history_is_searched_in_parts() -> None:
-    """Each call takes a limited time: a quiet prefix is read on from the returned revision."""
-    limits = HistoryLimits(block_changes=3)
-    store, _, last = filled([(1, b"busy", b"v")] * 500, limits)
-    found, reached = store.history.read(b"quiet", 0, 10_000, last)
-    assert found == []
-    assert 0 < reached < last
-    assert read_all(store.history, b"quiet", 0, 10_000, last) == []
+def test_the_latest_revision_is_kept_whole() -> None:
+    """Watches have not seen it yet, however large it is. Later changes push it out."""
+    store = KeyValueStore(SHORT_HISTORY)
+    for number in range(100):
+        store.put(b"k%d" % number, b"", 1)
+    changes, _ = finish(read_changes(store, [(b"", b"z")], 0, 1))
+    assert [len([*each]) for _, each in groupby(changes, lambda one: one.revision)] == [100]
+    for revision in range(2, 200):
+        store.put(b"other", b"", revision)
+    assert store.history.changes.size_bytes <= SHORT_HISTORY.size_bytes
+
+
+@pytest.mark.parametrize("prefix", [b"quiet", b"quiet/1", b"absent"])
+def test_a_quiet_watch_resumes_after_a_gigabyte_for_other_keys(prefix: bytes) -> None:
+    """With the smallest default history, which has dropped nearly all of it."""
+    store, value = KeyValueStore(), bytes(MIB)
+    store.put(b"quiet/1", b"", 1)
+    for revision in range(2, 1_026):
+        store.put(b"other", value, revision)
+        store.delete(b"other", revision)
+        while store.needs_clean_up:
+            store.clean_up()
+    assert store.history.begins_after > 900
+    assert finish(read_changes(store, [(prefix, prefix + b"\xff")], 1, 100)) == ([], 1_025)
+
+
+@pytest.mark.parametrize("change", [Put(b"q1", b"new"), Put(b"q2", b""), Delete(b"q1")])
+@pytest.mark.parametrize("other", [[Put(b"o", b"")], [Put(b"o", b""), Delete(b"o")]])
+def test_a_dropped_change_is_never_taken_for_silence(change: Put | Delete, other: list) -> None:
+    """Also not if the name of the deleted key was dropped too."""
+    machine = machine_with_session(SHORT_HISTORY)
+    execute(machine, Put(b"q1", b""), change, *other * 50)
+    with pytest.raises(ChangesMissing):
+        changes_of(machine, b"q", 2)
+
+
+def test_a_search_costs_as_much_as_its_own_keys() -> None:
+    """Once the blocks have their index, 100,000 changes of other keys cost next to nothing."""
+    store = KeyValueStore()
+    for revision in range(1, 100_001):
+        key = b"own" if revision % 25_000 == 0 else b"%d" % (revision * 7_919 % 50_000)
+        store.put(key, b"%d" % revision, revision)
+    own, fetch = [(b"own", b"owo")], Fetch(b"own", b"", None, False)
+    assert len(finish(read_changes(store, own, 0, 1_000))[0]) == 4
+    assert sum(read_changes(store, own, 0, 1_000)) < 100
+    assert sum(read_page(store, fetch, Place(1), 1_000)) < 100
+    assert finish(read_page(store, fetch, Place(60_000), 1_000)).records[0].endswith(b"50000")
 
 
 def test_every_command_records_what_it_changed() -> None:
-    """A command that changes nothing is not a change. The fast path records as well."""
+    """A command that changes nothing is not a change."""
     machine = machine_with_session()
     execute(machine, Put(b"a", b"1"))
     execute(machine, CompareAndSet(b"a", b"0", b"x"), CompareAndSet(b"a", b"1", b"2"))
     execute(machine, Delete(b"absent"), Delete(b"a"), Put(b"a", b""))
-    found, reached = machine.history.read(b"", 0, 1_000, machine.last_applied)
-    assert found == [
-        KeyChange(b"a", b"1", 2),
-        KeyChange(b"a", b"2", 4),
-        KeyChange(b"a", None, 6),
-        KeyChange(b"a", b"", 7),
-    ]
-    assert reached == 7
+    assert changes_of(machine, b"", 0) == (
+        [(b"a", b"1", 2), (b"a", b"2", 4), (b"a", None, 6), (b"a", b"", 7)],
+        7,
+    )
 
 
 def test_a_loaded_store_does_not_know_earlier_changes() -> None:
@@ -124,18 +261,22 @@ def test_a_loaded_store_does_not_know_earlier_changes() -> None:
     while (some := frozen.read()) is not None:
         loaded.load(some)
     loaded.finish_loading(50)
-    assert loaded.history.begins_after == 50
     frozen.release()
     machine.swap(loaded)
-    assert machine.history.begins_after == 50
-    assert loaded.history.begins_after == 0
+    assert (machine.history.begins_after, loaded.history.begins_after) == (50, 0)
+    with pytest.raises(ChangesMissing):
+        changes_of(machine, b"", 49)
 
 
 def test_the_history_is_freed_in_steps() -> None:
     """Freeing it at once would block the event loop."""
-    store, _, _ = filled([(1, b"k", b"v")] * 3_000, HistoryLimits(block_changes=3))
-    steps = 0
-    while store.free_some(16):
-        steps += 1
-    assert steps > 10
-    assert HistoryLimits().changes == HISTORY_CHANGES_MAXIMUM
+    store = KeyValueStore(HistoryLimits(block_changes=3))
+    for revision in range(1, 3_001):
+        store.put(b"k", b"v", revision)
+    assert len([*iter(store.free_some, 0)]) > 1_000
+    assert not store.history.changes.blocks
+
+
+def test_the_default_size_grows_with_the_data_limit() -> None:
+    """A small limit still has a useful history."""
+    assert [default_history_bytes(each * MIB) // MIB for each in (1, 4_096)] == [80, 1_024]

@@ -203,7 +203,7 @@ def test_freeing_step_by_step_ends():
     turns = 0
     while machine.free_some():
         turns += 1
-    assert 1 < turns < 40
+    assert 1 < turns < 400
 
 
 def test_a_session_full_of_results_is_loaded_whole():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import AbstractContextManager
+from typing import Any
 from unittest import mock
 
 import pytest
@@ -25,18 +26,24 @@ from raftudp.simulation.keyspace_model import select
 from raftudp.simulation.witness import Model
 from raftudp.store import keyspace, ordered_records
 from raftudp.store import keyspace_commands as k
-from raftudp.store.change_history import ChangesMissing, HistoryLimits
+from raftudp.store.change_history import HistoryLimits
+from raftudp.store.change_log import ChangesMissing
 from raftudp.store.changes import Place
 from raftudp.store.commands import Delete, Operation, Outcome, Put, PutLeased
+from raftudp.store.event_reads import read_events
+from raftudp.store.key_intervals import visible_intervals
 from raftudp.store.key_records import KeyValue, key_value_of
-from raftudp.store.keyspace_reads import read_events, read_page
+from raftudp.store.key_value_store import KeyValueStore
+from raftudp.store.keyspace_reads import read_page
 from raftudp.store.revisions import STEP, Revisions, revision_at
 from raftudp.store.slices import Slice
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import finish
 from tests.encoding.test_snapshots import HEAD, stream_of
 from tests.store.applying import (
     CLIENT,
     apply,
+    changes_of,
     execute,
     loaded_from,
     machine_with_session,
@@ -111,6 +118,16 @@ def cleaned(machine: ReplicatedState) -> ReplicatedState:
     return machine
 
 
+def page_of(store: KeyValueStore, fetch: k.Fetch, place: Place, bytes_maximum: int) -> k.Page:
+    return finish(read_page(store, fetch, place, bytes_maximum))
+
+
+def events_of(
+    store: KeyValueStore, key_range: tuple[bytes, bytes], place: Place, **options: Any
+) -> tuple[list[k.StoredEvent], Place]:
+    return finish(read_events(store, visible_intervals(*key_range), place, **options))
+
+
 def through_stream(slices: list[Slice], index: int, level: int) -> ReplicatedState:
     head = HEAD._replace(index=index, membership_index=1, level=level)
     return loaded_from(SnapshotDecoder().feed(stream_of(slices, head)), index, level)
@@ -166,7 +183,7 @@ def test_the_history_has_earlier_states_and_all_changes(
         machine = ReplicatedState(decode_command, TINY)
         apply_up_to(machine, log, len(log))
     for since, _, held in model.moments:
-        page = read_page(machine.store, k.Fetch(key, end, 3, False), Place(since), 1_000)
+        page = page_of(machine.store, k.Fetch(key, end, 3, False), Place(since), 1_000)
         expected = select(held, key, end)
         assert (page.total, *map(key_value_of, page.keys, page.records)) == (
             len(expected),
@@ -174,7 +191,7 @@ def test_the_history_has_earlier_states_and_all_changes(
         )
     place, told = Place(0), []
     while place.after < machine.store.changed_at:
-        events, place = read_events(
+        events, place = events_of(
             machine.store, (key, end), place, with_previous=True, bytes_maximum=bytes_maximum
         )
         told += [
@@ -188,7 +205,7 @@ def test_a_large_range_is_deleted_without_visiting_its_keys() -> None:
     """It is one entry of the history. Locks and the keys of the system stay. If the history drops
     the range, watches of other keys continue.
     """
-    machine = enabled(HistoryLimits(changes=5_000))
+    machine = enabled(HistoryLimits(size_bytes=1_000_000))
     kept = [LOCK_PREFIX + b"a", SYSTEM_PREFIX + b"a"]
     for key in (*kept, *(b"k%05d" % number for number in range(6_000))):
         machine.store.put(key, b"", 2)
@@ -196,48 +213,49 @@ def test_a_large_range_is_deleted_without_visiting_its_keys() -> None:
         execute(machine, k.DeletePrefix(b""), Put(b"z", b""))
     assert not delete.called and machine.keyspace.receipt_at(3).numbers == (6_000,)
     assert list(items_of(machine)) == [*kept, b"z"]
-    assert len(machine.history.read(b"k0000", 2, 1_000, 4)[0]) == 10
+    assert len(changes_of(machine, b"k0000", 2)[0]) == 10
     assert cleaned(machine).size_bytes == len(b"".join(kept)) + 1
     with pytest.raises(ChangesMissing):
-        machine.history.read(b"k0000", 2, 1_000, 4)
-    assert machine.history.read(b"z", 2, 1_000, 4) == ([(b"z", b"", 4)], 4)
+        changes_of(machine, b"k0000", 2)
+    assert changes_of(machine, b"z", 2) == ([(b"z", b"", 4)], 4)
 
 
 def test_large_previous_values_do_not_shorten_the_history() -> None:
     """They have a limit of their own. Beyond it, only a watch that wants them loses changes."""
     machine = enabled(HistoryLimits(size_bytes=10_000))
-    machine.store.put(b"a", bytes(20_000), 2)
+    machine.store.records.put(b"a", (2).to_bytes(8) + bytes(20_000))
     execute(machine, Delete(b"a"), Put(b"b", b""))
-    arguments = (machine.store, ALL, Place(2))
-    assert len(read_events(*arguments, with_previous=False, bytes_maximum=1_000)[0]) == 2
+    arguments = (cleaned(machine).store, ALL, Place(2))
+    assert len(events_of(*arguments, with_previous=False, bytes_maximum=1_000)[0]) == 2
     with pytest.raises(ChangesMissing):
-        read_events(*arguments, with_previous=True, bytes_maximum=1_000)
+        events_of(*arguments, with_previous=True, bytes_maximum=1_000)
 
 
 def test_an_earlier_state_is_not_read_without_the_previous_values() -> None:
     """The answer would lack a key. Ranges without such a key can still be read."""
     machine = enabled(HistoryLimits(size_bytes=10_000))
-    machine.store.put(b"a", bytes(20_000), 2)
+    machine.store.records.put(b"a", (2).to_bytes(8) + bytes(20_000))
     execute(machine, Put(b"b", b""), Delete(b"a"), Delete(b"b"))
+    cleaned(machine)
     with pytest.raises(ChangesMissing):
-        read_page(machine.store, k.Fetch(*ALL, None, False), Place(3), 1_000)
-    page = read_page(machine.store, k.Fetch(b"b", b"\0", None, False), Place(3), 1_000)
+        page_of(machine.store, k.Fetch(*ALL, None, False), Place(3), 1_000)
+    page = page_of(machine.store, k.Fetch(b"b", b"\0", None, False), Place(3), 1_000)
     assert page.keys == (b"b",)
 
 
 def test_watches_get_all_changes_before_a_range_that_is_not_kept() -> None:
     """And no part of its revision. Only their next request learns that changes are missing."""
-    machine = enabled(HistoryLimits(changes=5, single_deletions=1))
+    machine = enabled(HistoryLimits(size_bytes=2_500, single_deletions=1))
     for number in range(10):
         machine.store.records.put(b"k%d" % number, (2).to_bytes(8))
     steps = (k.Assign(b"b", b"", 0, False, False), k.Erase(b"k", b"l"))
     execute(machine, Put(b"a", b""), k.Branches((), steps, ()))
     store = cleaned(machine).store
-    assert machine.history.read(b"", 2, 1_000, 4) == ([(b"a", b"", 3)], 3)
-    events, place = read_events(store, ALL, Place(2), with_previous=False, bytes_maximum=1_000)
+    assert changes_of(machine, b"", 2) == ([(b"a", b"", 3)], 3)
+    events, place = events_of(store, ALL, Place(2), with_previous=False, bytes_maximum=1_000)
     assert ([event.key for event in events], place) == ([b"a"], Place(3))
     with pytest.raises(ChangesMissing):
-        read_events(store, ALL, place, with_previous=False, bytes_maximum=1_000)
+        events_of(store, ALL, place, with_previous=False, bytes_maximum=1_000)
 
 
 def test_only_the_latest_receipts_are_kept(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -96,15 +96,13 @@ def test_appended_in_order(
     assert list(records.items()) == sorted(model.items())
 
 
-@given(changes, st.integers(1, 3))
-def test_freeing_step_by_step_ends(changed: list[tuple[bytes, bytes | None]], blocks: int):
-    """Blocks are freed step by step until nothing is left."""
+@given(changes)
+def test_freeing_step_by_step_ends(changed: list[tuple[bytes, bytes | None]]):
+    """Blocks are freed one by one until nothing is left."""
     records, _ = filled(changed)
-    lengths = [len(records)]
-    while records.free_some(blocks):
-        lengths.append(len(records))
-        assert lengths[-2] - lengths[-1] <= 4 * blocks
-    assert len(records) == 0
+    count = len(records.blocks)
+    assert len([*iter(records.free_some, 0)]) == count
+    assert not records.blocks
 
 
 def test_an_empty_block_is_joined_to_a_large_one():

@@ -43,7 +43,7 @@ from raftudp.store.commands import (
     Transaction,
 )
 from raftudp.store.state_machine import APPLIER, ReplicatedState
-from tests.store.applying import apply, execute, machine_with_session, write
+from tests.store.applying import apply, changes_of, execute, machine_with_session, write
 from tests.store.model import Model
 
 CLIENTS = [bytes([number]) * 16 for number in range(4)]
@@ -301,7 +301,7 @@ def test_the_native_module_applies_batches(
     """It applies the puts up to the next other entry, and adds them to the history. Blocks of keys
     and of the history end within a batch.
     """
-    limits = HistoryLimits(12, 1_000, block_changes)
+    limits = HistoryLimits(5_000, block_changes)
     batched, plain = (ReplicatedState(decode_command, limits) for _ in range(2))
     entries = entries_of(wanted)
     position = 0
@@ -317,10 +317,10 @@ def test_the_native_module_applies_batches(
             apply_plainly(plain, entry)
     assert batched.digest() == plain.digest()
     assert batched.size_bytes == plain.size_bytes
-    after = max(batched.history.begins_after, plain.history.begins_after)
-    assert batched.history.read(b"", after, 10_000, len(entries)) == plain.history.read(
-        b"", after, 10_000, len(entries)
-    )
+    after = plain.history.begins_after
+    assert batched.history.begins_after == after
+    assert batched.history.changes.open_bytes == plain.history.changes.open_bytes
+    assert changes_of(batched, b"", after) == changes_of(plain, b"", after)
 
 
 @given(steps)
@@ -550,7 +550,7 @@ def test_a_key_expires_only_after_its_latest_renewal():
     assert machine.get(b"a") == Item(b"a", b"me", 3)
     assert apply(machine, expire(4)) == Result(Outcome.DONE, 6)
     assert machine.get(b"a") is None
-    assert machine.history.read(b"", 3, 1_000, 6) == ([(b"a", None, 6)], 6)
+    assert changes_of(machine, b"", 3) == ([(b"a", None, 6)], 6)
     assert apply(machine, expire(4)) == Result(Outcome.DIFFERENT, 7)
 
 

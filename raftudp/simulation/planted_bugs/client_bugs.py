@@ -30,12 +30,14 @@ from raftudp.store.commands import (
 )
 from raftudp.store.sessions import Sessions, StoredSession
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import Steps
 
 _refuse_pending_requests = Server._refuse_pending_requests
 _handle_core_answers = ClientService.handle_core_answers
 _admit = Sessions.admit
 _result_of = Sessions.result_of
 _execute = ReplicatedState._execute
+_transact = ReplicatedState._transact
 
 
 @bug(
@@ -53,14 +55,12 @@ def _admit_again(self: Sessions, command: Command, index: int) -> StoredSession 
 
 
 @bug("transaction-in-part", ["store", "stale read", "result"])
-@replaces(ReplicatedState, "_execute")
-def _execute_in_part(
-    self: ReplicatedState, operation: Put | Delete | CompareAndSet | Transaction, index: int
-) -> Outcome:
+@replaces(ReplicatedState, "_transact")
+def _execute_in_part(self: ReplicatedState, transaction: Transaction, index: int) -> Steps[Outcome]:
     """A transaction whose expectations are not met changes a key."""
-    outcome = _execute(self, operation, index)
-    if outcome is Outcome.DIFFERENT and isinstance(operation, Transaction):
-        for key, value in operation.puts[:1]:
+    outcome = yield from _transact(self, transaction, index)
+    if outcome is Outcome.DIFFERENT:
+        for key, value in transaction.puts[:1]:
             self._store.put(key, value, index)
     return outcome
 
@@ -113,7 +113,7 @@ def _answer_on_proposal(
             for origin, _, keys in self.writes._proposed:
                 for key in keys:
                     if self.writes._pending.pop(key, None) is not None:
-                        self.writes._answer(origin, key, result)
+                        self.writes._answer(origin, key, result, now_us)
     _handle_core_answers(self, proposals, grants, now_us)
 
 

@@ -12,12 +12,11 @@ from raftudp.store.changes import Place
 from raftudp.store.key_intervals import ABOVE_ALL_KEYS
 from raftudp.store.key_value_store import KeyValueStore
 from raftudp.store.leases import Lease
-from raftudp.store.ordered_records import OrderedRecords
 from raftudp.store.slices import RecordsSlice
 
 QUIET: Final = SHORT._replace(faults=(), uses_keyspace=True)
 _load = KeyValueStore.load
-_undo = ChangeHistory.undo
+_position_of = ChangeHistory.position_of
 
 
 @bug(
@@ -32,12 +31,10 @@ def _never_wait(self: KeyspaceRequests) -> bool:
 
 
 @bug("transaction-reads-before-its-writes", ["keyspace"], settings=QUIET)
-@replaces(ChangeHistory, "undo")
-def _undo_whole_revision(
-    self: ChangeHistory, start: bytes, end: bytes, place: Place
-) -> tuple[dict[bytes, bytes], list[OrderedRecords]]:
+@replaces(ChangeHistory, "position_of")
+def _before_whole_revision(self: ChangeHistory, place: Place) -> int:
     """A read in a transaction does not see the steps before it."""
-    return _undo(self, start, end, Place(place.after))
+    return _position_of(self, Place(place.after))
 
 
 @bug(
@@ -45,7 +42,7 @@ def _undo_whole_revision(
     ["keyspace", "watch"],
     settings=QUIET._replace(faults=("compaction",)),
 )
-@replaces(ChangeHistory, "_deleted_between")
+@replaces(ChangeHistory, "deleted_between")
 def _without_ranges(*_: object) -> None:
     """The history knows nothing of a range that was deleted by whole blocks."""
 

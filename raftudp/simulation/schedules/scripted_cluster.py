@@ -52,6 +52,7 @@ from raftudp.consensus.vocabulary import (
 )
 from raftudp.encoding.records import decode_command
 from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES
+from raftudp.replica.budget import WorkBudget
 from raftudp.replica.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
@@ -91,7 +92,8 @@ class Machine:
         self.is_leaving = False
         """Its process ends together with the instance."""
         self._outgoing = OutgoingSnapshots(self.store, SNAPSHOT_BODY_BYTES)
-        self._incoming = IncomingSnapshots(lambda: ReplicatedState(decode_command))
+        self._budget = WorkBudget(0)
+        self._incoming = IncomingSnapshots(lambda: ReplicatedState(decode_command), self._budget)
         self._pieces: list[tuple[ServerId, int, int]] = []
         """Sender, snapshot and number of each piece of the snapshot that it is receiving."""
 
@@ -141,7 +143,10 @@ class Machine:
             self._pieces = [*(other for other in self._pieces if other[:2] == key[:2]), key]
             yield self._incoming.receive(piece)
             while self._incoming.has_work:
-                yield self._incoming.work()
+                self._budget.begin_iteration()
+                yield self._incoming.load()
+            while self._incoming.has_retired:
+                self._incoming.free_some()
         if outputs.wants_snapshot:
             self.server.checks.compare_digest(self.identity, self.store)
             self._outgoing.begin(self.server.snapshot_head(self.store.last_applied))

@@ -10,7 +10,6 @@ from raftudp.client.inspection.json_fields import JsonObject, item_fields, text_
 from raftudp.client.results import Change, Listing
 from raftudp.client.watches.watch_progress import position_from
 from raftudp.errors import ChangesLost, NotDone
-from raftudp.limits import HISTORY_BLOCK_CHANGES
 from raftudp_shell.arguments import CommandCall, WrongUsage
 from raftudp_shell.command_results import (
     DONE,
@@ -31,6 +30,9 @@ from raftudp_shell.texts import beginning_of, bytes_of, read_command, typed_key,
 
 if TYPE_CHECKING:
     from raftudp.client.udp_client import Client
+
+MARGIN_REVISIONS = 64
+"""A busy cluster drops more changes between two attempts. So each one begins later."""
 
 
 class KeyHistory(NamedTuple):
@@ -110,7 +112,7 @@ def _read(client: Client, key: bytes) -> KeyHistory:
             if error.begins_after is None:
                 raise
             after = min(error.begins_after + margin, page.applied_index)
-            margin = 2 * margin + HISTORY_BLOCK_CHANGES  # a busy cluster drops more meanwhile
+            margin = 2 * margin + MARGIN_REVISIONS
     present = [Change(*item, False) for item in page.items[:1] if item.key == key]
     return KeyHistory(changes or present, after)
 

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from raftudp.runtime.longest_iteration import WINDOW_US, LongestIteration
+from raftudp.common.recent_maximum import WINDOW_US, RecentMaximum
 
 
 def test_the_longest_is_kept_for_one_to_two_windows() -> None:
     """Shorter ones don't replace it, but later windows do."""
-    longest = LongestIteration(0)
+    longest = RecentMaximum(0)
     longest.note(30, 30)
     longest.note(10, 50)
-    assert longest.us == 30
+    assert longest.value == 30
     longest.note(20, WINDOW_US + 20)
-    assert longest.us == 30
+    assert longest.value == 30
     longest.note(19, 2 * WINDOW_US + 19)
-    assert longest.us == 30, "it is less than a window since the second began"
+    assert longest.value == 30, "it is less than a window since the second began"
     longest.note(9, 2 * WINDOW_US + 20)
-    assert longest.us == 20
+    assert longest.value == 20

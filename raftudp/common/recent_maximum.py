@@ -1,0 +1,28 @@
+"""The highest recent value of a measurement, such as the time of an event-loop iteration."""
+
+from __future__ import annotations
+
+from typing import Final
+
+WINDOW_US: Final = 10_000_000
+
+
+class RecentMaximum:
+    """The maximum of the last 10 to 20 seconds, so that a scrape every 10 seconds sees each one."""
+
+    def __init__(self, now_us: int) -> None:
+        self._window_us = now_us
+        self._highest = self._previous = 0
+        """In this window, and in the previous one."""
+
+    def note(self, value: int, now_us: int) -> None:
+        """A value was measured."""
+        if now_us - self._window_us >= WINDOW_US:
+            self._previous, self._highest = self._highest, 0
+            self._window_us = now_us
+        self._highest = max(self._highest, value)
+
+    @property
+    def value(self) -> int:
+        """The maximum."""
+        return max(self._previous, self._highest)

@@ -1,0 +1,93 @@
+"""How much work one iteration of the event loop may do besides Raft's messages.
+
+Work is counted in keys (`store.work`). Each kind of work has a share of its own, so that none can
+stop another. A share may be exceeded by its last step. See raftudp/replica/README.md#the-budget.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from raftudp.common.recent_maximum import RecentMaximum
+from raftudp.limits import ITERATION_SHARE_WORK
+
+
+class Load(NamedTuple):
+    """How busy a replica is. Maxima are those of the last 10 to 20 seconds."""
+
+    waiting: int
+    """Requests that wait for their turn."""
+    wait_us: int
+    """The longest such wait."""
+    dropped: int
+    """Requests that were dropped or refused because of overload, since the start."""
+    work: int
+    """The most work of one iteration, in keys."""
+
+
+class WorkBudget:
+    """What is left of each share in this iteration. Who does work subtracts it."""
+
+    __slots__ = (
+        "_granted",
+        "answers",
+        "commands",
+        "dropped",
+        "longest_wait",
+        "most_work",
+        "reads",
+        "requests",
+        "share",
+        "upkeep",
+    )
+
+    def __init__(self, now_us: int, share: int = ITERATION_SHARE_WORK) -> None:
+        self.share = share
+        self.requests = share
+        """To take requests in, and to propose their commands."""
+        self.commands = share
+        """To apply committed commands, or to load a snapshot."""
+        self.answers = share
+        """To answer reads of single keys, and to send large answers."""
+        self.reads = 0
+        """For all other reads, and for watches. See `grant_background`."""
+        self.upkeep = 0
+        """For the replica's own work: snapshots, expiry, and freeing memory."""
+        self._granted = 3 * share
+        self.dropped = 0
+        self.longest_wait = RecentMaximum(now_us)
+        self.most_work = RecentMaximum(now_us)
+
+    def begin_iteration(self) -> None:
+        """The first three shares are full again. The others keep what they owe."""
+        self.requests = self.commands = self.answers = self.share
+        self.reads, self.upkeep = self._debt(self.reads), self._debt(self.upkeep)
+        self._granted = 3 * self.share + self.reads + self.upkeep
+
+    def _debt(self, left: int) -> int:
+        return max(-self.share, min(left, 0))
+
+    def end_commands(self) -> None:
+        """No more commands are applied in this iteration."""
+        self._granted -= max(self.commands, 0)
+        self.commands = min(self.commands, 0)
+
+    def grant_background(self, *, is_idle: bool) -> None:
+        """Give the last two shares their part, after requests and commands were handled.
+
+        A write takes several iterations, and waits for the background work of each. So that work is
+        small beside little other work, and grows with it. It then neither delays a single client
+        nor falls behind under load. An idle replica begins its next iteration at once.
+        """
+        foreground = min(2 * self.share - self.requests - self.commands, self.share)
+        least = self.share // (8 if is_idle else 32)
+        reads, upkeep = max(foreground, 2 * least, 1), max(foreground // 2, least, 1)
+        self.reads += reads
+        self.upkeep += upkeep
+        self._granted += reads + upkeep
+
+    @property
+    def work(self) -> int:
+        """All work of this iteration so far."""
+        left = self.requests + self.commands + self.answers + self.reads + self.upkeep
+        return self._granted - left

@@ -1,0 +1,47 @@
+"""Limits how much long work a leader has in its log that is not applied yet.
+
+Commands are applied in order, so a small write waits for all that are before it. Commands that
+visit many keys therefore enter the log a few at a time, and small writes come between them.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+
+from raftudp.consensus.vocabulary import Index
+from raftudp.limits import UNAPPLIED_SHARES_MAXIMUM
+
+
+class LogWork:
+    """The estimated work of the long commands that this leader has proposed."""
+
+    def __init__(self, share: int) -> None:
+        self._work_maximum = UNAPPLIED_SHARES_MAXIMUM * share
+        self.work = 0
+        self._proposed = 0
+        """The part that the core has not seen yet."""
+        self._appended: deque[tuple[Index, int]] = deque()
+        """The rest: an index at which a part is done, and its work."""
+
+    @property
+    def has_room(self) -> bool:
+        """Whether one more long command may be proposed, however long it is."""
+        return self.work < self._work_maximum
+
+    def add(self, work: int) -> None:
+        """A long command is proposed in the core's next step."""
+        self.work += work
+        self._proposed += work
+
+    def update(self, last_log_index: Index, last_applied: Index) -> None:
+        """Call this after each step of the core, while there is `work`."""
+        if self._proposed:
+            self._appended.append((last_log_index, self._proposed))
+            self._proposed = 0
+        while self._appended and self._appended[0][0] <= last_applied:
+            self.work -= self._appended.popleft()[1]
+
+    def clear(self) -> None:
+        """This replica no longer leads, so its entries may be replaced."""
+        self.work = self._proposed = 0
+        self._appended.clear()

@@ -1,0 +1,243 @@
+"""A sequence of changes in blocks, with an index by key.
+
+A change is stored as references to the key and to the records, which the store has or had as well.
+So recording it costs little, and no value is stored twice. A block gets its index when it is first
+searched. So writes don't pay for an index that nobody uses.
+"""
+
+from __future__ import annotations
+
+from array import array
+from bisect import bisect_left, bisect_right
+from collections.abc import Sequence
+from operator import attrgetter
+from typing import Final, NamedTuple
+
+from raftudp.store.key_records import index_of
+from raftudp.store.work import PASSED_PER_KEY, STEP_WORK, work_of
+
+CHANGE_OVERHEAD_BYTES: Final = 128
+"""The memory of a change besides its key and record: two objects, references and the index."""
+UNSORTED_MAXIMUM: Final = 256
+"""So many changes of a block are searched one by one, without the index."""
+DROPPED_BLOCKS_MAXIMUM: Final = 2
+"""For each new block. So the surplus after a very large command is freed gradually."""
+_FIRST: Final = attrgetter("first")
+_LAST_REVISION: Final = attrgetter("last_revision")
+
+
+class ChangesMissing(Exception):  # an answer, not a fault
+    """The history does not have all that is needed of the changes at a log index."""
+
+    def __init__(self, index: int) -> None:
+        super().__init__(index)
+        self.index = index
+
+
+class Block:
+    """Consecutive changes. A complete block has tuples, which the garbage collector does not visit.
+    The changes of one revision may be in several blocks.
+    """
+
+    __slots__ = (
+        "_order",
+        "_sorted_keys",
+        "first",
+        "keys",
+        "last_revision",
+        "previous",
+        "previous_bytes",
+        "ranges",
+        "records",
+        "size_bytes",
+    )
+
+    def __init__(
+        self, first: int, keys: Sequence[bytes], records: Sequence[bytes], previous: Sequence[bytes]
+    ) -> None:
+        self.first = first
+        """The position of its first change. Positions count all changes since the log began."""
+        self.keys, self.records = keys, records
+        self.previous: Sequence[bytes] | None = previous
+        """The record of each key before; empty if it was absent. None once they are dropped."""
+        self.ranges: tuple[int, ...] = ()
+        """Which of the entries stand for a whole range of keys. Each search finds them."""
+        self.last_revision = self.size_bytes = self.previous_bytes = 0
+        """These are set when the block is complete."""
+        self._sorted_keys: tuple[bytes, ...] = ()
+        self._order: Sequence[int] = ()
+        """The index: for each of the sorted keys, the number of its entry."""
+
+    def search(self, first: int, start: bytes, end: bytes) -> tuple[list[int], int]:
+        """The entries from the number `first` on whose keys are in an interval, and the work."""
+        keys, indexed, passed = self.keys, len(self._order), PASSED_PER_KEY
+        if len(keys) - max(first, indexed) > UNSORTED_MAXIMUM:
+            order = sorted([*self._order, *range(indexed, len(keys))], key=keys.__getitem__)
+            self._order, self._sorted_keys = array("I", order), tuple([keys[at] for at in order])
+            indexed = len(keys)
+            passed += 2 * indexed
+        found: list[int] = []
+        if len(keys) - first > UNSORTED_MAXIMUM:
+            low = bisect_left(self._sorted_keys, start)
+            high = bisect_left(self._sorted_keys, end, low)
+            if low < high:
+                found = sorted([at for at in self._order[low:high] if at >= first])
+                passed += high - low
+            unsorted = range(indexed, len(keys))
+        else:
+            unsorted = range(first, len(keys))
+        if unsorted:
+            found += [at for at in unsorted if start <= keys[at] < end]
+        if self.ranges:
+            found = sorted({*found, *self.ranges[bisect_left(self.ranges, first) :]})
+        return found, (passed + len(unsorted) + len(self.ranges)) // PASSED_PER_KEY
+
+
+class Found(NamedTuple):
+    """The result of one step of a search."""
+
+    block: Block
+    entries: list[int]
+    """The numbers of its entries that were found, in order. There may be none."""
+    position: int
+    """Where the search continues."""
+    work: int
+
+
+class ChangeLog:
+    """All changes after `begins_after`, oldest first. Revisions are log indexes here."""
+
+    def __init__(
+        self, bytes_maximum: int, block_changes: int, block_bytes: int, begins_after: int
+    ) -> None:
+        self._bytes_maximum = bytes_maximum
+        self.block_changes, self.block_bytes = block_changes, block_bytes
+        """A block is complete when it has reached one of these."""
+        self.begins_after = begins_after
+        """All changes with a higher revision are here."""
+        self.blocks: Final[list[Block]] = []
+        """The complete ones."""
+        self.size_bytes = 0
+        """Their memory, without previous records."""
+        self.previous_bytes = 0
+        """The size of their previous records."""
+        self._without_previous = 0
+        """How many of the oldest blocks have none."""
+        self._begin_block(0)
+
+    def _begin_block(self, first: int) -> None:
+        self.keys: list[bytes] = []
+        """The keys in the open block. Use `add`. The native module appends to it directly."""
+        self.records: list[bytes] = []
+        self.previous: list[bytes] = []
+        self.open_bytes = 0
+        """The size of all that these three lists have."""
+        self._open = Block(first, self.keys, self.records, self.previous)
+
+    # ---- recording
+
+    def add(self, key: bytes, record: bytes, previous: bytes) -> None:
+        """Record that `key` has a new record. Several changes may have the same revision."""
+        self.keys.append(key)
+        self.records.append(record)
+        self.previous.append(previous)
+        self.open_bytes += len(key) + len(record) + len(previous)
+        if len(self.keys) >= self.block_changes or self.open_bytes >= self.block_bytes:
+            self.complete_block()
+
+    def add_range(self, key: bytes, record: bytes) -> None:
+        """Record an entry that concerns many keys."""
+        self._open.ranges += (len(self.keys),)
+        self.add(key, record, b"")
+
+    def complete_block(self) -> None:
+        """Start a new block, and drop the oldest ones beyond the limit.
+
+        The latest revision stays, however large it is: watches have not seen it yet.
+        """
+        block, blocks = self._open, self.blocks
+        block.keys, block.records = tuple(self.keys), tuple(self.records)
+        block.previous, block.previous_bytes = tuple(self.previous), sum(map(len, self.previous))
+        block.size_bytes = self.open_bytes - block.previous_bytes
+        block.size_bytes += CHANGE_OVERHEAD_BYTES * len(self.keys)
+        block.last_revision = index_of(self.records[-1])
+        blocks.append(block)
+        self.size_bytes += block.size_bytes
+        self.previous_bytes += block.previous_bytes
+        self._begin_block(self.end)
+        for _ in range(DROPPED_BLOCKS_MAXIMUM):
+            is_latest = blocks[0].last_revision == block.last_revision
+            if is_latest or self.size_bytes <= self._bytes_maximum:
+                break
+            dropped = blocks.pop(0)
+            self.begins_after = dropped.last_revision
+            self.size_bytes -= dropped.size_bytes
+            self.previous_bytes -= dropped.previous_bytes
+            self._without_previous = max(0, self._without_previous - 1)
+
+    @property
+    def oldest_with_previous(self) -> Block | None:
+        """The oldest complete block that has its previous records."""
+        has_one = self._without_previous < len(self.blocks)
+        return self.blocks[self._without_previous] if has_one else None
+
+    def drop_previous(self) -> int:
+        """Drop the previous records of that block. Returns the work."""
+        block = self.blocks[self._without_previous]
+        self._without_previous += 1
+        self.previous_bytes -= block.previous_bytes
+        work = 1 + work_of(len(block.keys), block.previous_bytes) // PASSED_PER_KEY
+        block.previous, block.previous_bytes = None, 0
+        return work
+
+    def free_some(self) -> int:
+        """Free a part of a log that is no longer needed. Returns the work; 0 if nothing is left."""
+        return 1 + 2 * len(self.blocks.pop().keys) // PASSED_PER_KEY if self.blocks else 0
+
+    # ---- reading
+
+    @property
+    def start(self) -> int:
+        """The position of the oldest change."""
+        return self.blocks[0].first if self.blocks else self._open.first
+
+    @property
+    def end(self) -> int:
+        """The position of the next change."""
+        return self._open.first + len(self.keys)
+
+    def position_after(self, revision: int) -> int:
+        """The position of the first change with a higher revision. Raises ChangesMissing."""
+        if revision < self.begins_after:
+            raise ChangesMissing(self.begins_after)
+        block = self._open
+        if self.blocks and revision < self.blocks[-1].last_revision:
+            block = self.blocks[bisect_right(self.blocks, revision, key=_LAST_REVISION)]
+        return block.first + bisect_right(block.records, revision, key=index_of)
+
+    def find(self, position: int, start: bytes, end: bytes) -> Found:
+        """One step of the search for changes in an interval. It ends with the first block that has
+        any. Raises ChangesMissing if the change at `position` was dropped.
+        """
+        work = 0
+        for number in range(self._block_number(position), len(self.blocks) + 1):
+            block = self.blocks[number] if number < len(self.blocks) else self._open
+            entries, searched = block.search(position - block.first, start, end)
+            position, work = block.first + len(block.keys), work + searched
+            if entries or work >= STEP_WORK:
+                break
+        return Found(block, entries, position, work)
+
+    def keys_from(self, position: int) -> list[bytes]:
+        """The keys of all changes from a position on."""
+        keys: list[bytes] = []
+        for block in (*self.blocks[self._block_number(position) :], self._open):
+            keys += block.keys[max(0, position - block.first) :]
+        return keys
+
+    def _block_number(self, position: int) -> int:
+        if position >= self._open.first:
+            return len(self.blocks)
+        if position < self.start:
+            raise ChangesMissing(self.begins_after)
+        return bisect_right(self.blocks, position, key=_FIRST) - 1

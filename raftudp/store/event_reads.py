@@ -1,0 +1,228 @@
+"""Reads the changes of ranges of keys, for all kinds of watches.
+
+The history is searched by its index. If it no longer reaches back far enough, the records of the
+keys and the names of deleted keys may still prove that nothing was missed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from raftudp.common.quick import new_tuple
+from raftudp.limits import (
+    LIST_ITEMS_MAXIMUM,
+    REVISION_BYTES,
+    TRANSACTION_KEYS_MAXIMUM,
+    WATCH_ANSWER_BYTES,
+)
+from raftudp.store.change_history import RANGE_KEY, ChangeHistory, range_overlaps
+from raftudp.store.change_log import Block, ChangeLog, ChangesMissing
+from raftudp.store.changes import KeyChange, Place
+from raftudp.store.key_intervals import Interval
+from raftudp.store.key_records import head_bytes, index_of
+from raftudp.store.key_value_store import KeyValueStore
+from raftudp.store.keyspace_commands import StoredEvent
+from raftudp.store.keyspace_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, window_at
+from raftudp.store.work import PASSED_PER_KEY, STEP_WORK, Steps, work_of
+
+REVISION_BYTES_MAXIMUM: Final = 4 * WATCH_ANSWER_BYTES
+"""`read_changes` returns a larger revision only if it has no more changes than a transaction."""
+
+
+def read_events(
+    store: KeyValueStore,
+    intervals: Sequence[Interval],
+    place: Place,
+    *,
+    with_previous: bool,
+    bytes_maximum: int,
+) -> Steps[tuple[list[StoredEvent], Place]]:
+    """The next changes in sorted intervals, and the place from which to read on. That may be in the
+    middle of a revision. The revisions of events are log indexes.
+
+    Raises ChangesMissing, if there are no changes before the missing ones.
+    """
+    history, last, end = store.history, store.changed_at, store.history.changes.end
+    if place.after >= last:
+        return [], place  # this replica may be behind the one that was asked before
+    if all(_is_one_old_key(store, interval, place.after) for interval in intervals):
+        return [], Place(last)
+    while True:
+        if place.after < history.begins_after:
+            place = yield from _skip_forgotten(store, intervals, place)
+            if place.after >= last:
+                return [], Place(last)
+        found = _Events(history, intervals, with_previous, bytes_maximum)
+        try:
+            reached = yield from found.read(place, end)
+        except ChangesMissing as missing:
+            # Between two steps, the history may have dropped what the search had not reached.
+            is_overtaken = found.position < history.changes.start
+            partial = found.events[-1].revision if is_overtaken and found.events else missing.index
+            complete = [event for event in found.events if event.revision < partial]
+            if complete:
+                return complete, Place(complete[-1].revision)
+            if found.events or not is_overtaken:
+                raise
+        else:
+            return found.events, reached or Place(last)
+
+
+def read_changes(
+    store: KeyValueStore, intervals: Sequence[Interval], after: int, bytes_maximum: int
+) -> Steps[tuple[list[KeyChange], int]]:
+    """The next changes of whole revisions, and the revision up to which these are all.
+
+    The first revision may be larger than `bytes_maximum`. Raises ChangesMissing as `read_events`
+    does, and if that revision has deleted too many keys.
+    """
+    changes: list[KeyChange] = []
+    place, size_bytes = Place(after), 0
+    while not changes or changes[0].revision > place.after:
+        if size_bytes > REVISION_BYTES_MAXIMUM and len(changes) > TRANSACTION_KEYS_MAXIMUM:
+            raise ChangesMissing(changes[0].revision)
+        events, place = yield from read_events(
+            store, intervals, place, with_previous=False, bytes_maximum=bytes_maximum
+        )
+        if changes and place.after > changes[0].revision:
+            place = Place(changes[0].revision)  # a large revision is alone in its answer
+        for revision, key, record, _ in events:
+            value = record[head_bytes(record) :] if record else None
+            changes.append(new_tuple(KeyChange, (key, value, revision)))
+            size_bytes += len(key) + REVISION_BYTES + len(value or b"")
+        if not events:
+            break
+    return [change for change in changes if change.revision <= place.after], place.after
+
+
+class _Events:
+    """The events of one answer."""
+
+    def __init__(
+        self,
+        history: ChangeHistory,
+        intervals: Sequence[Interval],
+        with_previous: bool,
+        bytes_maximum: int,
+    ) -> None:
+        self._history = history
+        self._intervals = intervals
+        self._with_previous = with_previous
+        self._room = bytes_maximum
+        self.events: list[StoredEvent] = []
+        self.position = history.changes.end
+        """Where the latest step of the search began."""
+        self._latest = -1
+        """The position of the latest event."""
+
+    def read(self, place: Place, end: int) -> Steps[Place | None]:
+        """Collect events up to a position. If the answer is full before, returns the place after
+        its last event.
+        """
+        log, events, with_previous = self._history.changes, self.events, self._with_previous
+        first = position = self._history.position_of(place)
+        low, high = self._intervals[0][0], self._intervals[-1][1]
+        while position < end:
+            self.position = position
+            block, entries, position, work = log.find(position, low, high)
+            work += len(entries) // PASSED_PER_KEY
+            for at in entries:
+                if block.first + at >= end:
+                    break
+                after_key = place.key if block.first + at == first else None
+                work += SEEK_WORK * (block.keys[at] is RANGE_KEY)
+                for key, record, previous in self._changes(block, at, after_key):
+                    revision, kept = index_of(record), previous if with_previous else b""
+                    if kept is None:
+                        raise ChangesMissing(revision)
+                    size_bytes = len(key) + len(record) + len(kept) + ITEM_OVERHEAD_BYTES
+                    self._room -= size_bytes
+                    if events and (self._room < 0 or len(events) == LIST_ITEMS_MAXIMUM):
+                        reached = self._place_before(block, at, revision)
+                        yield work
+                        return reached
+                    stored = b"" if record[0] & 0x80 else record
+                    events.append(new_tuple(StoredEvent, (revision, key, stored, kept)))
+                    self._latest = block.first + at
+                    work += work_of(2, size_bytes)
+                if work >= STEP_WORK:
+                    yield work
+                    work = 0
+            yield work
+        return None
+
+    def _changes(
+        self, block: Block, at: int, after_key: bytes | None
+    ) -> Iterator[tuple[bytes, bytes, bytes | None]]:
+        """The keys of one entry, each with its record and its previous one."""
+        key, record = block.keys[at], block.records[at]
+        for first, end in self._intervals:
+            if key is RANGE_KEY:
+                start = first if after_key is None else max(first, after_key + b"\0")
+                deleted = self._history.deleted_between(record, start, end)
+                for each, previous in () if deleted is None else deleted.items_between(start, end):
+                    yield each, record[:REVISION_BYTES], previous
+            elif first <= key < end:
+                yield key, record, None if block.previous is None else block.previous[at]
+
+    def _place_before(self, block: Block, at: int, revision: int) -> Place:
+        """The place between the latest event and the next one, which is of this entry."""
+        latest, position = self.events[-1], block.first + at
+        if latest.revision < revision:
+            return Place(revision - 1)
+        entries = position - self._history.changes.position_after(revision - 1)
+        return Place(revision - 1, entries, latest.key if self._latest == position else None)
+
+
+def _is_one_old_key(store: KeyValueStore, interval: Interval, after: int) -> bool:
+    """Whether the interval is a single key that was written last up to this revision."""
+    start, end = interval
+    record = store.records.get(start) if end == start + b"\0" else None
+    return record is not None and index_of(record) <= after
+
+
+def _skip_forgotten(
+    store: KeyValueStore, intervals: Sequence[Interval], place: Place
+) -> Steps[Place]:
+    """A place in the history up to which the intervals have not changed since `place`, which is
+    before the history. Raises ChangesMissing if they have changed, or if that is not known.
+    """
+    history, until = store.history, store.changed_at
+    for interval in intervals:
+        changed_at = yield from _next_change(history.changes, history.begins_after, interval, True)
+        until = min(until, until if changed_at is None else changed_at - 1)
+    missing = ChangesMissing(history.begins_after)
+    if place != Place(place.after) or until < history.begins_after:
+        raise missing
+    for first, end in intervals:
+        start = first
+        while start < end:
+            items, start = yield from window_at(store, start, end, Place(until))
+            if any(index_of(record) > place.after for _, record in items):
+                raise missing
+        if items and end == first + b"\0":
+            continue  # a key that was deleted and written again would have a later revision
+        if place.after < history.deletions.begins_after:
+            raise missing
+        deleted_at = yield from _next_change(history.deletions, place.after, (first, end), False)
+        if deleted_at is not None and deleted_at <= until:
+            raise missing
+    return Place(until)
+
+
+def _next_change(
+    log: ChangeLog, after: int, interval: Interval, skips_dropped: bool
+) -> Steps[int | None]:
+    """The first revision above `after` at which the interval may have changed."""
+    position, end = log.position_after(after), log.end
+    while position < end:
+        block, entries, position, work = log.find(position, *interval)
+        yield work
+        for at in entries:
+            record = block.records[at]
+            if block.keys[at] is not RANGE_KEY or range_overlaps(record, *interval):
+                return index_of(record)
+        if skips_dropped:
+            position = max(position, log.position_after(log.begins_after))
+    return None

@@ -1,0 +1,44 @@
+"""How work is counted, and how long work is done in steps.
+
+The unit is one key: about what it takes to read one and put it into an answer. Work is never
+measured with a clock, so the simulator runs the same steps as a real process.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from typing import Final, TypeAlias, TypeVar
+
+T = TypeVar("T")
+
+Steps: TypeAlias = Generator[int, None, T]
+"""Work that can be interrupted. It yields the amount of each step, and returns its result.
+
+The store may change between two steps of a read. No step is larger than `limits.STEP_WORK_MAXIMUM`.
+"""
+
+BYTES_PER_KEY: Final = 1_024
+"""So many bytes count as one key, if they are copied or sent."""
+PASSED_PER_KEY: Final = 8
+"""So many keys count as one, if they are only compared, sorted or freed."""
+CHANGE_WORK: Final = 4
+"""To write or delete a key."""
+COMMAND_WORK: Final = 16
+"""To decode and execute a command, or to handle a request, without its keys."""
+STEP_WORK: Final = 1_024
+"""Work that can be cut anywhere is cut into steps of about this size."""
+
+
+def work_of(keys: int, size_bytes: int = 0) -> int:
+    """The work for so many keys, whose names and values have this size."""
+    return keys + size_bytes // BYTES_PER_KEY
+
+
+def finish(steps: Steps[T]) -> T:
+    """Do all steps at once. Not for the event loop of a replica."""
+    try:
+        while True:
+            next(steps)
+    except StopIteration as end:
+        result: T = end.value
+        return result
