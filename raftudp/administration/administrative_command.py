@@ -27,7 +27,8 @@ from raftudp.wire.client_messages import StatusAnswer
 TIMEOUT_S: Final = 60.0
 OPEN_AGAIN_TIMEOUT_S: Final = 5.0
 """For a cluster that was opened before: it should be open, and need not run now."""
-ASK_TIMEOUT_S: Final = 1.0
+ASK_TIMEOUT_S: Final = 1.5
+"""Enough for a round trip of one second."""
 PAUSE_S: Final = 0.1
 
 Confirm: TypeAlias = Callable[[bytes, Sequence[str]], None]

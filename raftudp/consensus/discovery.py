@@ -67,7 +67,7 @@ def messages_of_leader(state: State, now_us: int) -> list[tuple[ServerId, Discov
     heard = {
         identity.name
         for identity, progress in state.progress.items()
-        if progress.last_heard_us is not None and progress.last_heard_us >= horizon_us
+        if state.is_answering(progress, now_us)
     }
     names = dict.fromkeys(name for name, _address in state.configuration.peers)
     names.update(dict.fromkeys(member.name for member in state.membership.members))

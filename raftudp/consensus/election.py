@@ -1,8 +1,8 @@
 """Elections: pre-votes and votes (paper, sections 5.2 and 5.4.1; dissertation, section 9.6).
 
 Requests are repeated, in the same ballot and term, to servers that have not answered. An answer
-counts once per server, only for its ballot or term, and only if the sender is in the latest
-membership of the server that counts.
+counts once per server, only for its pre-vote or term, and only if the sender is in the latest
+membership of the server that counts. It may take longer than the election timeout.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ def would_vote(state: State, message: RequestPreVote, now_us: int) -> bool:
 
     It must not have heard from a leader within the shortest election timeout. This prevents a
     disconnected or removed server from disturbing a working leader (dissertation, sections 4.2.3
-    and 9.6).
+    and 9.6). Nor may it be saving a vote: that election is still open, however slow the disk is.
     """
     since_leader_us = now_us - state.heard_from_leader_us
     undisturbed = state.leader is not None and since_leader_us < (
@@ -47,8 +47,13 @@ def would_vote(state: State, message: RequestPreVote, now_us: int) -> bool:
         message.term > state.current_term
         and state.role is not Role.LEADER
         and not undisturbed
+        and not _is_voting(state)
         and state.log.is_up_to_date(message.last_log_index, message.last_log_term)
     )
+
+
+def _is_voting(state: State) -> bool:
+    return state.is_saving_vote and state.voted_for is not None
 
 
 def may_grant(state: State, candidate: ServerId, message: RequestVote) -> bool:
@@ -78,18 +83,35 @@ def why_refused(state: State, candidate: ServerId, message: RequestPreVote | Req
         return "this server is the leader"
     if state.leader is not None:
         return f"this server still hears the leader {state.leader.name}"
+    if _is_voting(state):
+        return "this server still writes its last vote to its disk"
     return "this server can't vote now"
 
 
 def count_pre_vote(state: State, voter: ServerId, message: RequestPreVoteResponse) -> bool:
-    """Count the answer if it is for this ballot. Returns whether a quorum would vote for this
-    server.
+    """Count the answer if this server has been a pre-candidate since its ballot. Returns whether a
+    quorum would vote for this server.
     """
     # All pre-votes of a server propose the same term, so only the ballot tells a late "yes" from
     # before the present leader was heard.
-    if state.role is not Role.PRE_CANDIDATE or message.ballot != state.ballot:
+    if (
+        state.role is not Role.PRE_CANDIDATE
+        or not state.first_ballot <= message.ballot <= state.ballot
+    ):
         return False
+    if message.ballot < state.ballot and not message.vote_granted:
+        return False  # the voter is asked again
     return _count(state, voter, message.vote_granted)
+
+
+def is_late_vote(state: State, voter: ServerId, message: RequestVoteResponse) -> bool:
+    """Whether this is a new vote for a candidate that has timed out, and is still in its term."""
+    return (
+        bool(state.votes_of_term)
+        and message.term == state.current_term
+        and message.vote_granted
+        and voter not in state.votes_of_term
+    )
 
 
 def count_vote(state: State, voter: ServerId, message: RequestVoteResponse) -> bool:

@@ -181,6 +181,20 @@ class EntriesPersisted:
     term: Term
 
 
+class VoteSaving(NamedTuple):
+    """The write of term and vote has begun and is not durable yet, or has become durable. A write
+    that is durable at once is not reported.
+    """
+
+    is_in_progress: bool
+
+
+class ProcessPaused(NamedTuple):
+    """The process did not run, or did not read its socket, for this long."""
+
+    duration_us: int
+
+
 RuntimeInput: TypeAlias = (
     CommandsProposed
     | ReadRequested
@@ -201,6 +215,8 @@ RuntimeInput: TypeAlias = (
     | SnapshotDamaged
     | LogCompacted
     | EntriesPersisted
+    | VoteSaving
+    | ProcessPaused
 )
 """Inputs that come from the server's own runtime."""
 Input: TypeAlias = MessageReceived | RuntimeInput

@@ -27,7 +27,9 @@ def begin(state: State, target: str | None, now_us: int) -> Refusal | None:
     chosen = _most_complete_follower(state, target, now_us)
     if chosen is None:
         return Refusal.NO_TARGET
-    deadline_us = now_us + state.configuration.election_timeout_us_maximum
+    # The target answers the last entries, and then saves and sends its request for votes.
+    delays_us = 3 * state.progress[chosen].delay_us
+    deadline_us = now_us + state.configuration.election_timeout_us_maximum + delays_us
     state.transfer = LeadershipTransfer(chosen, deadline_us)
     state.note(Action.TRANSFER, chosen)
     return None
@@ -46,7 +48,7 @@ def message(state: State) -> tuple[ServerId, TimeoutNow] | None:
 
 
 def give_up_if_due(state: State, now_us: int) -> None:
-    """Give up a transfer that was not completed within an election timeout."""
+    """Give up a transfer that was not completed in time."""
     if state.transfer is not None and now_us >= state.transfer.deadline_us:
         state.note(Action.TRANSFER_ENDED, state.transfer.target)
         state.transfer = None
@@ -59,14 +61,12 @@ def _most_complete_follower(state: State, name: str | None, now_us: int) -> Serv
 
     If `name` is given, only that server is considered.
     """
-    horizon_us = now_us - state.configuration.election_timeout_us_maximum
     heard = [
         (progress.match_index, other)
         for other, progress in state.progress.items()
         if name in (None, other.name)
         and state.membership.is_filled_by(other)
         and (name is not None or other not in state.stopping)
-        and progress.last_heard_us is not None
-        and progress.last_heard_us >= horizon_us
+        and state.is_answering(progress, now_us)
     ]
     return max(heard)[1] if heard else None

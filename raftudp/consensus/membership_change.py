@@ -26,7 +26,7 @@ from raftudp.consensus import membership
 from raftudp.consensus.log import entry_bytes
 from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.quorum import quorum_size
-from raftudp.consensus.state import Newcomer, Removal, State, UnconfirmedAnswer
+from raftudp.consensus.state import NEVER, Newcomer, Removal, State, UnconfirmedAnswer
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Entry, EntryKind, Member, Membership, Role, ServerId
 from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES, VOTERS_MAXIMUM
@@ -247,7 +247,7 @@ def _change_for(state: State, newcomer: Newcomer, now_us: int) -> NextMembership
     """Return VACATE, FILL or ADD for a newcomer, or None if it must still wait."""
     identity, present = newcomer.identity, state.membership
     horizon_us = now_us - state.configuration.election_timeout_us_maximum
-    if newcomer.proved_us < horizon_us and identity not in state.progress:
+    if newcomer.proved_us < horizon_us - newcomer.delay_us and identity not in state.progress:
         return None
     member = present.member(identity.name)
     if member is not None and member.instance_id is not None:
@@ -262,7 +262,7 @@ def _change_for(state: State, newcomer: Newcomer, now_us: int) -> NextMembership
         not newcomer.caught_up_us <= newcomer.proved_us
         or progress is None
         or progress.caught_up_us is None
-        or progress.caught_up_us < healthy_since_us
+        or progress.caught_up_us < healthy_since_us - progress.delay_us
         or not progress.can_read(state.log.level)
     ):
         return None
@@ -297,7 +297,9 @@ def _vacate(
     if predecessor == state.identity:
         return None
     heard_us = _answered_round_us(state, predecessor)
-    if heard_us >= now_us - state.configuration.election_timeout_us_maximum:
+    progress = state.progress.get(predecessor)
+    delay_us = 0 if progress is None else progress.delay_us
+    if heard_us >= now_us - state.configuration.election_timeout_us_maximum - delay_us:
         if heard_us > newcomer.first_proved_us and not newcomer.is_duplicate_reported:
             newcomer.is_duplicate_reported = True
             state.note(Action.DUPLICATE_IDENTITY, newcomer.identity)
@@ -328,11 +330,11 @@ def _is_committed(state: State) -> bool:
     return state.log.membership_index <= state.commit_index
 
 
-def _is_healthy(state: State, member: Member, since_us: int) -> bool:
+def _is_healthy(state: State, member: Member, since_us: int, asked_us: int = -NEVER) -> bool:
     """Whether the member has an instance that this leader can count on (`State.is_healthy`)."""
     if member.instance_id is None:
         return False
-    return state.is_healthy(ServerId(member.name, member.instance_id), since_us)
+    return state.is_healthy(ServerId(member.name, member.instance_id), since_us, asked_us)
 
 
 def _keeps_quorum(state: State, resulting: Membership, now_us: int) -> bool:
@@ -350,9 +352,9 @@ def _is_everyone_healthy(state: State, asked_us: int, now_us: int, besides: str 
     It must also have answered a round that began after the change was requested. Voluntary changes
     require this. Otherwise a change could stop the cluster although only one replica lost its data.
     """
-    since_us = max(asked_us, now_us - state.configuration.election_timeout_us_minimum)
+    since_us = now_us - state.configuration.election_timeout_us_minimum
     return all(
-        _is_healthy(state, member, since_us)
+        _is_healthy(state, member, since_us, asked_us)
         for member in state.membership.members
         if member.name != besides
     )

@@ -138,6 +138,13 @@ def rejection(
     return AppendEntriesResponse(term, round_, False, level, rejected_index, *hint)
 
 
+def sign_of_life(answer: AppendEntriesResponse) -> AppendEntriesResponse:
+    """What a follower can say at once, while `answer` waits for its disk: that it got this round in
+    this term. It is a rejection of index 0, from which no version concludes anything about the log.
+    """
+    return rejection(answer.term, answer.round, 0, (0, 0), answer.level)
+
+
 class TimeoutNow(NamedTuple):
     """Start an election immediately (dissertation, section 3.10)."""
 
@@ -318,6 +325,20 @@ Message: TypeAlias = (
     | InstallSnapshotResponse
     | PiecesReceived
 )
+
+
+INDEPENDENT_OF_LOG = (
+    AppendEntries,
+    RequestPreVote,
+    RequestPreVoteResponse,
+    TimeoutNow,
+    Challenge,
+    Stopping,
+    MayStop,
+)
+"""Messages that promise nothing about the sender's log. They wait only until its term and vote are
+durable.
+"""
 
 
 class AddressedMessage(NamedTuple):

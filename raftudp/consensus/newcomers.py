@@ -41,7 +41,9 @@ def handle_discovery_message(
             _report_duplicate(state, state.newcomers[name])
 
 
-def handle_challenge_response(state: State, sender: ServerId, message: ChallengeResponse) -> None:
+def handle_challenge_response(
+    state: State, sender: ServerId, message: ChallengeResponse, now_us: int
+) -> None:
     """Process the answer to a challenge: the newcomer was running after the challenge was sent."""
     known = state.newcomers.get(sender.name)
     if known is None or known.identity != sender or not known.nonce or message.nonce != known.nonce:
@@ -53,6 +55,8 @@ def handle_challenge_response(state: State, sender: ServerId, message: Challenge
     known.address = message.address
     # From when the challenge was sent, not from now: the answer may have been delayed for long.
     known.proved_us = known.challenged_us
+    took_us = now_us - known.challenged_us
+    known.delay_us, known.answered_after_us = min(took_us, known.answered_after_us), took_us
     known.first_proved_us = min(known.first_proved_us, known.proved_us)
 
 
@@ -88,8 +92,11 @@ def update(state: State, now_us: int) -> list[tuple[ServerId, Challenge]]:
         _admit(state, newcomer, now_us)
         _check_caught_up(state, newcomer)
         if _needs_challenge(state, newcomer, now_us):
-            newcomer.nonce = state.random.getrandbits(NONCE_BITS) + 1
-            newcomer.challenged_us = now_us
+            # An open challenge is repeated as it is, because its answer may be on its way.
+            if not newcomer.nonce or _is_challenge_outdated(newcomer):
+                newcomer.nonce = state.random.getrandbits(NONCE_BITS) + 1
+                newcomer.challenged_us = now_us
+            newcomer.repeated_us = now_us
             sent.append((newcomer.identity, Challenge(newcomer.nonce)))
     return sent
 
@@ -114,7 +121,7 @@ def _admit(state: State, newcomer: Newcomer, now_us: int) -> None:
     horizon_us = now_us - state.configuration.election_timeout_us_maximum
     if (
         newcomer.identity not in state.progress
-        and newcomer.proved_us >= horizon_us
+        and newcomer.proved_us >= horizon_us - newcomer.delay_us
         and (member is None or member.instance_id is None)
     ):
         state.progress[newcomer.identity] = state.new_progress(state.log.last_index + 1)
@@ -144,8 +151,13 @@ def _needs_challenge(state: State, newcomer: Newcomer, now_us: int) -> bool:
         newcomer.proved_us < newcomer.caught_up_us < NEVER
     ):
         return False
-    is_first = newcomer.challenged_us < newcomer.caught_up_us < NEVER
-    return is_first or now_us - newcomer.challenged_us >= state.configuration.discovery_interval_us
+    is_due = now_us - newcomer.repeated_us >= state.configuration.discovery_interval_us
+    return is_due or _is_challenge_outdated(newcomer)
+
+
+def _is_challenge_outdated(newcomer: Newcomer) -> bool:
+    """Whether it has caught up since its latest challenge."""
+    return newcomer.challenged_us < newcomer.caught_up_us < NEVER
 
 
 def _is_silent(state: State, newcomer: Newcomer, now_us: int) -> bool:
@@ -159,9 +171,11 @@ def _is_silent(state: State, newcomer: Newcomer, now_us: int) -> bool:
 def _has_answered_recently(state: State, newcomer: Newcomer, now_us: int) -> bool:
     """Whether it has answered a challenge recently."""
     progress = state.progress.get(newcomer.identity)
-    heard_us = None if progress is None else progress.last_heard_us
-    horizon_us = now_us - state.configuration.election_timeout_us_maximum
-    return max(newcomer.proved_us, heard_us or -NEVER) >= horizon_us
+    if progress is not None and state.is_answering(progress, now_us):
+        return True
+    # The next proof is up to one delay older when it arrives, and takes another one to arrive.
+    timeout_us = state.configuration.election_timeout_us_maximum + 2 * newcomer.delay_us
+    return newcomer.proved_us >= now_us - timeout_us
 
 
 def is_abandoned(state: State, now_us: int) -> bool:

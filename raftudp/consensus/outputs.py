@@ -2,9 +2,9 @@
 
 First check `instance_ended`. Then make `joined_cluster`, `hard_state`, `installed`,
 `truncate_after` and `entries` durable, in this order. Only then send `messages`, and after them
-`pieces`. There is one exception: a leader may send AppendEntries while its own write is in
-progress, because it counts itself only after `EntriesPersisted`. Then apply `committed` to the
-store in index order, and answer the clients.
+`pieces`. There is one exception: messages that are `INDEPENDENT_OF_LOG` need not wait for entries.
+AppendEntries is one of them, because a leader counts itself only after `EntriesPersisted`. Then
+apply `committed` to the store in index order, and answer the clients.
 """
 
 from __future__ import annotations

@@ -18,6 +18,9 @@ from raftudp.consensus.vocabulary import Index
 from raftudp.feature_level import LARGE_WINDOWS
 from raftudp.limits import DATAGRAM_BYTES_MAXIMUM, REORDER_BYTES_MAXIMUM, REORDER_BYTES_OLD
 
+DELAY_STEP_US = 10_000
+DELAY_US_MAXIMUM = 12_000_000
+
 
 class Mode(IntEnum):
     """How entries are sent to a follower."""
@@ -33,6 +36,7 @@ class Progress:
     __slots__ = (
         "acknowledged_round",
         "caught_up_us",
+        "delay_us",
         "entries",
         "has_lost_data",
         "is_outdated",
@@ -75,6 +79,8 @@ class Progress:
         """When the latest round that it answered was *sent*."""
         self.rtt_us: int | None = None
         """How long it took to answer that round, with its write to disk if there was one."""
+        self.delay_us = 0
+        """How long its answers take at present, with its disk. The leader waits so much longer."""
         self.caught_up_us: int | None = None
         """When the latest round was *sent* whose answer showed that the follower had all entries
         committed then.
@@ -180,6 +186,19 @@ class Progress:
             self.acknowledged_round = round_
             self.last_heard_us = sent_us
             self.rtt_us = now_us - sent_us
+
+    def answered_after(self, took_us: int) -> None:
+        """Record how long an answer took. The delay only doubles, so that a few answers that were
+        held somewhere do not make a dead server seem slow.
+        """
+        if took_us > DELAY_STEP_US:
+            took_us = min(took_us, 2 * self.delay_us + DELAY_STEP_US, DELAY_US_MAXIMUM)
+        self.delay_us = took_us
+
+    @property
+    def network_rtt_us(self) -> int:
+        """The round trip without queues and without the follower's disk; or 0."""
+        return min(self.path.idle_rtt_us, self.rtt_us or 0)
 
     def holds_committed(self, sent_us: int, commit_index: Index) -> None:
         """Record the answer to a message sent at `sent_us`, when `commit_index` was committed."""

@@ -170,6 +170,11 @@ def handle_response(
         state.note(Action.EVICT, follower, index=message.hint_index)
     if progress.has_lost_data:
         return True
+    if not message.success and message.round and not message.rejected_index:
+        # A sign of life. It has overtaken answers that wait for the disk, so it shows no loss.
+        progress.level = message.level
+        note_heard(state, progress, message.round, now_us, is_answer=False)
+        return False
     log = state.log
     progress.entries.answered(message.round, now_us)
     if message.success:
@@ -188,12 +193,16 @@ def handle_response(
     return False
 
 
-def note_heard(state: State, progress: Progress, round_: int, now_us: int) -> None:
-    """Record that a follower answered a message of `round_`."""
+def note_heard(
+    state: State, progress: Progress, round_: int, now_us: int, is_answer: bool = True
+) -> None:
+    """Record that a follower answered a message of `round_`, or only gave a sign of life."""
     place = round_ - (state.round - len(state.rounds_sent_us) + 1)
     if place >= 0:
         sent_us = state.rounds_sent_us[place]
         progress.heard(round_, sent_us, now_us)
+        if is_answer:
+            progress.answered_after(now_us - sent_us)
         progress.holds_committed(sent_us, state.rounds_committed[place])
 
 
@@ -285,10 +294,6 @@ def flush(
         state.round = round_
         state.rounds_sent_us.append(now_us)
         state.rounds_committed.append(state.commit_index)
-        horizon_us = now_us - 4 * state.configuration.election_timeout_us_maximum
-        while state.rounds_sent_us[0] < horizon_us:
-            state.rounds_sent_us.popleft()
-            state.rounds_committed.popleft()
     if heartbeat:
         state.heartbeat_deadline_us = now_us + state.configuration.heartbeat_us
     return sent

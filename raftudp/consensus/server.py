@@ -27,10 +27,10 @@ from raftudp.consensus import (
     reading,
     replication,
     rollback_detection,
-    round_trips,
     skipping,
     snapshotting,
     stop_permission,
+    timeouts,
     transitions,
 )
 from raftudp.consensus.inputs import (
@@ -47,6 +47,7 @@ from raftudp.consensus.inputs import (
     MemberRemovalRequested,
     MessageReceived,
     OpenRequested,
+    ProcessPaused,
     ReadRequested,
     RecoverRequested,
     RuntimeInput,
@@ -56,6 +57,7 @@ from raftudp.consensus.inputs import (
     SnapshotProduced,
     StopRequested,
     TransferRequested,
+    VoteSaving,
 )
 from raftudp.consensus.membership_change import ChangeDecision, NextMembership
 from raftudp.consensus.messages import (
@@ -261,8 +263,19 @@ class Server:
             followers=followers,
             cluster_seen=state.cluster_seen,
             leader_seen=state.leader_seen,
-            long_round_trip=round_trips.too_long(state),
+            long_round_trip=timeouts.long_round_trip(state),
         )
+
+    @property
+    def awaits_own_write(self) -> bool:
+        """Whether `EntriesPersisted` may commit something now. Otherwise it can wait for the step
+        with the followers' answers.
+        """
+        state = self._state
+        for progress in state.progress.values():
+            if progress.match_index > state.persisted_index:
+                return True
+        return len(state.membership.members) == 1
 
     # ---- the log, for the runtime that compacts it
 
@@ -395,7 +408,7 @@ class Server:
             case RequestPreVote():
                 self._on_request_pre_vote(sender, message, now_us)
             case RequestPreVoteResponse():
-                round_trips.note_answer(state, message.ballot, now_us)
+                timeouts.note_answer(state, message.ballot, now_us)
                 rollback_detection.observe(state, sender, message)
                 # The answer has the term of the voter, which may be lower: a pre-vote changes no
                 # term. The ballot tells whether the answer is current.
@@ -407,6 +420,8 @@ class Server:
             case RequestVoteResponse():
                 rollback_detection.observe(state, sender, message)
                 if self._check_term(message.term, now_us):
+                    if election.is_late_vote(state, sender, message):
+                        transitions.resume_election(state, now_us)
                     if election.count_vote(state, sender, message):
                         transitions.become_leader(state, now_us)
             # No pre-vote comes first: the others still hear the leader, and would refuse it.
@@ -446,7 +461,7 @@ class Server:
                     AddressedMessage(state.identity, sender, addressed.cluster, answer)
                 )
             case ChallengeResponse():
-                newcomers.handle_challenge_response(state, sender, message)
+                newcomers.handle_challenge_response(state, sender, message, now_us)
             case Leave():
                 self._on_leave(sender, message, now_us)
             case Stopping():
@@ -636,6 +651,10 @@ class Server:
                 ):
                     state.persisted_index = max(state.persisted_index, index)
                     state.may_commit = True
+            case VoteSaving(is_in_progress):
+                transitions.note_vote_saving(self._state, is_in_progress, now_us)
+            case ProcessPaused(duration_us):
+                timeouts.discount_pause(self._state, duration_us, now_us)
             case EntriesApplied(index, has_failed):
                 self._state.applied_index = index
                 self._state.failed_index = index + 1 if has_failed else 0
@@ -894,22 +913,26 @@ class Server:
                 leadership_transfer.give_up_if_due(state, now_us)
             # Check quorum (dissertation, section 6.2): a leader that is cut off can commit nothing.
             # It steps down, so that its clients look for another one.
-            if now_us >= state.heartbeat_deadline_us and (
-                replication.heard_from_quorum_us(state, now_us)
-                < now_us - state.configuration.election_timeout_us_maximum
+            if now_us >= state.heartbeat_deadline_us and timeouts.is_quorum_silent(
+                state, replication.heard_from_quorum_us(state, now_us), now_us
             ):
                 state.note(Action.QUORUM_UNHEARD)
                 self._refuse_pending_requests()
                 transitions.become_follower(state, now_us)
             return
         if now_us >= state.election_deadline_us:
-            if state.role is Role.LEARNER or not rollback_detection.may_take_part(state, now_us):
+            if (
+                state.role is Role.LEARNER
+                or not rollback_detection.may_take_part(state, now_us)
+                # The only member waits for no vote.
+                or (state.is_saving_vote and state.others())
+            ):
                 transitions.give_up_leader(state, now_us)
                 if newcomers.is_abandoned(state, now_us):
                     transitions.end(state, "it has no data, and its leader does not answer")
                 return
             transitions.become_pre_candidate(state, now_us)
-            round_trips.note_ballot(state, now_us)
+            timeouts.note_ballot(state, now_us)
             # The only member is a quorum by itself, and would wait for answers in vain.
             if election.has_won(state):
                 self._campaign(now_us)
@@ -1033,12 +1056,14 @@ class Server:
         if election.has_won(state):
             transitions.become_leader(state, now_us)
         else:
-            self._request_votes(now_us)
+            self._request_votes(now_us, is_first=True)
 
-    def _request_votes(self, now_us: int) -> None:
+    def _request_votes(self, now_us: int, is_first: bool = False) -> None:
         state = self._state
         self._forward_first_membership()
         request, silent = election.request(state, now_us)
+        if state.is_saving_vote and state.role is Role.CANDIDATE and not is_first:
+            return  # the first request still waits for the disk
         for other in silent:
             self._send(other, request)
 

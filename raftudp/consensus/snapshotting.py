@@ -135,14 +135,11 @@ def first_needed_index(state: State, now_us: int) -> Index:
     """The lowest index that a follower still needs. Only followers that answer and support the
     log's feature level count.
     """
-    horizon_us = now_us - state.configuration.election_timeout_us_maximum
     return min(
         (
             progress.match_index + 1 if progress.snapshot is None else progress.snapshot.index + 1
             for progress in state.progress.values()
-            if progress.last_heard_us is not None
-            and progress.last_heard_us >= horizon_us
-            and progress.can_read(state.log.level)
+            if state.is_answering(progress, now_us) and progress.can_read(state.log.level)
         ),
         default=state.log.last_index + 1,
     )

@@ -35,6 +35,8 @@ from raftudp.feature_level import LEVEL_SUPPORTED
 DISCOVERY_INTERVAL_HEARTBEATS = 5
 NONCE_BITS = 62
 """The size of the random numbers that identify a question."""
+ROUNDS_KEPT = 32_768
+"""A leader knows when so many of its latest rounds were sent: seconds under the highest load."""
 RELEASE_ELECTION_TIMEOUTS = 4
 """A server that got permission to stop has stopped after this time."""
 
@@ -115,7 +117,13 @@ class Newcomer:
     nonce: int = 0
     """The nonce of the unanswered challenge, or 0."""
     challenged_us: int = -NEVER
-    """When the latest challenge was sent."""
+    """When the latest challenge was first sent."""
+    repeated_us: int = -NEVER
+    """When it was last sent."""
+    answered_after_us: int = 0
+    """How long the answer to the latest challenge took."""
+    delay_us: int = 0
+    """The shorter of the last two such times. One late answer may have been held somewhere."""
     proved_us: int = -NEVER
     """When the latest challenge that it answered was sent."""
     first_proved_us: int = NEVER
@@ -217,6 +225,10 @@ class State:
     election_deadline_us: int = NEVER
     heard_from_leader_us: int = -NEVER
     """When the last message of the current term's leader arrived."""
+    is_saving_vote: bool = False
+    """Term or vote are not durable yet. The election timer starts when they are."""
+    first_term: Term = 0
+    """The term with which this process began."""
 
     # Volatile, on followers
     reorder_buffer: ReorderBuffer = field(default_factory=ReorderBuffer)
@@ -227,12 +239,20 @@ class State:
     # Volatile, on candidates and pre-candidates
     ballot: int = 0
     """Counts the elections and pre-votes of this server."""
+    first_ballot: int = 0
+    """The first of the pre-votes that this server has begun in a row, without another role."""
     votes_granted: set[ServerId] = field(default_factory=set)
-    """Only members of the latest membership. Each vote is for the current ballot or term."""
+    """Only members of the latest membership. Each vote is for these ballots, or for the term."""
+    votes_of_term: set[ServerId] = field(default_factory=set)
+    """For a pre-candidate that was a candidate of this term until its timeout: the votes that it
+    had then. Otherwise empty.
+    """
     votes_answered: set[ServerId] = field(default_factory=set)
     resend_deadline_us: int = NEVER
     pre_votes: dict[int, tuple[int, int]] = field(default_factory=dict)
-    """Recent pre-votes by ballot: when each began, and how long its first answer took (or 0)."""
+    """The pre-votes since the last leader, by ballot: when each began, and how long its first
+    answer took (or 0).
+    """
 
     # Volatile, on leaders
     progress: dict[ServerId, Progress] = field(default_factory=dict)
@@ -241,14 +261,18 @@ class State:
     """
     round: int = 0
     """Counts the steps in which the leader sent something. Never decreases in one process."""
-    rounds_sent_us: deque[int] = field(default_factory=deque)
+    rounds_sent_us: deque[int] = field(default_factory=lambda: deque(maxlen=ROUNDS_KEPT))
     """When the latest rounds were sent. The last entry is for `round`."""
-    rounds_committed: deque[Index] = field(default_factory=deque)
+    rounds_committed: deque[Index] = field(default_factory=lambda: deque(maxlen=ROUNDS_KEPT))
     """The commit index when each of these rounds was sent."""
     heartbeat_deadline_us: int = NEVER
     send_deadline_us: int = NEVER
     """When the pace of a path allows more, or a datagram counts as lost."""
     leading_since_us: int = 0
+    quorum_heard_us: int = 0
+    """Since when a quorum had answered, at the latest heartbeat. Pauses of the process move it."""
+    longest_silence: tuple[int, int] = (0, 0)
+    """The longest recent wait for a quorum, also in earlier terms, and when it ended."""
     first_index_of_term: Index = 0
     """The index of this leader's NOOP. Earlier entries are committed only together with it."""
     persisted_index: Index = 0
@@ -379,11 +403,12 @@ class State:
         """Whether this server is in the latest membership of its own log."""
         return self.membership.is_filled_by(self.configuration.identity)
 
-    def is_healthy(self, identity: ServerId, since_us: int) -> bool:
+    def is_healthy(self, identity: ServerId, since_us: int, asked_us: int = -NEVER) -> bool:
         """Whether this leader can count on a member.
 
-        It must have answered a round sent at or after `since_us`, and have had all entries
-        committed then. It must not have permission to stop.
+        It must have answered a round, and have had all entries committed then. That round was sent
+        at or after `asked_us`, and at or after `since_us` less the member's usual delay. It must
+        not have permission to stop.
         """
         if identity == self.identity:
             return True
@@ -392,8 +417,13 @@ class State:
             not self.is_released(identity)
             and progress is not None
             and progress.caught_up_us is not None
-            and progress.caught_up_us >= since_us
+            and progress.caught_up_us >= max(asked_us, since_us - progress.delay_us)
         )
+
+    def is_answering(self, progress: Progress, now_us: int) -> bool:
+        """Whether a follower has answered within an election timeout and its usual delay."""
+        timeout_us = self.configuration.election_timeout_us_maximum + progress.delay_us
+        return progress.last_heard_us is not None and progress.last_heard_us >= now_us - timeout_us
 
     def is_released(self, identity: ServerId) -> bool:
         """Whether this member has permission to stop and seems to have stopped.

@@ -43,13 +43,12 @@ def handle_request(state: State, sender: ServerId, now_us: int) -> MayStop | Non
     if state.log.membership_index > state.commit_index:
         return None  # the change may be rolled back, and the previous membership needs a quorum too
     asked_us = state.stopping.setdefault(sender, now_us)
-    # A round sent in the same microsecond may have begun before the request, so require a later
-    # one.
-    since_us = max(asked_us + 1, now_us - state.configuration.election_timeout_us_minimum)
+    since_us = now_us - state.configuration.election_timeout_us_minimum
     # Without this count, B and C could both get permission in a cluster of three: each request
     # alone leaves a quorum. A server with permission does not count as healthy.
     remaining = sum(
-        state.is_healthy(identity, since_us)
+        # A round sent in the same microsecond may have begun before the request.
+        state.is_healthy(identity, since_us, asked_us + 1)
         for identity in state.membership.identities()
         if identity != sender
     )

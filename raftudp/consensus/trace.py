@@ -64,9 +64,7 @@ class Action(StrEnum):
     """A server refused a vote or a pre-vote. `detail` is the reason."""
     TRUNCATE = "Truncate"
     QUORUM_UNHEARD = "QuorumUnheard"
-    """A leader stepped down, because no quorum answered within an election timeout (dissertation,
-    section 6.2).
-    """
+    """A leader stepped down, because no quorum answered in time (dissertation, section 6.2)."""
     MEMBERSHIP = "Membership"
     """A membership was committed. `detail` says if a newer one is already known."""
     OPEN = "Open"

@@ -12,13 +12,14 @@ without data (raftudp/consensus/README.md#how-a-server-returns)::
       +------> LEARNER  (in a cluster, but not a member)
 
 `resume` changes EMPTY to FOLLOWER or LEARNER, from the state on disk. TimeoutNow changes FOLLOWER
-directly to CANDIDATE. A recovery changes every role except EMPTY to FOLLOWER. Terms never decrease,
-and only a higher term resets the vote.
+directly to CANDIDATE. A CANDIDATE that times out becomes a PRE_CANDIDATE, and a late vote takes it
+back. A recovery changes every role except EMPTY to FOLLOWER. Terms never decrease, and only a
+higher term resets the vote.
 """
 
 from __future__ import annotations
 
-from raftudp.consensus import rollback_detection
+from raftudp.consensus import rollback_detection, timeouts
 from raftudp.consensus.membership import allowed
 from raftudp.consensus.recovered import RecoveredState
 from raftudp.consensus.state import NEVER, NONCE_BITS, RollbackCheck, State
@@ -45,6 +46,7 @@ def join_cluster(state: State, cluster: Cluster, membership: Membership, now_us:
     assert membership.is_filled_by(state.identity)
     state.cluster = cluster
     state.current_term, state.voted_for = FIRST_TERM, None
+    state.first_term = FIRST_TERM
     state.log.append([Entry(FIRST_TERM, EntryKind.MEMBERSHIP, membership)])
     state.role = Role.FOLLOWER
     refresh_role(state)
@@ -70,6 +72,7 @@ def resume(state: State, recovered: RecoveredState, now_us: int) -> None:
     assert state.role is Role.EMPTY and state.cluster is None
     state.cluster = recovered.cluster
     state.current_term, state.voted_for = recovered.hard_state
+    state.first_term = state.current_term
     state.log.restore(recovered.base, recovered.entries)
     state.commit_index = state.delivered_index = recovered.base.index
     state.is_open = recovered.base.opened == recovered.cluster
@@ -153,6 +156,8 @@ def become_follower(state: State, now_us: int) -> None:
     state.role = Role.FOLLOWER if state.is_member else Role.LEARNER
     state.votes_granted.clear()
     state.votes_answered.clear()
+    # A server that has led this term, or has followed its leader, must never win it.
+    state.votes_of_term.clear()
     state.resend_deadline_us = NEVER
     state.progress.clear()
     state.rounds_sent_us.clear()
@@ -176,6 +181,7 @@ def recognise_leader(state: State, leader: ServerId, now_us: int) -> None:
     if state.leader != leader:
         state.leader = leader
         state.leader_seen = None
+        state.pre_votes.clear()
         if state.incoming is not None:
             state.incoming.round = 0  # the rounds of another term may be of another process
         _clear_lost_members(state)
@@ -189,9 +195,7 @@ def give_up_leader(state: State, now_us: int) -> None:
     """The leader is silent, and this server can't start an election. It waits for the
     next leader.
     """
-    assert state.role is Role.LEARNER or (
-        state.role is Role.FOLLOWER and state.rollback_check is not None
-    )
+    assert state.role is Role.LEARNER or state.rollback_check is not None or state.is_saving_vote
     state.leader = None
     _reset_election_timer(state, now_us)
 
@@ -200,6 +204,10 @@ def become_pre_candidate(state: State, now_us: int) -> None:
     """Ask whether an election could be won. This changes no persistent state."""
     assert state.role in (Role.FOLLOWER, Role.PRE_CANDIDATE, Role.CANDIDATE)
     assert state.membership.is_filled_by(state.identity), "only a member may campaign"
+    if state.role is Role.CANDIDATE:
+        state.votes_of_term = state.votes_granted
+    if state.role is not Role.PRE_CANDIDATE:
+        state.first_ballot = state.ballot + 1
     state.role = Role.PRE_CANDIDATE
     state.leader = None
     _begin_ballot(state, now_us)
@@ -214,6 +222,7 @@ def become_candidate(state: State, now_us: int) -> None:
     state.leader = None
     state.current_term += 1
     state.voted_for = state.identity
+    state.votes_of_term = set()
     _renew_stop_request(state, now_us)
     _begin_ballot(state, now_us)
     if state.has_wrong_address:
@@ -221,6 +230,22 @@ def become_candidate(state: State, now_us: int) -> None:
         # address before: once this server leads, its entries are sent first.
         state.discovery_deadline_us = now_us
     state.note(Action.TIMEOUT)
+
+
+def resume_election(state: State, now_us: int) -> None:
+    """Be a candidate of the current term again. The pre-votes since then have changed nothing."""
+    assert state.role is Role.PRE_CANDIDATE and state.voted_for == state.identity
+    state.role = Role.CANDIDATE
+    state.votes_granted, state.votes_of_term = state.votes_of_term, set()
+    state.votes_answered = set(state.votes_granted)
+    _reset_election_timer(state, now_us)
+
+
+def note_vote_saving(state: State, is_in_progress: bool, now_us: int) -> None:
+    """Requests for votes and votes leave only when they are durable, so the timer starts then."""
+    state.is_saving_vote = is_in_progress
+    if not is_in_progress and state.leader is None and state.voted_for is not None:
+        _reset_election_timer(state, now_us)
 
 
 def become_leader(state: State, now_us: int) -> None:
@@ -234,7 +259,8 @@ def become_leader(state: State, now_us: int) -> None:
     state.election_deadline_us = NEVER
     state.resend_deadline_us = NEVER
     state.heartbeat_deadline_us = now_us
-    state.leading_since_us = now_us
+    state.leading_since_us = state.quorum_heard_us = now_us
+    state.pre_votes.clear()
     state.incoming = None
     _clear_lost_members(state)
     next_index = state.log.last_index + 1
@@ -282,7 +308,8 @@ def _begin_ballot(state: State, now_us: int) -> None:
 
 def _reset_election_timer(state: State, now_us: int) -> None:
     state.draw_election_timeout()
-    state.election_deadline_us = now_us + state.election_timeout_us
+    wait_us = state.election_timeout_us + timeouts.draw_extra_wait_us(state)
+    state.election_deadline_us = now_us + wait_us
     if state.discovery_deadline_us <= now_us:
         # An election usually ends before a discovery message is needed.
         state.discovery_deadline_us = now_us + state.configuration.election_timeout_us_maximum

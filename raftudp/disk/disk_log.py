@@ -97,16 +97,14 @@ class DiskLog:
 
     # ---- writing
 
-    def fits(self, writing: Writing) -> bool:
-        """Whether this can be made durable with one write and one sync."""
-        segment = self._segment
-        return (
-            segment is not None
-            and writing.installed is None
-            and writing.cluster is None
-            and writing.level <= self._level
-            and segment.fits(writing.size_bytes)
-        )
+    def fits(self, writings: Sequence[Writing]) -> bool:
+        """Whether these can be made durable with one write and one sync."""
+        size_bytes = 0
+        for writing in writings:
+            if writing.installed is not None or writing.cluster or writing.level > self._level:
+                return False
+            size_bytes += writing.size_bytes
+        return self._segment is not None and self._segment.fits(size_bytes)
 
     def write(self, writings: Sequence[Writing]) -> None:
         """Write a batch and make it durable. Only the first may install a snapshot, whose file must

@@ -6,9 +6,9 @@ commit). Only this thread renames and deletes files. Another thread writes snaps
 names, so that a large one does not delay votes and acknowledgements.
 
 On a fast disk, a sync takes less time than passing the write to a thread and back. So the event
-loop writes directly while the thread is idle. If a write took long, the thread does all writes for
-a while; the longer the write took, the longer. Only the event loop measures this, because a thread
-of a busy process also waits for the interpreter.
+loop writes directly while the thread is idle, at the end of its iteration. If a write took long,
+the thread does all writes for a while; the longer the write took, the longer. Only the event loop
+measures this, because a thread of a busy process also waits for the interpreter.
 
 After the first failure, nothing more is written.
 """
@@ -92,66 +92,97 @@ class LogWorker(Worker):
         """
         self._log = log
         self.durable = 0
-        """The number of writes that this thread made durable, since the start."""
+        """The number of writes that were made durable, since the start."""
+        self._direct: list[Writing] = []
+        """Writes that wait for the event loop, and not for this thread."""
+        self._log_in_use = threading.Lock()
         self._done = 0
         """The number of finished jobs of all kinds, since the start."""
         self._slow_until_us = 0
         """Until this time, the disk is treated as slow."""
         self.latest_write_us = 0
         """How long the latest write to the log took."""
+        self.writing_since_us = 0
+        """When the write in progress began; 0 if there is none."""
         self.durations = Durations()
-        """Of all writes. It needs no lock: `write_at_once` runs only while the thread is idle."""
+        """Of all writes."""
         self.is_reported = False
         super().__init__("log-writer", tell)
 
-    def write_at_once(self, writing: Writing, reported: int) -> bool:
-        """Write in the caller's thread, if this thread is idle and the disk is fast. Returns
-        whether that was done; the write is durable then.
-
-        `reported`: the number of writes that the caller knows to be durable. It must learn of the
-        others first.
+    def put(self, job: Job | Writing) -> None:
+        """Add a job after all earlier ones. A write is kept for `take_direct_write` if this thread
+        is idle and the disk is fast.
         """
-        if (
-            self.failure is not None
-            or self._given != self._done
-            or reported != self.durable  # an idle thread does not change it
-            or writing.size_bytes > WRITTEN_AT_ONCE_BYTES_MAXIMUM
-            or not self._log.fits(writing)
-            or monotonic_us() < self._slow_until_us
-        ):
-            return False
-        began_us = monotonic_us()
-        try:
-            self._log.write([writing])
-        except BaseException as failure:
-            self.failure = failure
-            raise
-        ended_us = monotonic_us()
-        self.latest_write_us = took_us = ended_us - began_us
-        self.durations.note(took_us)
-        if took_us > SYNC_QUICK_US:
-            self._slow_until_us = ended_us + SYNC_DISTRUST_FACTOR * took_us
-        return True
+        if isinstance(job, Writing) and self._may_write_directly([*self._direct, job]):
+            self._direct.append(job)
+            return
+        self._pass_on()
+        super().put(job)
+
+    def end(self) -> None:
+        """Write what is left, and end the thread."""
+        self._pass_on()
+        super().end()
+
+    def take_direct_write(self) -> Job | None:
+        """The call that makes the kept writes durable, if there are any. It must be made. Other
+        threads may add jobs during it.
+        """
+        if not self._direct:
+            return None
+        batch, self._direct = self._direct, []
+        self._given += len(batch)
+        self._log_in_use.acquire()
+
+        def write() -> None:
+            try:
+                self._write(batch)
+                if (took_us := self.latest_write_us) > SYNC_QUICK_US:
+                    self._slow_until_us = monotonic_us() + SYNC_DISTRUST_FACTOR * took_us
+            except BaseException as failure:  # `take_durable` raises it
+                self.failure = failure
+            finally:
+                self._log_in_use.release()
+
+        return write
+
+    def _may_write_directly(self, batch: list[Writing]) -> bool:
+        return (
+            self.failure is None
+            and self._given == self._done
+            and sum([writing.size_bytes for writing in batch]) <= WRITTEN_AT_ONCE_BYTES_MAXIMUM
+            and self._log.fits(batch)
+            and monotonic_us() >= self._slow_until_us
+        )
+
+    def _pass_on(self) -> None:
+        for writing in self._direct:
+            super().put(writing)
+        self._direct.clear()
+
+    def _write(self, batch: list[Writing]) -> None:
+        began_us = self.writing_since_us = monotonic_us()
+        self._log.write(batch)
+        self.latest_write_us, self.writing_since_us = monotonic_us() - began_us, 0
+        self.durations.note(self.latest_write_us)
+        self.durable += len(batch)
+        self._done += len(batch)
 
     def _do(self, job: Job | Writing) -> None:
         """Run one job, and the jobs after it that fit into its batch."""
         following: Job | Writing | None = job
-        while following is not None:
-            if isinstance(following, Writing):
-                batch, following = self._gather(following)
-                began_us = monotonic_us()
-                self._log.write(batch)
-                self.latest_write_us = monotonic_us() - began_us
-                self.durations.note(self.latest_write_us)
-                self.durable += len(batch)
-                self._done += len(batch)
-                if not self.is_reported:
-                    self.is_reported = True
-                    self._tell()
-            else:
-                following()
-                self._done += 1
-                following = None
+        with self._log_in_use:
+            while following is not None and self.failure is None:
+                if isinstance(following, Writing):
+                    batch, following = self._gather(following)
+                    self._write(batch)
+                    if not self.is_reported:
+                        self.is_reported = True
+                        self._tell()
+                else:
+                    following()
+                    self._done += 1
+                    following = None
 
     def _gather(self, first: Writing) -> tuple[list[Writing], Job | Writing | None]:
         """Collect a batch. Returns it, and a job that was taken from the queue and does not belong
@@ -227,9 +258,7 @@ class SnapshotFileStream:
 
 
 class DiskWriter:
-    """Controls both threads. All methods are called by the event loop's thread, and none blocks
-    except for a write to a fast disk.
-    """
+    """Controls both threads. All methods are called by the event loop, and only `close` blocks."""
 
     def __init__(self, log: DiskLog, files: Files, where: str, wake: Callable[[], None]) -> None:
         """`where`: the directory, for messages. `wake` is called from the threads when
@@ -247,19 +276,13 @@ class DiskWriter:
         """A new, empty instance starts."""
         self._writer.put(lambda: self._log.begin(identity))
 
-    def write(self, writing: Writing) -> bool:
-        """Make this durable after all earlier writes. Returns True if it is durable; otherwise
-        `take_durable` reports it.
-
-        Raises StorageError as `take_durable` does.
-        """
-        try:
-            if self._writer.write_at_once(writing, self._reported):
-                return True
-        except OSError as failure:
-            raise self._error_of(failure) from failure
+    def write(self, writing: Writing) -> None:
+        """Make this durable after all earlier writes. `take_durable` reports it."""
         self._writer.put(writing)
-        return False
+
+    def take_direct_write(self) -> Job | None:
+        """The write to a fast disk that the event loop must make now, if there is one."""
+        return self._writer.take_direct_write()
 
     def stream(self) -> SnapshotFileStream:
         """Start a new snapshot file."""
@@ -299,8 +322,9 @@ class DiskWriter:
 
     @property
     def latest_write_us(self) -> int:
-        """How long the latest write to the log took."""
-        return self._writer.latest_write_us
+        """How long the latest write to the log took, or the one in progress if that is longer."""
+        since_us = self._writer.writing_since_us
+        return max(self._writer.latest_write_us, monotonic_us() - since_us if since_us else 0)
 
     def write_durations(self) -> Histogram:
         """How long all writes to the log took."""

@@ -16,10 +16,18 @@ from raftudp.consensus.inputs import (
     Input,
     LeaveRequested,
     MessageReceived,
+    ProcessPaused,
     StopRequested,
     TransferRequested,
+    VoteSaving,
 )
-from raftudp.consensus.messages import AddressedMessage, AppendEntries
+from raftudp.consensus.messages import (
+    INDEPENDENT_OF_LOG,
+    AddressedMessage,
+    AppendEntries,
+    AppendEntriesResponse,
+    sign_of_life,
+)
 from raftudp.consensus.outputs import Outputs, ServerStatus
 from raftudp.consensus.server import Server
 from raftudp.consensus.state import NEVER
@@ -55,6 +63,11 @@ ROLE_NAMES: Final = {
     Role.CANDIDATE: "candidate",
     Role.LEADER: "leader",
 }
+
+SIGNS_OF_LIFE_US: Final = range(50_000, 60_000_000)
+"""A follower gives signs of life while its oldest write has taken so long. Before, they are not
+needed. Afterwards its disk counts as broken, and the leader must not count on it.
+"""
 
 
 class Transport(Protocol):
@@ -93,6 +106,7 @@ class _AwaitingSync(NamedTuple):
     persisted: EntriesPersisted | None
     has_term_or_vote: bool
     """Whether the write has the term and vote, or the cluster that this server joins."""
+    began_us: int
 
 
 class Replica:
@@ -165,6 +179,8 @@ class Replica:
         self._inputs: list[Input] = [] if self._ending is None else [self._ending]
         """Inputs for the next step, before all others."""
         self._awaiting_sync: deque[_AwaitingSync] = deque()
+        self._votes_awaiting_sync = 0
+        """How many of these writes have the term and vote."""
         self._snapshots = SnapshotWork(
             instance.server,
             instance.state_machine,
@@ -240,18 +256,29 @@ class Replica:
     def handle_durable(self, count: int, now_us: int) -> None:
         """The oldest `count` of the storage's unfinished writes are durable now."""
         self._now_us = now_us
-        inputs: list[Input] = []
+        is_urgent = False
         for _ in range(count):
             if self._abandoned_writes:
                 self._abandoned_writes -= 1
                 continue
-            addressed_messages, persisted, _ = self._awaiting_sync.popleft()
-            self._transport.send_messages(addressed_messages)
+            addressed_messages, persisted, has_term_or_vote, _ = self._awaiting_sync.popleft()
+            if addressed_messages:
+                self._transport.send_messages(addressed_messages)
+            if has_term_or_vote:
+                self._votes_awaiting_sync -= 1
+                self._inputs.append(VoteSaving(self._votes_awaiting_sync > 0))
+                is_urgent = True
             # Only a leader's core must know which of its own writes are durable. Writes from before
             # it became the leader are covered by its later ones.
             if persisted is not None and self.latest_status.role is Role.LEADER:
-                inputs.append(persisted)
-        self._run(inputs)
+                self._inputs.append(persisted)
+                is_urgent = is_urgent or self._server.awaits_own_write
+        if is_urgent:
+            self._run(())
+
+    def note_pause(self, duration_us: int) -> None:
+        """The process stood still for this long. Call this before the next `handle`."""
+        self._inputs.append(ProcessPaused(duration_us))
 
     def transfer_leadership(self, now_us: int) -> None:
         """Ask the core to hand leadership to the server with the most data. There may be none."""
@@ -421,9 +448,9 @@ class Replica:
     def _make_durable(self, outputs: Outputs) -> EntriesPersisted | None:
         """Write first, then send messages.
 
-        One exception: a leader may send AppendEntries while its own write is in progress. This is
-        safe only if its term is already durable. Otherwise another server could lead in the same
-        term with a different log.
+        One exception: messages that promise nothing about the log, such as a leader's
+        AppendEntries, leave while entries are written. This is safe only if the term is already
+        durable. Otherwise another server could lead in the same term with a different log.
         """
         persisted = None
         if outputs.entries:
@@ -442,17 +469,19 @@ class Replica:
             messages
             and (has_to_write or self._awaiting_sync)
             and not has_term_or_vote
-            and not any(held.has_term_or_vote for held in self._awaiting_sync)
+            and not self._votes_awaiting_sync
         ):
             early = [
-                addressed for addressed in messages if isinstance(addressed.message, AppendEntries)
+                addressed
+                for addressed in messages
+                if isinstance(addressed.message, INDEPENDENT_OF_LOG)
             ]
             if early:
                 self._transport.send_messages(early)
                 messages = [
                     addressed
                     for addressed in messages
-                    if not isinstance(addressed.message, AppendEntries)
+                    if not isinstance(addressed.message, INDEPENDENT_OF_LOG)
                 ]
         durable = self._storage.write(outputs) if has_to_write else not self._awaiting_sync
         if durable:
@@ -460,13 +489,30 @@ class Replica:
             if messages:
                 self._transport.send_messages(messages)
             return persisted
+        if self._awaiting_sync and messages:
+            self._give_sign_of_life(messages)
+        if has_term_or_vote:
+            self._votes_awaiting_sync += 1
+            self._inputs.append(VoteSaving(True))
         if has_to_write:
-            self._awaiting_sync.append(_AwaitingSync(messages, persisted, has_term_or_vote))
+            self._awaiting_sync.append(
+                _AwaitingSync(messages, persisted, has_term_or_vote, self._now_us)
+            )
         else:
             # This step wrote nothing, but its messages may promise what an earlier step is still
             # writing. An example is the answer to a repeated AppendEntries.
             self._awaiting_sync[-1].addressed_messages.extend(messages)
         return None
+
+    def _give_sign_of_life(self, waiting: Sequence[AddressedMessage]) -> None:
+        """If answers to the leader wait for a slow disk, tell it that this server follows it."""
+        if self._now_us - self._awaiting_sync[0].began_us not in SIGNS_OF_LIFE_US:
+            return
+        for addressed in reversed(waiting):
+            answer = addressed.message
+            if isinstance(answer, AppendEntriesResponse) and answer.round:
+                self._transport.send_messages([addressed._replace(message=sign_of_life(answer))])
+                return
 
     def _note(self, event: TraceEvent) -> None:
         self._events.add(event, self._now_us)

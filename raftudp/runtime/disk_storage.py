@@ -54,7 +54,7 @@ class DiskStorage:
     # ---- Storage
 
     def write(self, outputs: Outputs) -> bool:
-        """Write now, or pass the write to the thread, depending on the speed of the disk."""
+        """Begin the write. It is never durable at once."""
         assert self._identity is not None
         installed = outputs.installed
         if installed is not None:
@@ -65,7 +65,8 @@ class DiskStorage:
             self._snapshot_bytes = stream.given_bytes
             self._cost_at_snapshot_bytes = self._log_cost_bytes
         self._log_cost_bytes += _cost_bytes(outputs.entries)
-        return self._writer.write(writing_of(outputs, self._identity))
+        self._writer.write(writing_of(outputs, self._identity))
+        return False
 
     def set_aside(self) -> None:
         """The instance has ended: set its files aside, after all earlier writes."""
@@ -106,6 +107,10 @@ class DiskStorage:
         return self._arriving
 
     # ---- for the event loop
+
+    def take_direct_write(self) -> Callable[[], None] | None:
+        """The write to a fast disk that the event loop must make now, if there is one."""
+        return self._writer.take_direct_write()
 
     def take_durable(self) -> int:
         """How many writes have become durable since the last call; raises StorageError."""

@@ -7,7 +7,8 @@ from __future__ import annotations
 import logging
 import select
 from collections.abc import Callable, Collection
-from time import thread_time_ns
+from contextlib import closing
+from time import sleep, thread_time_ns
 from typing import Final, NamedTuple
 
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
@@ -15,14 +16,20 @@ from raftudp.network.addresses import AddressBook
 from raftudp.network.udp import UdpSocket
 from raftudp.replica.replica import Replica
 from raftudp.runtime.datagram_transport import DatagramTransport
+from raftudp.runtime.disk_storage import DiskStorage
 from raftudp.runtime.graceful_shutdown import GracefulShutdown
+from raftudp.runtime.stand_in import StandIn
 from raftudp.runtime.status_publisher import StatusPublisher
 from raftudp.runtime.stop_intent import Intent, StopIntent
 from raftudp.runtime.telemetry import Telemetry
 from raftudp.runtime.waker import Waker
 
-SLEEP_US_MAXIMUM: Final = 1_000_000
-"""The longest time between two iterations, so that the liveness probe sees that the loop runs."""
+SLEEP_US_MAXIMUM: Final = 100_000
+"""The longest time between two iterations, so that a pause of the process is noticed."""
+USUAL_DELAY_US: Final = 50_000
+"""If an iteration begins later than planned, the time beyond this is a pause of the process. So
+timeouts still end if every iteration is late.
+"""
 SHUTDOWN_CHECK_US: Final = 20_000
 """How often a replica that is stopping checks whether it may end."""
 PUBLISH_INTERVAL_US: Final = 200_000
@@ -60,12 +67,9 @@ class Loop:
         stop_intent: StopIntent,
         run_periodic_tasks: Callable[[], None],
         waker: Waker | None = None,
-        take_durable: Callable[[], int] = lambda: 0,
+        disk: DiskStorage | None = None,
     ) -> None:
-        """`run_periodic_tasks` is called every two seconds and after `request_periodic_tasks`.
-        `take_durable` is called in each iteration, and returns how many of the writes that the
-        storage kept waiting are durable.
-        """
+        """`run_periodic_tasks` is called every two seconds and after `request_periodic_tasks`."""
         self._replica = replica
         self._socket = udp_socket
         self._transport = transport
@@ -87,7 +91,7 @@ class Loop:
             addresses.add_if_unknown(member.name, member.address, clock())
         self._published_us = self._periodic_tasks_us = clock() - PERIODIC_TASKS_INTERVAL_US
         self._gso_retried_us = clock()
-        self._take_durable = take_durable
+        self._disk = disk
         self._waker = waker or Waker()
         self._waker_descriptor = self._waker.fileno()
         self._poll = select.poll()
@@ -95,6 +99,8 @@ class Loop:
             self._poll.register(descriptor, select.POLLIN)
         self._ended_us = self._cpu_ns = 0
         """When the latest iteration ended, and the CPU time that the thread had used by then."""
+        self._read_us = 0
+        """When the socket was last read."""
 
     # ---- from other threads, and from signal handlers
 
@@ -120,12 +126,41 @@ class Loop:
 
     def run(self) -> None:
         """Run until the replica has stopped."""
-        self._ended_us, self._cpu_ns = self._clock(), thread_time_ns()
+        self._ended_us = self._read_us = self._clock()
+        self._cpu_ns = thread_time_ns()
         try:
-            while not self._ended:
-                self._run_once()
+            if self._disk is None:
+                while not self._ended:
+                    self._run_once()
+            else:
+                self._run_with_disk(self._disk)
         finally:
             self._waker.close()
+
+    def _run_with_disk(self, disk: DiskStorage) -> None:
+        """Sync between the iterations, where another thread can take over."""
+        with closing(StandIn(self._run_in_other_thread, self._waker.wake)) as stand_in:
+            while not self._ended:
+                self._run_once()
+                while (write := disk.take_direct_write()) is not None:
+                    stand_in.cover(write)
+                    self._ended_us = self._clock()
+                    self._report_durable(disk, self._ended_us)
+
+    def _run_in_other_thread(self) -> None:
+        if self._ended:
+            sleep(SHUTDOWN_CHECK_US / 1_000_000)  # the process ends when the sync has returned
+            return
+        own_cpu_ns, self._cpu_ns = self._cpu_ns, thread_time_ns()  # each thread has its own time
+        self._run_once()
+        self._cpu_ns = own_cpu_ns
+
+    def _report_durable(self, disk: DiskStorage, now_us: int) -> None:
+        if durable := disk.take_durable():
+            status = self._replica.latest_status
+            self._replica.handle_durable(durable, now_us)
+            if self._replica.latest_status is not status:
+                self._update_status(now_us)
 
     def _run_once(self) -> None:
         sleep_ms = self._sleep_ms()
@@ -137,10 +172,11 @@ class Loop:
         publisher.delay_us = max(publisher.delay_us, woken_us - self._ended_us - 1_000 * sleep_ms)
         datagrams = self._socket.receive_batch(DATAGRAMS_PER_WAKEUP)
         now_us = self._clock()
-        durable = self._take_durable()
-        if durable:
-            self._replica.handle_durable(durable, now_us)
-            self._update_status(now_us)
+        pause_us, self._read_us = now_us - self._read_us - 1_000 * sleep_ms, now_us
+        if pause_us > USUAL_DELAY_US:
+            self._replica.note_pause(pause_us - USUAL_DELAY_US)
+        if self._disk is not None:
+            self._report_durable(self._disk, now_us)
         if datagrams or now_us >= self._replica.next_deadline():
             publisher.wakeups += 1
             publisher.datagrams_received += len(datagrams)

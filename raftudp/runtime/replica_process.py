@@ -130,7 +130,7 @@ def run_replica(configuration: Configuration) -> None:
         stop_intent=stop_intent(configuration.on_stop, configuration.name),
         run_periodic_tasks=run_periodic_tasks,
         waker=waker,
-        take_durable=data.take_durable,
+        disk=data.disk,
     )
     _handle_signals(loop, health, telemetry)
     _run(loop, data, udp_socket)
@@ -355,10 +355,6 @@ class _ReplicaData:
             self.disk.take_identity(me)
         settings = _server_configuration(self._configuration, me)
         return Instance(Server(settings, random.SystemRandom(), now_us), self.empty_store())
-
-    def take_durable(self) -> int:
-        """How many writes have become durable since the last call."""
-        return 0 if self.disk is None else self.disk.take_durable()
 
     def close(self) -> None:
         """Write everything that is left, and close the files."""

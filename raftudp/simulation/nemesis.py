@@ -5,7 +5,7 @@ It uses only the faults that the seed drew, and never breaks the fault model.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from random import Random
 from typing import Final
 
@@ -23,6 +23,9 @@ PAUSE_US_MAXIMUM: Final = 1_500_000
 CLOG_US_MAXIMUM: Final = 1_000_000
 PARTITION_US_MAXIMUM: Final = 3_000_000
 JUMP_US_MAXIMUM: Final = 1_000_000
+SYNC_US_MAXIMUM: Final = 2_000_000
+ROUND_TRIP_US_MAXIMUM: Final = 1_000_000
+SLOW_PERIOD_US: Final = (1_000_000, 6_000_000)
 BOUNDARIES_MAXIMUM: Final = 12
 
 
@@ -38,7 +41,11 @@ class Nemesis:
         network: Network,
         pods: Pods,
         administrators: Administrators,
+        extra_sync_us: dict[str, int],
+        allowed: Collection[str],
     ) -> None:
+        """`allowed`: the faults to cause, if the seed drew them."""
+        self._extra_sync_us = extra_sync_us
         self._schedule = schedule
         self._random = random
         self._drawn_faults = drawn_faults
@@ -55,18 +62,21 @@ class Nemesis:
             "disk-errors": self._fail_disk,
             "disk-rot": self._rot,
             "disks": self._cut_power,
+            "long-round-trips": self._slow_down_links,
             "partitions": self._partition,
             "pauses": self._pause,
             "scaling": self._scale,
+            "slow-syncs": self._slow_down_disks,
             "stopping": self._stop,
             "transfers": self._transfer,
             "twins": self._start_duplicate,
             "updates": self._update,
         }
-        self._faults = [faults[name] for name in sorted(faults) if name in drawn_faults.faults]
+        names = [name for name in sorted(faults) if name in drawn_faults.faults and name in allowed]
+        self._faults = [faults[name] for name in names]
         if self._faults:
             self._wait()
-        if drawn_faults.holding:
+        if drawn_faults.holding and "holding" in allowed:
             self._wait_to_release()
 
     def stop(self) -> None:
@@ -161,8 +171,30 @@ class Nemesis:
 
     def _pause(self, processes: list[Process]) -> None:
         victim = self._choose_process(processes)
-        victim.is_paused = True
+        victim.pause()
         self._schedule.after(self._random.randrange(PAUSE_US_MAXIMUM), victim.resume)
+
+    def _slow_down_disks(self, processes: list[Process]) -> None:
+        victims = self._random.sample(processes, self._random.randint(1, len(processes)))
+        self._slow_down(self._extra_sync_us, victims, SYNC_US_MAXIMUM)
+
+    def _slow_down_links(self, processes: list[Process]) -> None:
+        """Slow down all servers, or some followers.
+
+        If only the leader's messages are suddenly late, the others can't tell that from its death.
+        """
+        followers = [p for p in processes if p.replica.latest_status.leader != p.identity]
+        victims = processes
+        if followers and self._random.random() < 0.5:
+            victims = self._random.sample(followers, self._random.randint(1, len(followers)))
+        self._slow_down(self._network.extra_delay_us, victims, ROUND_TRIP_US_MAXIMUM // 2)
+
+    def _slow_down(self, extra_us: dict[str, int], victims: list[Process], most_us: int) -> None:
+        """Begin a slow period, unless there is one of this kind."""
+        if not extra_us:
+            added_us = self._random.choice((most_us // 4, most_us // 2, most_us))
+            extra_us.update((victim.name, added_us) for victim in victims)
+            self._schedule.after(self._random.randint(*SLOW_PERIOD_US), extra_us.clear)
 
     def _jump(self, processes: list[Process]) -> None:
         """One clock jumps, or all do.

@@ -69,6 +69,8 @@ class Network:
         self.is_faulty = True
         self.links: Links | None = None
         """Without them, packets arrive within milliseconds, however many there are."""
+        self.extra_delay_us: dict[str, int] = {}
+        """By name: how much longer packets to and from it take. The larger of both ends counts."""
         self.sent = 0
         self.lost = 0
 
@@ -105,6 +107,8 @@ class Network:
         """Schedule its arrival. Most packets arrive soon after `due_us`."""
         luck = self._draw()
         when_us = due_us + DELAY_US_MINIMUM + int(luck * luck * luck * spread_us)
+        if extra := self.extra_delay_us:
+            when_us += max(extra.get(source, 0), extra.get(destination, 0))
         if self._clogged:
             when_us = max(when_us, self._clogged.get((source, destination), 0))
         if self._batch_interval_us == 1:
@@ -179,4 +183,5 @@ class Network:
         self.mend()
         self.release()
         self.links = None
+        self.extra_delay_us.clear()
         self.is_faulty = False

@@ -32,6 +32,7 @@ from raftudp.simulation.checks.violations import Crash
 from raftudp.simulation.settings import BODY_BYTES, DrawnFaults
 from raftudp.simulation.simulated_clock import SimulatedClock
 from raftudp.simulation.simulated_storage import (
+    QUICK_US_MAXIMUM,
     Disk,
     DiskEnvironment,
     SimulatedDiskStorage,
@@ -162,6 +163,7 @@ class Process:
         self.process_id = self._random.randbytes(16)
         self.is_alive = True
         self.is_paused = False
+        self._paused_since_us = 0
         self.crash_after: int | None = None
         """The number of crash points before the crash that the nemesis has planned."""
         self.must_lose_data = False
@@ -193,7 +195,8 @@ class Process:
             self._decode = old_version.decoder_of(environment.decode, self._level)
         self._disk_storage: SimulatedDiskStorage | None = None
         self._kept: StoredInstance | None = None
-        storage: Storage = _SlowStorage(self) if environment.is_storage_slow else _Storage(self)
+        may_be_slow = environment.is_storage_slow or "slow-syncs" in self._drawn.faults
+        storage: Storage = _SlowStorage(self) if may_be_slow else _Storage(self)
         if self.disk is not None:
             opened = open_disk(self, self.disk, self._empty_store)
             storage = self._disk_storage = opened[0]
@@ -265,10 +268,16 @@ class Process:
             return
         self._open(packets)
 
+    def pause(self) -> None:
+        """Stand still until `resume`."""
+        if not self.is_paused:
+            self.is_paused, self._paused_since_us = True, self.now_us()
+
     def resume(self) -> None:
         """End a pause. Everything that arrived meanwhile is handled in one iteration."""
         if self.is_alive and self.is_paused:
             self.is_paused = False
+            self.replica.note_pause(self.now_us() - self._paused_since_us)
             packets = tuple(self._inbox)
             self._inbox.clear()
             self._open(packets)
@@ -492,15 +501,23 @@ class _SlowStorage(_Storage):
 
     def __init__(self, process: Process) -> None:
         super().__init__(process)
-        self._free_us = 0
+        self._begins_us = self._free_us = 0
+        """When the last sync that is planned begins and ends."""
         self._writing: deque[tuple[ServerId, Outputs]] = deque()
 
     def write(self, outputs: Outputs) -> bool:
         process = self._process
         process.pass_crash_point()
         environment = process.environment
-        takes_us = environment.random.randrange(SLOW_STORAGE_US_MAXIMUM)
-        self._free_us = max(self._free_us, environment.schedule.now_us) + takes_us
+        now_us, extra_us = environment.schedule.now_us, environment.extra_sync_us.get(process.name)
+        # Writes that wait for a very slow sync share the next one.
+        if self._begins_us <= now_us or self._free_us - self._begins_us < SLOW_STORAGE_US_MAXIMUM:
+            longest_us = (
+                SLOW_STORAGE_US_MAXIMUM if environment.is_storage_slow else QUICK_US_MAXIMUM
+            )
+            self._begins_us = max(self._free_us, now_us)
+            takes_us = environment.random.randrange(longest_us) + (extra_us or 0)
+            self._free_us = self._begins_us + takes_us
         self._writing.append((process.identity, outputs))
         environment.schedule.at(self._free_us, self._durable)
         return False

@@ -24,11 +24,13 @@ FAULTS: Final = (
     "doubling",
     "full-stores",
     "holding",
+    "long-round-trips",
     "loss",
     "partitions",
     "pauses",
     "scaling",
     "slow-storage",
+    "slow-syncs",
     "stopping",
     "transfers",
     "twins",
@@ -54,19 +56,24 @@ FAULTS: Final = (
 - doubling: messages arrive twice.
 - full-stores: the data limit is so low that leaders refuse writes. Not all servers have the same.
 - holding: messages are held back and delivered much later, even after their sender has ended.
+- long-round-trips: for some seconds, round trips to some servers or to all take up to 1 s.
 - loss: messages are lost.
 - partitions: links are cut in both directions or one. This isolates one server, or splits the
   cluster into halves, with or without a bridge between them.
 - pauses: a process stands still.
 - scaling: new servers join, others leave, and an administrator removes names and allows them again.
 - slow-storage: writes become durable later.
+- slow-syncs: for some seconds, each sync of some servers or of all takes up to 2 s.
 - stopping: a process is told to stop, stops gracefully, and restarts empty.
 - transfers: leadership is transferred.
 - twins: a second, empty pod answers under the name of a running one.
 - updates: some servers run version 0.1.0 or 0.2.0, and are updated and put back at any time.
 """
 
+HARMLESS: Final = ("long-round-trips", "slow-syncs")
+"""Faults that must not cause an election. A run that drew one begins with only these."""
 RARE: Final = {"disaster": 0.3, "disks": 0.3, "distance": 0.2, "full-stores": 0.2}
+RARE.update(dict.fromkeys(HARMLESS, 0.15))
 """The probability that a seed draws a fault, if all faults are allowed. The default is one half."""
 BODY_BYTES: Final = 944
 """The largest body of a datagram."""
@@ -133,12 +140,11 @@ class DrawnFaults(NamedTuple):
 def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
     """Choose at random which of the allowed faults this run has."""
     rare = RARE if settings.faults == FAULTS else {}
-    # The links have a generator of their own, so that a seed has the same other faults with them.
+    # Some faults have a generator of their own, so that a seed has the same other faults with them.
     of_links = Random(f"links {seed}")
+    own = {"distance": of_links, **{fault: Random(f"{fault} {seed}") for fault in HARMLESS}}
     faults = tuple(
-        fault
-        for fault in settings.faults
-        if (of_links if fault == "distance" else random).random() < rare.get(fault, 0.5)
+        fault for fault in settings.faults if own.get(fault, random).random() < rare.get(fault, 0.5)
     )
     if "disks" not in faults:
         faults = tuple(fault for fault in faults if not fault.startswith("disk-"))

@@ -56,6 +56,8 @@ class DiskEnvironment:
     random: Random
     checks: Checks
     is_storage_slow: bool
+    extra_sync_us: dict[str, int]
+    """How much longer each sync of a server takes at present, by name."""
     is_superseded: Callable[[StoredInstance], bool]
     """Whether the data on a disk belongs to an earlier epoch, according to the marker file."""
 
@@ -113,6 +115,7 @@ class SimulatedWriter:
         self._log = log
         self._jobs: deque[Job | tuple[Writing, ServerId, Outputs]] = deque()
         self._is_busy = False
+        self._batch_maximum = BATCH_MAXIMUM
         self._streams = 0
         self.announced: tuple[ServerId, Outputs] | None = None
         """The instance and the outputs of the next write."""
@@ -123,20 +126,10 @@ class SimulatedWriter:
         """Start the log of an empty instance."""
         self._put(lambda: self._log.begin(identity))
 
-    def write(self, writing: Writing) -> bool:
-        """Write. It is durable later, or at once if nothing else is being written."""
+    def write(self, writing: Writing) -> None:
+        """Write. It is durable later."""
         assert self.announced is not None
-        job = (writing, *self.announced)
-        environment = self._process.environment
-        if self._is_busy or environment.is_storage_slow or environment.random.random() < 0.5:
-            self._put(job)
-            return False
-        self._jobs.append(job)
-        self._is_busy = True
-        self._process.pass_crash_point()  # A process that crashes here has written a part of it.
-        self._is_busy = False
-        _guarded(self._do_next)
-        return True
+        self._put((writing, *self.announced))
 
     def stream(self) -> SimulatedStream:
         """Open a file for a new snapshot."""
@@ -162,8 +155,13 @@ class SimulatedWriter:
 
     def _wait(self) -> None:
         environment = self._process.environment
-        longest_us = SLOW_US_MAXIMUM if environment.is_storage_slow else QUICK_US_MAXIMUM
-        environment.schedule.after(environment.random.randrange(longest_us), self._work)
+        takes_us = environment.random.randrange(
+            SLOW_US_MAXIMUM if environment.is_storage_slow else QUICK_US_MAXIMUM
+        )
+        extra_us = environment.extra_sync_us.get(self._process.name, 0)
+        # A long sync has all writes that waited when it began, and no later ones.
+        self._batch_maximum = len(self._jobs) if extra_us else BATCH_MAXIMUM
+        environment.schedule.after(takes_us + extra_us, self._work)
 
     def _work(self) -> None:
         process = self._process
@@ -192,7 +190,7 @@ class SimulatedWriter:
             self._jobs.popleft()
             return 0
         batch = [first]
-        for following in list(self._jobs)[1:BATCH_MAXIMUM]:
+        for following in list(self._jobs)[1 : self._batch_maximum]:
             if not isinstance(following, tuple) or following[0].installed is not None:
                 break
             batch.append(following)
@@ -274,7 +272,11 @@ class SimulatedDiskStorage(DiskStorage):
 
     @property
     def is_due(self) -> bool:
-        """Whether to save a snapshot: after much less data than in the product."""
+        """Whether to save a snapshot: after much less data than in the product. Each one ends a
+        batch, so a very slow disk would never catch up with them.
+        """
+        if self._process.environment.extra_sync_us.get(self._process.name):
+            return False
         return self._log_cost_bytes - self._cost_at_snapshot_bytes >= SNAPSHOT_LOG_BYTES
 
 

@@ -1,8 +1,9 @@
 """One run: a cluster, its clients and its faults, from one seed.
 
-In the safety phase faults occur, and nothing unsafe may happen. In the healed phase all faults have
-ended. Then there must be a leader, an outcome for every request, a successful last write of every
-client, and equal replicas.
+In the steady phase disks and links are only slow, and the leader must stay. In the safety phase all
+faults occur, and nothing unsafe may happen. In the healed phase all faults have ended. Then there
+must be a leader, an outcome for every request, a successful last write of every client, and equal
+replicas.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from __future__ import annotations
 import sys
 from array import array
 from collections import deque
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import lru_cache
 from hashlib import sha256
 from random import Random
@@ -28,6 +29,7 @@ from raftudp.simulation import old_version
 from raftudp.simulation.administrators import Administrators
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.linearizability import SearchResult, check
+from raftudp.simulation.checks.steady_leader import SteadyLeader
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.clients import CallerEnvironment, Done, SimulatedCaller, SimulatedClient
 from raftudp.simulation.event_queue import EventQueue
@@ -43,7 +45,7 @@ from raftudp.simulation.pictures.timeline_events import timeline_events
 from raftudp.simulation.pods import Pods
 from raftudp.simulation.process import Environment, Process, ProcessTransport
 from raftudp.simulation.recording import recorded
-from raftudp.simulation.settings import Settings, draw_faults
+from raftudp.simulation.settings import FAULTS, HARMLESS, Settings, draw_faults
 from raftudp.simulation.simulated_clock import MILLION, SimulatedClock
 from raftudp.simulation.simulated_storage import Disk
 from raftudp.simulation.tested_machine import find_tested_machine
@@ -65,6 +67,7 @@ WATCHERS: Final = 2
 LOCKERS: Final = 3
 CREATION_US: Final = 40_000_000
 """Time limit for creating the cluster, before any fault."""
+STEADY_US: Final = 6_000_000
 HEALED_US: Final = 60_000_000
 """Time limit for a healed cluster: it must serve again, end every request, and have all wanted
 members.
@@ -126,6 +129,9 @@ class World:
         self.drawn_faults = draw_faults(settings, seed, random)
         self.schedule = EventQueue()
         self.checks = Checks(lambda: self.schedule.now_us)
+        self.steady_leader = SteadyLeader()
+        self.extra_sync_us: dict[str, int] = {}
+        """How much longer each sync of a server takes at present, by name."""
         self.network = Network(
             self.schedule, Random(random.getrandbits(64)), self.drawn_faults, self._deliver
         )
@@ -161,6 +167,7 @@ class World:
             may_lose=self.pods.may_lose,
             peers=self._peers_of,
             is_storage_slow="slow-storage" in self.drawn_faults.faults,
+            extra_sync_us=self.extra_sync_us,
             decode=decode_command if self._keys else lru_cache(DECODED_MAXIMUM)(decode_command),
             drawn_faults=self.drawn_faults,
             machine=self._machine,
@@ -201,15 +208,10 @@ class World:
             nemesis_random = Random(self._random.getrandbits(64))
             if self.drawn_faults.link is not None:
                 self.set_links(self.drawn_faults.link)
-            self._start_clients()
-            nemesis = Nemesis(
-                schedule=self.schedule,
-                random=nemesis_random,
-                drawn_faults=self.drawn_faults,
-                network=self.network,
-                pods=self.pods,
-                administrators=self.administrators,
-            )
+            self.start_clients()
+            if any(fault in HARMLESS for fault in self.drawn_faults.faults):
+                self._run_steady_phase(nemesis_random)
+            nemesis = self._start_nemesis(nemesis_random, FAULTS)
             self.schedule.run_until(self.schedule.now_us + self.settings.seconds * MILLION)
             nemesis.stop()
             self._heal()
@@ -224,6 +226,27 @@ class World:
             self.administrators.end_all()
             for user in self._keyspace_users:
                 user.end()
+
+    def _run_steady_phase(self, random: Random) -> None:
+        """Cause only harmless faults. The leader must stay."""
+        links, self.network.links, self.network.is_faulty = self.network.links, None, False
+        nemesis = self._start_nemesis(random, HARMLESS)
+        with self.steady_leader.required():
+            self.schedule.run_until(self.schedule.now_us + STEADY_US)
+        nemesis.stop()
+        self.network.links, self.network.is_faulty = links, True
+
+    def _start_nemesis(self, random: Random, allowed: Collection[str]) -> Nemesis:
+        return Nemesis(
+            schedule=self.schedule,
+            random=random,
+            drawn_faults=self.drawn_faults,
+            network=self.network,
+            pods=self.pods,
+            administrators=self.administrators,
+            extra_sync_us=self.extra_sync_us,
+            allowed=allowed,
+        )
 
     def create_cluster(self) -> None:
         """Start the processes, and let one or two administrators create the cluster.
@@ -247,7 +270,8 @@ class World:
         self.network.links = Links(link, Random(self._random.getrandbits(64)), packet_bytes)
         return self.network.links
 
-    def _start_clients(self) -> None:
+    def start_clients(self) -> None:
+        """Start all kinds of clients."""
         names = NAMES if "scaling" in self.drawn_faults.faults else tuple(self.pods.wanted)
         interval_us = CLIENTS * MILLION // max(1, self.settings.rate)
         self._clients = [
@@ -297,6 +321,7 @@ class World:
 
     def _heal(self) -> None:
         self.network.heal()
+        self.extra_sync_us.clear()
         self.administrators.stop_patrols()
         self.pods.heal()
         self.pods.outdated.clear()
@@ -566,6 +591,7 @@ class World:
             crc32(f"{who} {event.action} {event.term} {event.index}".encode())
         )
         self.recent_events.append((now_us, who, event))
+        self.steady_leader.check(who, event)
         if self._recorder is not None:
             self._recorder.observe(who)
 

@@ -47,8 +47,8 @@ def test_a_discovery_message_alone_changes_nothing() -> None:
     assert one.actions == []
 
 
-def test_each_challenge_has_a_new_number() -> None:
-    """One is sent in each discovery interval, until the newcomer answers."""
+def test_a_challenge_is_repeated_until_it_is_answered() -> None:
+    """In each discovery interval, with the same number: the answer may take longer than that."""
     one = Leading()
     one.greet(STRANGER)
     seen: list[Challenge] = []
@@ -56,7 +56,7 @@ def test_each_challenge_has_a_new_number() -> None:
         one.beat()
         seen += [challenge for _, challenge in one.challenges]
     assert 3 <= len(seen) <= 5
-    assert len({challenge.nonce for challenge in seen}) == len(seen)
+    assert len({challenge.nonce for challenge in seen}) == 1
     assert all(challenge.nonce for challenge in seen)
 
 

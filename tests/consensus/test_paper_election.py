@@ -99,13 +99,13 @@ def test_a_pre_vote_is_granted_where_a_vote_would_be(
     assert one.sent(RequestPreVoteResponse) == [RequestPreVoteResponse(3, 1, granted)]
 
 
-def test_pre_vote_answers_of_another_ballot_are_not_counted() -> None:
-    """An answer to an earlier attempt says nothing about this one."""
+def test_pre_vote_answers_from_before_a_leader_are_not_counted() -> None:
+    """They say nothing about the present attempt."""
     one = OneServer()
     one.pre_campaign()
     ballot = one.state.ballot
-    while one.state.ballot == ballot:
-        one.time_out()
+    one.follow("c", term=1)
+    one.pre_campaign()
     one.receive("b", RequestPreVoteResponse(1, ballot, True))
     assert one.state.role is Role.PRE_CANDIDATE
     one.receive("b", RequestPreVoteResponse(1, ballot + 1, True))
@@ -318,11 +318,11 @@ def test_a_split_vote_ends_with_the_next_timeouts() -> None:
 # ---- check-quorum
 
 
-def test_a_leader_steps_down_if_no_quorum_answers_within_an_election_timeout() -> None:
+def test_a_leader_steps_down_if_no_quorum_answers_within_two_election_timeouts() -> None:
     """Dissertation 6.2: so that clients don't wait for one that can do nothing."""
     cluster = opened()
     cluster.cut_off("a")
-    cluster.advance(599)
+    cluster.advance(1_199)
     assert cluster.role("a") is Role.LEADER
     cluster.advance(200)
     assert cluster.role("a") in (Role.FOLLOWER, Role.PRE_CANDIDATE)
@@ -344,12 +344,12 @@ def test_an_answer_says_that_the_follower_lived_when_its_round_was_sent() -> Non
     one = Leading()
     one.time_out()
     sent_us, late = one.now_us, one.answer()
-    while one.now_us < sent_us + 550_000:
+    while one.now_us < sent_us + 1_150_000:
         one.time_out()
     assert one.state.role is Role.LEADER
     one.receive("b", late)
     assert one.state.role is Role.LEADER
-    while one.now_us < sent_us + 700_000:
+    while one.now_us < sent_us + 2_600_000:  # twice the silence that it has just seen
         one.time_out()
     assert one.state.role is not Role.LEADER
 

@@ -119,7 +119,7 @@ def test_a_leader_that_hears_no_quorum_refuses_waiting_reads() -> None:
     cluster = opened()
     cluster.cut_off("a")
     cluster.step("a", ReadRequested("r"))
-    cluster.advance(1_000)
+    cluster.advance(1_300)
     assert cluster.machines["a"].reads["r"].refusal is Refusal.NOT_LEADER
 
 

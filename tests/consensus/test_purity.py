@@ -73,7 +73,6 @@ CONCERNS = {
     "first_membership",
     "discovery",
     "newcomers",
-    "round_trips",
     "skipping",
     "stop_permission",
 }

@@ -119,7 +119,7 @@ def test_the_manifest_has_the_feature_level_before_the_log(
     """
     files, log = begun()
     level = Outputs(first_index=2, entries=[Entry(1, EntryKind.LEVEL, 1)])
-    assert not log.fits(writing_of(level, ME)) and log.fits(writing_of(Outputs(), ME))
+    assert not log.fits([writing_of(level, ME)]) and log.fits([writing_of(Outputs(), ME)])
     append = Segment.append
 
     def check_manifest(self: Segment, records: Sequence[Record]) -> None:

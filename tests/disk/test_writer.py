@@ -10,7 +10,6 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -20,7 +19,7 @@ from raftudp.disk import writer
 from raftudp.disk.data_directory import DataDirectory
 from raftudp.disk.log_records import Writing, writing_of
 from raftudp.disk.snapshot_file import snapshot_name
-from raftudp.disk.writer import DiskWriter, LogWorker
+from raftudp.disk.writer import DiskWriter
 from raftudp.errors import ConfigurationError, StorageError
 from raftudp.limits import WRITTEN_AT_ONCE_BYTES_MAXIMUM
 from tests.disk.memory_files import MemoryFiles, before_sync
@@ -265,66 +264,87 @@ def quick(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> Bench:
     return bench
 
 
+def write_directly(bench: Bench) -> bool:
+    """Do what the loop does after an iteration. Returns whether there was something to write."""
+    write = bench.writer.take_direct_write()
+    if write is not None:
+        write()
+    return write is not None
+
+
 def test_on_a_fast_disk_the_loop_writes_by_itself(quick: Bench) -> None:
-    """A write is durable at once if no other is in progress."""
-    assert quick.writer.write(entry(2))
-    assert quick.writer.write(entry(3))
-    assert quick.writer.take_durable() == 0, "who was told at once is not told again"
+    """The writes of one iteration are one batch."""
+    syncs = quick.syncs
+    quick.writer.write(entry(2))
+    quick.writer.write(entry(3))
+    assert quick.writer.take_durable() == 0
+    assert write_directly(quick)
+    assert (quick.writer.take_durable(), quick.syncs) == (2, syncs + 1)
     assert len((kept_of(reopen(quick.files.copy())) or Kept()).entries) == 3
 
 
 def test_writes_stay_in_order(quick: Bench) -> None:
-    """Also until the loop has learned that the earlier ones are durable."""
+    """A job for the thread takes the writes before it and after it along."""
     quick.may_sync.clear()
+    quick.writer.write(entry(2))
     stream = quick.writer.stream()
     stream.finish()
     quick.writer.adopt(stream, 1)
-    assert quick.is_syncing.wait(TIMEOUT_S)
-    assert not quick.writer.write(entry(2))
+    quick.writer.write(entry(3))
+    assert not write_directly(quick)
     quick.may_sync.set()
+    quick.wait_for(2)
+
+
+def test_a_write_that_the_loop_has_not_made_is_made_at_the_end(quick: Bench) -> None:
+    """By the thread."""
+    quick.writer.write(entry(2))
     quick.writer.close()
-    assert not quick.writer.write(entry(3)), "nobody has asked what is durable"
     assert quick.writer.take_durable() == 1
 
 
-def test_a_write_that_ends_just_now_is_reported_first(
-    quick: Bench, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """It becomes durable while the loop checks whether it can write by itself."""
-
-    def look_late(self: LogWorker, *arguments: Any) -> bool:
-        quick.may_sync.set()
-        quick.wait_until_idle()
-        return look(self, *arguments)
-
-    look = LogWorker.write_at_once
-    quick.may_sync.clear()
-    with monkeypatch.context() as patch:
-        patch.setattr(writer, "WRITTEN_AT_ONCE_BYTES_MAXIMUM", NOTHING)
-        assert not quick.writer.write(entry(2))
-    monkeypatch.setattr(LogWorker, "write_at_once", look_late)
-    assert not quick.writer.write(entry(3))
-    quick.wait_for(2)
+@pytest.mark.parametrize("failure", [None, OSError(5, "Input/output error")])
+def test_the_thread_waits_for_a_write_of_the_loop(quick: Bench, failure: OSError | None) -> None:
+    """Another thread runs the loop meanwhile, and adds writes. After a failure none is made."""
+    quick.writer.write(entry(2))
+    write = quick.writer.take_direct_write()
+    assert write is not None
+    quick.writer.write(entry(3))
+    assert not write_directly(quick)
+    assert not quick.is_syncing.wait(0.1)
+    quick.failure = failure
+    write()
+    quick.failure = None
+    quick.writer.close()
+    if failure is None:
+        assert len((kept_of(reopen(quick.files.copy())) or Kept()).entries) == 3
+    else:
+        assert quick.writer._writer.durable == 1, "only the creation"
 
 
 def test_on_a_slow_disk_the_thread_writes(quick: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     """From the first slow write on, for a while."""
     monkeypatch.setattr(writer, "SYNC_QUICK_US", SLOW)
     monkeypatch.setattr(writer, "SYNC_DISTRUST_FACTOR", 10**9)
-    assert quick.writer.write(entry(2))
+    quick.writer.write(entry(2))
+    assert write_directly(quick)
     monkeypatch.setattr(writer, "SYNC_QUICK_US", QUICK)
-    assert not quick.writer.write(entry(3))
-    quick.wait_for(1)
+    quick.writer.write(entry(3))
+    assert not write_directly(quick)
+    quick.wait_for(2)
 
 
 def test_nothing_is_written_after_an_error_of_a_fast_disk(quick: Bench) -> None:
-    """The error is reported at once, and by each later call."""
+    """The error is reported by each later call."""
     quick.failure = OSError(28, "No space left on device")
+    quick.writer.write(entry(2))
+    assert write_directly(quick)
     with pytest.raises(StorageError, match="No space left on device; nothing more is acknow"):
-        quick.writer.write(entry(2))
+        quick.writer.take_durable()
     quick.failure = None
     syncs = quick.syncs
-    assert not quick.writer.write(entry(3))
+    quick.writer.write(entry(3))
+    assert not write_directly(quick)
     assert "No space left" in str(quick.wait_for_failure())
     quick.writer.close()
     assert quick.syncs == syncs

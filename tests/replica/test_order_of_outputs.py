@@ -7,8 +7,14 @@ from typing import cast
 
 import pytest
 
-from raftudp.consensus.inputs import EntriesPersisted, Input, MessageReceived
-from raftudp.consensus.messages import AddressedMessage, AppendEntries, Message, RequestVoteResponse
+from raftudp.consensus.inputs import EntriesPersisted, Input, MessageReceived, VoteSaving
+from raftudp.consensus.messages import (
+    AddressedMessage,
+    AppendEntries,
+    Message,
+    RequestVoteResponse,
+    acceptance,
+)
 from raftudp.consensus.outputs import Outputs, ServerStatus
 from raftudp.consensus.server import Server
 from raftudp.consensus.trace import Action, TraceEvent
@@ -50,6 +56,7 @@ class Script:
         return self.outputs.pop(0) if self.outputs else Outputs()
 
     log_entries = log_bytes = 0
+    awaits_own_write = True
 
     def next_deadline(self) -> int:
         return 0
@@ -224,6 +231,32 @@ def test_later_messages_wait_behind_an_earlier_write() -> None:
     assert diary.lines == ["write"]
     slow.handle_durable(1, 3)
     assert diary.lines == ["write", "RequestVoteResponse"]
+
+
+def test_a_follower_gives_signs_of_life_while_its_disk_is_slow() -> None:
+    """Not at once, because most syncs are quick. And not for ever: that disk is broken."""
+    script, diary = Script(Role.FOLLOWER), Diary(at_once=False)
+    answer = acceptance(1, 7, 4, 0, 0)
+    script.outputs = [Outputs(entries=[NOOP], first_index=4, messages=addressed(answer))]
+    slow = replica(script, diary)
+    slow.handle([], [], 0)
+    for now_us, signs in ((49_999, 0), (50_000, 1), (59_999_999, 2), (60_000_000, 2)):
+        script.outputs = [Outputs(messages=addressed(answer, answer))]
+        slow.handle([], [], now_us)
+        assert diary.lines.count("AppendEntriesResponse") == signs
+
+
+def test_the_core_learns_when_its_vote_is_durable() -> None:
+    """That is after the last of several writes of term and vote."""
+    script = Script(Role.FOLLOWER)
+    script.outputs = [Outputs(hard_state=HardState(term, None)) for term in (1, 2)]
+    slow = replica(script, Diary(at_once=False))
+    slow.handle([], [], 1)
+    slow.handle([], [], 2)
+    slow.handle_durable(1, 3)
+    assert script.inputs[-1] == VoteSaving(True)
+    slow.handle_durable(1, 4)
+    assert script.inputs[-1] == VoteSaving(False)
 
 
 def test_writes_are_released_in_order() -> None:

@@ -11,7 +11,6 @@ from typing import cast
 import pytest
 
 from raftudp.consensus.messages import AddressedMessage
-from raftudp.consensus.vocabulary import Role
 from raftudp.diagnosis.path_figures import ROUND_TRIP, follower_losses, path_figures
 from raftudp.replica.compaction import Compaction
 from raftudp.simulation.links import Link
@@ -148,14 +147,20 @@ def test_the_leader_tells_round_trip_and_loss() -> None:
     assert ROUND_TRIP not in figures
 
 
-@pytest.mark.parametrize(("rtt_ms", "has_leader"), [(250, True), (900, False)])
-def test_a_round_trip_that_is_too_long_for_elections_is_told(rtt_ms: int, has_leader: bool) -> None:
-    """By the leader, or by the servers that try to elect one."""
+@pytest.mark.parametrize("rtt_ms", [250, 900])
+def test_a_round_trip_that_makes_elections_slow_is_told(rtt_ms: int) -> None:
+    """By the leader, which stays, and by the servers that try to elect the next one."""
     cluster = LinkedCluster()
     cluster.use(Link(rtt_ms * 1_000, 100 * MBIT))
     cluster.wait(8)
-    statuses = [one.replica.status(one.now_us()) for one in cluster.pods.running()]
-    assert any(status.role is Role.LEADER for status in statuses) == has_leader
-    told = [status.long_round_trip for status in statuses if status.long_round_trip]
-    expected = (pytest.approx(rtt_ms * 1_000, 0.02), 300_000)
-    assert told == [expected] * (1 if has_leader else 3)
+    leader, expected = cluster.leader, (pytest.approx(rtt_ms * 1_000, 0.02), 300_000)
+    assert leader.replica.status(leader.now_us()).long_round_trip == expected
+    assert cluster.checks.leaders == 1
+    if rtt_ms > 600:
+        others = [one for one in cluster.pods.running() if one is not leader]
+        leader.pause()
+        cluster.wait_until(
+            lambda: any(
+                one.replica.status(one.now_us()).long_round_trip == expected for one in others
+            )
+        )

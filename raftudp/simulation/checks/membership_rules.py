@@ -20,7 +20,7 @@ from raftudp.simulation.checks.violations import Violation
 
 HEARD_US_MAXIMUM = 400_000
 """A leader may still count on a server that died at most this long ago: the shortest election
-timeout, plus the error of a slow clock.
+timeout, plus the error of a slow clock. The time that its answers took is added.
 """
 
 
@@ -85,7 +85,7 @@ class MembershipChecks:
             if change.after:
                 self._check_newcomer(epoch_record, ServerId(change.name, change.after))
         if found:
-            self._check_guard(new)
+            self._check_guard(state, new)
 
     def _check_newcomer(self, epoch_record: EpochRecord, newcomer: ServerId) -> None:
         """A new member must be caught up, and must never have been removed from its place before.
@@ -101,11 +101,13 @@ class MembershipChecks:
         if self._durable_index(newcomer) < needed:
             raise Violation("caught up", f"{newcomer} becomes a member without entry {needed}")
 
-    def _check_guard(self, membership: Membership) -> None:
-        lately = self._now_us() - HEARD_US_MAXIMUM
-        heard = sum(
-            self._died_us.get(identity, lately) >= lately for identity in membership.identities()
-        )
+    def _check_guard(self, leader: State, membership: Membership) -> None:
+        heard = 0
+        for identity in membership.identities():
+            progress = leader.progress.get(identity)
+            delay_us = 0 if progress is None else progress.delay_us * 9 // 8
+            lately = self._now_us() - HEARD_US_MAXIMUM - delay_us
+            heard += self._died_us.get(identity, lately) >= lately
         if heard < quorum_size(membership):
             raise Violation(
                 "guard", f"the leader can have heard from only {heard} members of {membership}"

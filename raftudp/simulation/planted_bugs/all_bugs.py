@@ -17,6 +17,7 @@ from raftudp.simulation.planted_bugs import (
     read_bugs,
     replication_bugs,
     schedule_bugs,
+    timeout_bugs,
     transfer_bugs,
     watch_bugs,
 )
@@ -24,6 +25,7 @@ from raftudp.simulation.planted_bugs.planting import PlantedBug
 
 _MODULES: Final = (
     election_bugs,
+    timeout_bugs,
     replication_bugs,
     path_bugs,
     read_bugs,

@@ -164,7 +164,7 @@ def _forward_nothing(_: State) -> None:
 _SEND_AT_ONCE: Final = PlantedBug(
     "acknowledged-before-durable",
     ("durability",),
-    (Patch(replica, "AppendEntries", object),),
+    (Patch(replica, "INDEPENDENT_OF_LOG", object),),
     SHORT._replace(faults=("slow-storage",)),
 )
 """Votes and acknowledgements are sent before they are durable."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Self
 
 from raftudp.consensus.vocabulary import Role
 from raftudp.marker.content import MarkerState
@@ -121,11 +122,13 @@ class ScriptedWorld(World):
     """A whole simulated cluster. Its only faults are those of the script."""
 
     def __init__(self, servers: int, seed: int) -> None:
-        super().__init__(Settings(servers, faults=(), is_exhaustive=False), seed)
+        super().__init__(
+            Settings(servers, faults=(), is_exhaustive=False, uses_keyspace=False), seed
+        )
         self.names = tuple(self.pods.wanted)
         self.start_operator = self.administrators.start_operator
 
-    def __enter__(self) -> ScriptedWorld:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_exception: object) -> None:

@@ -12,8 +12,8 @@ from raftudp_shell.command_results import CommandResult, FailedCommand, failed_a
 from raftudp_shell.context import CommandContext
 from raftudp_shell.servers import NO_REQUEST_ID, POLL_INTERVAL_S, require_answers
 
-TRANSFER_TIMEOUT_S = 5.0
-"""How long `leader transfer` waits to see the new leader."""
+TRANSFER_TIMEOUT_S = 15.0
+"""How long `leader transfer` waits to see the new leader. An election takes several syncs."""
 
 
 class CurrentLeader(NamedTuple):

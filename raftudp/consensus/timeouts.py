@@ -1,0 +1,125 @@
+"""How the timeouts follow slow disks, long round trips and pauses of the process.
+
+See raftudp/consensus/README.md#timeouts-that-adapt. Nothing here affects safety.
+
+A follower always waits for its leader as long as the settings say, because heartbeats wait neither
+for a disk nor for an answer. So a dead leader is noticed equally fast, whatever was before.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.consensus.quorum import quorum_value
+from raftudp.consensus.state import NEVER, State
+from raftudp.consensus.vocabulary import Role
+
+BALLOTS_KEPT: Final = 32
+SPREAD_ROUND_TRIPS: Final = 4
+"""Servers split the vote if they start within half a round trip. So they wait for a random time of
+up to so many round trips more.
+"""
+DOUBLINGS_MAXIMUM: Final = 4
+SILENCE_REMEMBERED_US: Final = 60_000_000
+SILENCE_US_MAXIMUM: Final = 12_000_000
+"""A leader does not wait longer for a quorum, unless the settings say so."""
+
+
+# ---- servers without a leader
+
+
+def note_ballot(state: State, now_us: int) -> None:
+    """A pre-vote begins."""
+    state.pre_votes[state.ballot] = (now_us, 0)
+    if len(state.pre_votes) > BALLOTS_KEPT:
+        del state.pre_votes[min(state.pre_votes)]
+
+
+def note_answer(state: State, ballot: int, now_us: int) -> None:
+    """A pre-vote was answered, possibly after the next one began."""
+    began_us, rtt_us = state.pre_votes.get(ballot, (0, 1))
+    if not rtt_us:
+        state.pre_votes[ballot] = (began_us, now_us - began_us or 1)
+
+
+def draw_extra_wait_us(state: State) -> int:
+    """How much longer than its election timeout a server without a leader waits. It is 0 on a fast
+    network, until two elections in a row have failed.
+    """
+    configuration = state.configuration
+    rtt_us = _pre_vote_rtt_us(state)
+    if rtt_us < configuration.heartbeat_us:
+        rtt_us = 0
+    doublings = min(max(_failed_elections(state) - 1, 0), DOUBLINGS_MAXIMUM)
+    backoff_us = configuration.election_timeout_us_maximum * (2**doublings - 1)
+    spread_us = SPREAD_ROUND_TRIPS * rtt_us + backoff_us
+    return rtt_us + state.random.randrange(spread_us) if spread_us else 0
+
+
+def _pre_vote_rtt_us(state: State) -> int:
+    answered = [rtt_us for _, rtt_us in state.pre_votes.values() if rtt_us]
+    rtt_us = min(answered, default=0)
+    # One slow answer may be to a repeated request, unless its pre-vote was over long before.
+    is_certain = len(answered) > 1 or rtt_us > state.configuration.election_timeout_us_maximum
+    return rtt_us if is_certain else 0
+
+
+def _failed_elections(state: State) -> int:
+    """The terms before the current one in which nothing was committed, since the process began.
+
+    A term needs a successful pre-vote, so the time without a majority does not count.
+    """
+    settled = max(state.first_term, state.log.term_at(state.commit_index))
+    return state.current_term - settled - 1
+
+
+# ---- the leader
+
+
+def is_quorum_silent(state: State, heard_us: int, now_us: int) -> bool:
+    """Check quorum (dissertation, section 6.2). `heard_us`: since when a quorum has answered.
+
+    The leader waits for two election timeouts, because a round trip that suddenly grows is a
+    silence of that length. After a long silence it waits for twice as long as that took.
+    """
+    silence_us = now_us - state.quorum_heard_us
+    usual_us = 2 * state.configuration.election_timeout_us_maximum
+    longest_us, ended_us = state.longest_silence
+    if now_us - ended_us > SILENCE_REMEMBERED_US:
+        longest_us = 0
+    limit_us = max(usual_us, min(2 * longest_us, SILENCE_US_MAXIMUM))
+    has_ended = heard_us > state.quorum_heard_us
+    state.quorum_heard_us = max(state.quorum_heard_us, heard_us)
+    is_silent = now_us - state.quorum_heard_us > limit_us
+    if (has_ended or is_silent) and silence_us >= longest_us:
+        state.longest_silence = (silence_us, now_us)
+    return is_silent
+
+
+# ---- all servers
+
+
+def discount_pause(state: State, duration_us: int, now_us: int) -> None:
+    """The process stood still. That time is not the silence of others: their messages may wait in
+    the socket, or they may have stood still too.
+    """
+    if state.election_deadline_us != NEVER:
+        latest_us = max(state.election_deadline_us, now_us + state.election_timeout_us)
+        state.election_deadline_us = min(state.election_deadline_us + duration_us, latest_us)
+    state.heard_from_leader_us = min(state.heard_from_leader_us + duration_us, now_us)
+    state.quorum_heard_us = min(state.quorum_heard_us + duration_us, now_us)
+
+
+def long_round_trip(state: State) -> tuple[int, int] | None:
+    """The round trip and the shortest election timeout, if the first is more than two thirds of the
+    second. Elections then take several attempts. For a leader it is the round trip to the nearest
+    quorum.
+    """
+    rtt_us = 0
+    if state.role is Role.LEADER:
+        negated = {peer: -each.network_rtt_us for peer, each in state.progress.items()}
+        rtt_us = -quorum_value(state.membership, negated, absent=0)
+    elif state.leader is None:
+        rtt_us = _pre_vote_rtt_us(state)
+    timeout_us = state.configuration.election_timeout_us_minimum
+    return (rtt_us, timeout_us) if 3 * rtt_us > 2 * timeout_us else None

@@ -1,0 +1,68 @@
+"""Keeps the event loop running while its thread waits for a disk that has suddenly become slow.
+
+The loop syncs a fast disk itself, because passing each write to a thread costs more than the sync.
+But no sync can be interrupted, and one of two seconds would stop the heartbeats. So a second thread
+runs the iterations until that sync returns. The two never run one at the same time.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from typing import Final
+
+CHECK_INTERVAL_S: Final = 0.025
+"""The second thread takes over after one or two of these."""
+
+
+class StandIn:
+    """Create and use it in the loop's own thread."""
+
+    def __init__(self, iterate: Callable[[], None], wake: Callable[[], None]) -> None:
+        """`iterate` runs one iteration. `wake` makes an iteration that waits return soon."""
+        self._iterate = iterate
+        self._wake = wake
+        self._turn = threading.Lock()
+        """Held by the thread that may run iterations."""
+        self._turn.acquire()
+        self._calls = 0
+        self._is_owner_back = False
+        self._failure: BaseException | None = None
+        self._closed = threading.Event()
+        self._thread = threading.Thread(target=self._watch, name="stand-in", daemon=True)
+        self._thread.start()
+
+    def cover(self, call: Callable[[], None]) -> None:
+        """Run a call that may block. It must not touch anything that an iteration uses. Raises what
+        an iteration has raised meanwhile.
+        """
+        self._calls += 1
+        self._turn.release()
+        try:
+            call()
+        finally:
+            if not self._turn.acquire(blocking=False):
+                self._is_owner_back = True
+                self._wake()
+                self._turn.acquire()
+                self._is_owner_back = False
+        if self._failure is not None:
+            raise self._failure
+
+    def close(self) -> None:
+        """End the second thread."""
+        self._closed.set()
+        self._thread.join()
+
+    def _watch(self) -> None:
+        calls_seen = 0
+        while self._failure is None and not self._closed.wait(CHECK_INTERVAL_S):
+            if self._calls == calls_seen and self._turn.acquire(blocking=False):
+                try:
+                    while not self._is_owner_back:
+                        self._iterate()
+                except BaseException as failure:  # `cover` raises it
+                    self._failure = failure
+                finally:
+                    self._turn.release()
+            calls_seen = self._calls

@@ -1,0 +1,33 @@
+"""A healthy majority keeps its leader: slowness and load are no reasons for an election."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from raftudp.consensus.trace import Action, TraceEvent
+from raftudp.simulation.checks.violations import Violation
+
+
+class SteadyLeader:
+    """Sees the events of all servers."""
+
+    def __init__(self) -> None:
+        self._is_required = False
+
+    @contextmanager
+    def required(self) -> Iterator[None]:
+        """Within this block the present leader must stay. Pre-votes are allowed."""
+        self._is_required = True
+        try:
+            yield
+        finally:
+            self._is_required = False
+
+    def check(self, server: str, event: TraceEvent) -> None:
+        """Check one event."""
+        if self._is_required and event.action in (Action.STEP_DOWN, Action.TIMEOUT):
+            what = "steps down" if event.action is Action.STEP_DOWN else "starts an election"
+            raise Violation(
+                "steady leader", f"{server} {what} in term {event.term}, although nothing failed"
+            )

@@ -1,0 +1,101 @@
+"""Planted bugs in the rules for slow disks, long round trips and pauses."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.consensus import election, newcomers, timeouts, transitions
+from raftudp.consensus.messages import (
+    AppendEntriesResponse,
+    RequestPreVoteResponse,
+    RequestVoteResponse,
+)
+from raftudp.consensus.progress import Progress
+from raftudp.consensus.state import Newcomer, State
+from raftudp.consensus.vocabulary import ServerId
+from raftudp.replica import replica
+from raftudp.replica.replica import Replica
+from raftudp.simulation.planted_bugs.planting import (
+    SHORT,
+    STUCK,
+    Patch,
+    also,
+    bug,
+    replaces,
+)
+from raftudp.simulation.schedules import slow_schedules
+
+_STEADY: Final = ["steady leader"]
+_SLOW_SYNCS: Final = SHORT._replace(faults=("slow-syncs",))
+_count_pre_vote = election.count_pre_vote
+_recognise_leader = transitions.recognise_leader
+
+
+@bug("no-sign-of-life", _STEADY, script=slow_schedules.syncs_become_slow)
+@replaces(Replica, "_give_sign_of_life")
+def _stay_silent(*_: object) -> None:
+    """A follower says nothing while its answers wait for its disk."""
+
+
+@bug("sign-of-life-acknowledges", ["durability"], settings=_SLOW_SYNCS)
+@replaces(replica, "sign_of_life")
+def _answer_at_once(answer: AppendEntriesResponse) -> AppendEntriesResponse:
+    """A follower with a slow disk sends its whole answer early, to keep its leader."""
+    return answer
+
+
+@bug("quorum-checked-too-soon", _STEADY, script=slow_schedules.round_trips_become_long)
+@replaces(timeouts, "is_quorum_silent")
+def _wait_for_one_timeout(state: State, heard_us: int, now_us: int) -> bool:
+    """A leader steps down after one election timeout, however far away its followers are."""
+    return now_us - heard_us > state.configuration.election_timeout_us_maximum
+
+
+@bug("own-pause-taken-for-silence", _STEADY, script=slow_schedules.machine_stands_still)
+@replaces(timeouts, "discount_pause")
+def _count_the_pause(*_: object) -> None:
+    """A server that has stood still blames the others for the silence."""
+
+
+@bug("timer-runs-while-vote-is-saved", [STUCK], script=slow_schedules.election_with_slow_syncs)
+@also(Patch(election, "is_late_vote", lambda *_: False))
+@replaces(transitions, "note_vote_saving")
+def _ignore_the_disk(*_: object) -> None:
+    """A candidate gives up before its request for votes has left."""
+
+
+@bug("late-vote-ignored", [STUCK], script=slow_schedules.election_with_slow_voters)
+@replaces(election, "is_late_vote")
+def _never_late(state: State, voter: ServerId, message: RequestVoteResponse) -> bool:
+    """A candidate with a fast disk gives up before voters with slow disks have answered."""
+    return False
+
+
+@bug("late-pre-vote-ignored", [STUCK], script=slow_schedules.election_with_long_round_trips)
+@also(Patch(timeouts, "draw_extra_wait_us", lambda _: 0))
+@replaces(election, "count_pre_vote")
+def _count_only_the_latest(state: State, voter: ServerId, message: RequestPreVoteResponse) -> bool:
+    """Each pre-vote must be answered within the election timeout of the settings."""
+    return message.ballot == state.ballot and _count_pre_vote(state, voter, message)
+
+
+@bug("timeout-stays-long", [STUCK], script=slow_schedules.election_after_a_slow_period)
+@replaces(transitions, "recognise_leader")
+def _keep_the_long_timeout(state: State, leader: ServerId, now_us: int) -> None:
+    """A follower waits for its leader as long as it waited in the last, slow election."""
+    rtt_us = timeouts._pre_vote_rtt_us(state)
+    _recognise_leader(state, leader, now_us)
+    state.election_timeout_us += timeouts.SPREAD_ROUND_TRIPS * rtt_us
+
+
+@bug("delay-not-allowed-for", [STUCK], script=slow_schedules.round_trips_become_long)
+@replaces(Progress, "answered_after")
+def _expect_quick_answers(*_: object) -> None:
+    """A leader counts only on followers that answer within an election timeout."""
+
+
+@bug("challenge-replaced-too-soon", [STUCK], script=slow_schedules.round_trips_become_long)
+@replaces(newcomers, "_is_challenge_outdated")
+def _always_outdated(newcomer: Newcomer) -> bool:
+    """A leader draws a new challenge before the answer to the last one can arrive."""
+    return True

@@ -1,0 +1,150 @@
+"""Schedules with slow disks, long round trips and pauses. Each seed draws who is slow.
+
+See raftudp/consensus/README.md#timeouts-that-adapt.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from random import Random
+from typing import Final
+
+from raftudp.consensus.vocabulary import Role
+from raftudp.simulation.checks.violations import Stuck
+from raftudp.simulation.process import Process
+from raftudp.simulation.schedules.world_schedules import ScriptedWorld
+from raftudp.simulation.simulated_clock import MILLION
+from raftudp.simulation.simulated_storage import Disk
+
+SYNC_US: Final = 2 * MILLION
+ROUND_TRIP_US: Final = MILLION
+STEP_US: Final = 10_000
+
+
+def syncs_become_slow(seed: int) -> None:
+    """All disks become slow under a leader that clients use. It stays, and commits."""
+    with running_cluster(3, seed) as world, world.steady_leader.required():
+        world.slow_down_disks(SYNC_US, *world.names)
+        world.run_s(6)
+        world.await_commit(5 * SYNC_US)
+
+
+def round_trips_become_long(seed: int) -> None:
+    """The same with the network. A follower that loses its data then becomes a member again."""
+    with running_cluster(3, seed) as world, world.steady_leader.required():
+        world.slow_down_links(ROUND_TRIP_US, *world.names)
+        world.run_s(4)
+        world.await_commit(8 * ROUND_TRIP_US)
+        world.replace_follower(30 * ROUND_TRIP_US)
+
+
+def machine_stands_still(seed: int) -> None:
+    """All replicas run on one machine, which stands still. The followers continue first."""
+    with running_cluster(3, seed) as world, world.steady_leader.required():
+        leader = world.leader
+        for process in world.pods.running():
+            process.pause()
+        world.run_s(3)
+        for process in world.pods.running():
+            world.schedule.after(100_000 if process is leader else 0, process.resume)
+        world.run_s(2)
+
+
+def election_with_slow_syncs(seed: int) -> None:
+    """The leader dies while all disks are slow. One election is enough."""
+    with running_cluster(3, seed) as world:
+        world.slow_down_disks(SYNC_US, *world.names)
+        world.run_s(1)
+        # An entry in progress, the candidate's vote, the other one, and the first entry.
+        world.fail_over(6 * SYNC_US + MILLION, terms_maximum=2)
+
+
+def election_with_slow_voters(seed: int) -> None:
+    """Of five servers, two have fast disks. Each of them needs the vote of a slow one."""
+    with running_cluster(5, seed) as world:
+        followers = [name for name in world.names if name != world.leader.name]
+        world.slow_down_disks(SYNC_US, *Random(seed).sample(followers, 2))
+        world.fail_over(6 * SYNC_US + MILLION, terms_maximum=2)
+
+
+def election_with_long_round_trips(seed: int) -> None:
+    """The leader dies while each round trip is longer than the longest election timeout."""
+    with running_cluster(3, seed) as world:
+        world.slow_down_links(ROUND_TRIP_US, *world.names)
+        world.run_s(3)
+        world.fail_over(30 * ROUND_TRIP_US, terms_maximum=6)
+
+
+def election_after_a_slow_period(seed: int) -> None:
+    """A leader was elected while everything was slow. That ends, and a second later it dies."""
+    with running_cluster(5, seed) as world:
+        world.slow_down_disks(SYNC_US, *world.names)
+        world.slow_down_links(ROUND_TRIP_US, *world.names)
+        world.fail_over(120 * MILLION, terms_maximum=10)
+        world.slow_down_disks(0, *world.names)
+        world.slow_down_links(0, *world.names)
+        world.run_s(3)
+        world.fail_over(1_300_000, terms_maximum=2)  # enough for one split vote
+
+
+@contextmanager
+def running_cluster(servers: int, seed: int) -> Iterator[SlowWorld]:
+    """An open cluster with clients."""
+    with SlowWorld(servers, seed) as world:
+        world.create_cluster()
+        world.start_clients()
+        world.run_s(1)
+        yield world
+
+
+class SlowWorld(ScriptedWorld):
+    """A cluster with disks. A script can slow them down, and the links."""
+
+    def _disk_of(self, name: str) -> Disk:
+        disk = self._disks[name] = self._disks.get(name) or Disk()
+        return disk
+
+    @property
+    def leader(self) -> Process:
+        """The leader of the highest term."""
+        leaders = [one for one in self.pods.running() if one.state.role is Role.LEADER]
+        return max(leaders, key=lambda one: one.state.current_term)
+
+    def slow_down_disks(self, sync_us: int, *names: str) -> None:
+        """Each sync of these servers takes so much longer from now on."""
+        self.extra_sync_us.update(dict.fromkeys(names, sync_us))
+
+    def slow_down_links(self, round_trip_us: int, *names: str) -> None:
+        """Each round trip to these servers takes so much longer from now on."""
+        self.network.extra_delay_us.update(dict.fromkeys(names, round_trip_us // 2))
+
+    def await_commit(self, limit_us: int, after_term: int = 0) -> int:
+        """Wait until a new entry is committed, of a later term than this. Returns its term."""
+        committed, end_us = self.checks.committed, self.schedule.now_us + limit_us
+        known = len(committed) if after_term else self.leader.state.log.last_index
+        while len(committed) <= known or committed[-1].term <= after_term:
+            if self.schedule.now_us > end_us:
+                raise Stuck(f"nothing was committed within {limit_us / MILLION} s")
+            self.schedule.run_until(self.schedule.now_us + STEP_US)
+        return committed[-1].term
+
+    def fail_over(self, limit_us: int, terms_maximum: int) -> None:
+        """The leader stops for good. Another one must commit in time, and then stay."""
+        term = self.leader.state.current_term
+        self.leader.pause()
+        terms = self.await_commit(limit_us, after_term=term) - term
+        if terms > terms_maximum:
+            raise Stuck(f"{terms} elections were needed")
+        with self.steady_leader.required():
+            self.run_s(3)
+
+    def replace_follower(self, limit_us: int) -> None:
+        """A follower loses its data. Its next instance must become a member in time."""
+        old = next(one for one in self.pods.running() if one is not self.leader)
+        old.wipe()
+        end_us = self.schedule.now_us + limit_us
+        while (new := self.pods.latest[old.name]) is old or not new.state.is_member:
+            if self.schedule.now_us > end_us:
+                raise Stuck(f"{old.name} is no member again after {limit_us / MILLION} s")
+            self.schedule.run_until(self.schedule.now_us + STEP_US)
