@@ -244,7 +244,7 @@ class Replica:
         self.budget.begin_iteration()
         if self._snapshots.is_loading:
             self._inputs += self._snapshots.load()
-        if requests or self.service.has_requests:
+        if requests or self.service.intake.has_work:
             inputs += self.service.receive(requests, now_us)
         if now_us >= self.service.reads.next_deadline_us:
             inputs.append(self.service.reads.start_round(now_us))

@@ -13,11 +13,9 @@ from raftudp.consensus.outputs import Proposal, ReadGrant, ServerStatus
 from raftudp.consensus.vocabulary import Cluster, Role
 from raftudp.errors import DecodeError
 from raftudp.limits import (
-    LEASE_ID_BYTES,
     MESSAGE_BYTES_MAXIMUM,
     NAME_BYTES_MAXIMUM,
     PENDING_READS_MAXIMUM,
-    WAITING_WORK_MAXIMUM,
 )
 from raftudp.replica.admin_requests import Administration
 from raftudp.replica.application_rights import ApplicationRights, visible_status
@@ -25,6 +23,7 @@ from raftudp.replica.backup_requests import Backups
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.data_limit import DataLimit
 from raftudp.replica.digest_requests import Digests
+from raftudp.replica.intake import Intake, intake_work
 from raftudp.replica.keyspace_requests import KeyspaceRequests
 from raftudp.replica.large_messages import LargeMessages
 from raftudp.replica.lease_expiry import LeaseExpiry
@@ -38,7 +37,7 @@ from raftudp.replica.turns import Turns
 from raftudp.replica.watch_requests import Watches
 from raftudp.replica.write_requests import PROPOSAL, WriteRequests
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, Steps, work_of
+from raftudp.store.work import CHANGE_WORK, work_of
 from raftudp.wire import client_messages as wire
 from raftudp.wire.client_messages import (
     WAITS_FOR_LOCK,
@@ -91,10 +90,6 @@ LARGE: Final = (
     wire.LeasesAnswer,
     wire.EventsAnswer,
 )
-SMALL_COMMAND_BYTES: Final = 1_536
-"""A Write with one such command, such as the renewal of a lock, never waits for its turn."""
-SMALL_GETS: Final = 8
-"""The same for a Read of so many keys."""
 _OnStore: TypeAlias = (
     Write
     | Read
@@ -140,13 +135,12 @@ class ClientService:
         self._process = process
         self._state_machine = state_machine
         self._budget = budget
-        self._arrived = Turns(budget, WAITING_WORK_MAXIMUM)
-        """Requests that an iteration had no budget for."""
         self._reading = Turns(budget, PENDING_READS_MAXIMUM)
         """Reads, watches and results that are being read from the store."""
         self._inputs: list[Input] = []
         """For the core, from the requests of this iteration."""
         self.log_work = LogWork(budget.share)
+        self.intake = Intake(budget, self.log_work, self._handle)
         self._describe = describe
         self._tell_history = tell_history
         self._body_bytes = body_bytes
@@ -159,11 +153,28 @@ class ClientService:
         # The envelope has room for two names of the maximum length, but clients have no name.
         spare_bytes = 2 * NAME_BYTES_MAXIMUM - len(status.identity.name.encode())
         self.large_messages = LargeMessages(self._responses, body_bytes + spare_bytes, budget)
+        self._make_handlers(backups, data_limit, time_of_day_us)
+        self.administration = Administration(
+            random_bytes, state_machine, self._responses, self.reports
+        )
+        self._machine_comparison = MachineComparison(state_machine)
+        self._rights = ApplicationRights(self._responses, self.reports)
+        self._malformed = 0
+        self.is_total_loss = False
+        """Whether the marker file says that a cluster was created, and all replicas are empty. The
+        replica keeps it current.
+        """
+
+    def _make_handlers(
+        self, backups: Backups, data_limit: DataLimit, time_of_day_us: Callable[[], int]
+    ) -> None:
+        """Create the parts that handle the requests for the store."""
+        state_machine, budget = self._state_machine, self._budget
         self.lock_queues = LockQueues(state_machine, self._responses, budget)
         self._keyspace = KeyspaceRequests(state_machine, self.log_work, time_of_day_us)
         self._note_epoch()
         self.writes = WriteRequests(
-            process,
+            self._process,
             state_machine,
             self._responses,
             self.reports,
@@ -189,16 +200,6 @@ class ClientService:
             budget=budget,
         )
         self.watches = Watches(state_machine, self._responses, self._reading, budget)
-        self.administration = Administration(
-            random_bytes, state_machine, self._responses, self.reports
-        )
-        self._machine_comparison = MachineComparison(state_machine)
-        self._rights = ApplicationRights(self._responses, self.reports)
-        self._malformed = 0
-        self.is_total_loss = False
-        """Whether the marker file says that a cluster was created, and all replicas are empty. The
-        replica keeps it current.
-        """
 
     @property
     def refusals(self) -> Counter[str]:
@@ -208,17 +209,12 @@ class ClientService:
     @property
     def waiting(self) -> int:
         """How many requests wait for their turn."""
-        return len(self._arrived) + len(self.writes.long_commands) + len(self._reading)
-
-    @property
-    def has_requests(self) -> bool:
-        """Whether `receive` has something to do without new requests."""
-        return bool(self._arrived or (self.writes.long_commands and self.log_work.has_room))
+        return len(self.intake) + len(self._reading)
 
     @property
     def next_deadline_us(self) -> int:
         """When the next iteration must begin at the latest."""
-        if self._reading or self.reads.has_due or self.has_requests:
+        if self._reading or self.reads.has_due or self.intake.has_work:
             return 0
         return min(
             self.reads.next_deadline_us,
@@ -254,17 +250,12 @@ class ClientService:
         """Handle new requests and those that wait, as far as the budget allows. Returns the inputs
         for the core.
         """
-        budget, writes = self._budget, self.writes
+        writes = self.writes
         writes.data_limit.begin_iteration(leads=self._status.role is Role.LEADER)
-        while writes.long_commands and self.log_work.has_room and budget.requests > 0:
-            work = writes.long_commands.run(1, now_us)
-            budget.requests -= work
         for origin, request, cluster in requests:
-            self._admit(origin, request, cluster, now_us)
-        if self._arrived:
-            # Small requests come first, but they can't take all.
-            work = self._arrived.run(max(budget.requests, budget.share // 2), now_us)
-            budget.requests -= work
+            self.intake.admit(origin, request, cluster, now_us)
+        if self.intake.has_work:
+            self.intake.take_turns(now_us)
         inputs, self._inputs = self._inputs, []
         inputs += writes.core_inputs()
         if self._keyspace.is_advance_wanted and self._status.role is Role.LEADER:
@@ -273,64 +264,26 @@ class ClientService:
             inputs += self._machine_comparison.core_inputs(now_us)
         return inputs
 
-    def _admit(
-        self, origin: Origin, request: Request, cluster: Cluster | None, now_us: int
-    ) -> None:
-        """Handle a request now, or let it wait for its turn."""
-        budget = self._budget
-        if (self._arrived or budget.requests <= 0) and _is_large(request):
-            self._postpone(origin, request, cluster, now_us)
-        else:
-            work = self._handle(origin, request, cluster, now_us)
-            budget.requests -= work
-
-    def _postpone(
-        self,
-        origin: Origin,
-        request: Request,
-        cluster: Cluster | None,
-        now_us: int,
-        *,
-        is_long: bool = False,
-    ) -> None:
-        """If there is no room to wait, the request is dropped like a lost datagram. A refusal would
-        need the same checks as an acceptance, because a write may be a repetition.
-        """
-        turns = self.writes.long_commands if is_long else self._arrived
-
-        def steps() -> Steps[None]:
-            yield 0
-            yield self._handle(origin, request, cluster, turns.now_us, has_turn=is_long)
-
-        name: object = (origin, cluster, type(request), request)
-        if isinstance(request, Write):  # a repetition has another `attempt`
-            name = (origin, cluster, request.process, request.commands)
-            size = work_of(CHANGE_WORK * len(request.commands), sum(map(len, request.commands)))
-        else:
-            size = CHANGE_WORK * len(request.gets) if isinstance(request, Read) else COMMAND_WORK
-        turns.add((origin.process, type(request)), name, steps(), now_us, size=size)
-
     def _handle(
         self,
         origin: Origin,
         request: Request,
         cluster: Cluster | None,
         now_us: int,
-        *,
-        has_turn: bool = False,
+        may_be_long: bool,
     ) -> int:
-        """Returns the work."""
+        """See `intake.Handler`."""
         is_served = cluster is not None and cluster == self._status.cluster
         try:
             # Writes and reads are the most frequent requests, so they are checked first.
             if type(request) is Write:
                 refusal = None if is_served else self._refusal_of(request, cluster)
                 work = self.writes.receive(
-                    origin, request, now_us, refusal=refusal, has_turn=has_turn
+                    origin, request, now_us, refusal=refusal, may_be_long=may_be_long
                 )
                 while self.writes.postponed:
                     rest, is_long = self.writes.postponed.pop()
-                    self._postpone(origin, rest, cluster, now_us, is_long=is_long)
+                    self.intake.postpone(origin, rest, cluster, now_us, is_long=is_long)
                 return CHANGE_WORK + work
             part = (
                 self._rights.permitted_part(origin, request) if origin.is_application else request
@@ -341,7 +294,7 @@ class ClientService:
                 self._inputs += self._dispatch(origin, part, cluster, now_us)
         except DecodeError:
             self._malformed += 1
-        return _work_of(request)
+        return intake_work(request)
 
     def _dispatch(
         self, origin: Origin, request: Request, cluster: Cluster | None, now_us: int
@@ -422,7 +375,7 @@ class ClientService:
         request = decode_request(body)
         if isinstance(request, Part | PartsArrived | PartsReceived):
             raise DecodeError("a message in parts can't contain other parts")
-        self._admit(origin, request, cluster, now_us)
+        self.intake.admit(origin, request, cluster, now_us)
 
     def _refusal_of(
         self,
@@ -569,24 +522,6 @@ class ClientService:
         if isinstance(answer, wire.RangeAnswer) and len(answer.page.keys) <= 1:
             return sum(map(len, answer.page.keys + answer.page.records)) > self._body_bytes // 2
         return isinstance(answer, LARGE)
-
-
-def _is_large(request: Request) -> bool:
-    """Whether a request may have to wait. The number of datagrams limits the work of all others."""
-    if type(request) is Write:
-        return len(request.commands) != 1 or len(request.commands[0]) > SMALL_COMMAND_BYTES
-    return len(request.gets) > SMALL_GETS if type(request) is Read else type(request) is Backup
-
-
-def _work_of(request: Request) -> int:
-    """The work to take in a request other than a Write."""
-    if type(request) is Read:
-        return CHANGE_WORK + len(request.gets)
-    if type(request) is Part:
-        return work_of(CHANGE_WORK, len(request.data))
-    if type(request) is wire.LeaseRequest and request.is_renewal:
-        return COMMAND_WORK + len(request.first_key or b"") // LEASE_ID_BYTES
-    return 4 * COMMAND_WORK if isinstance(request, Status | HistoryRequest) else COMMAND_WORK // 2
 
 
 def _request_of(answer: Answer) -> int:

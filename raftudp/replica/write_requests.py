@@ -20,7 +20,6 @@ from raftudp.limits import (
     SMALL_WORK,
     TOKEN_MINIMUM_MAXIMUM,
     TOKEN_RECORD_PREFIX,
-    WAITING_WORK_MAXIMUM,
 )
 from raftudp.replica.application_rights import may_run
 from raftudp.replica.budget import WorkBudget
@@ -144,8 +143,6 @@ class WriteRequests:
         """Commands that were neither accepted nor refused, and whether they are long. The caller
         empties the list, and gives them again later.
         """
-        self.long_commands = Turns(budget, WAITING_WORK_MAXIMUM)
-        """Where the long ones wait until the log has room."""
         self._log_work = log_work
         self._turns = turns
         self._budget = budget
@@ -170,13 +167,13 @@ class WriteRequests:
         now_us: int,
         *,
         refusal: RefusalReason | None = None,
-        has_turn: bool = False,
+        may_be_long: bool = True,
     ) -> int:
         """Handle a Write: answer commands whose result is known, and collect the others for a
         proposal. With `refusal`, refuse all. Returns the work.
 
         What can't be handled now is added to `postponed`: the commands beyond one step of work, and
-        long ones, unless it is their turn.
+        long ones, if the log has no room or not `may_be_long`.
 
         Raises DecodeError before anything is changed, if its content is not commands of one client.
         """
@@ -202,7 +199,7 @@ class WriteRequests:
                 self._refuse(origin, key, write.attempt, RefusalReason.OTHER_PROCESS, 0)
             else:
                 applying = 0 if operation is None else state_machine.work_of(operation)
-                if applying > SMALL_WORK and not (has_turn or self._has_room_for_long()):
+                if applying > SMALL_WORK and not (may_be_long and self._log_work.has_room):
                     self.postponed.append((write._replace(commands=(data,)), True))
                 elif reason := self._refusal_of(key, operation, data):
                     self._refuse(origin, key, write.attempt, reason, 0)
@@ -232,9 +229,6 @@ class WriteRequests:
         if len(commands) < len(write.commands):
             self.postponed.append((write._replace(commands=write.commands[len(commands) :]), False))
         return commands, work + CHANGE_WORK * len(commands) * origin.is_application
-
-    def _has_room_for_long(self) -> bool:
-        return self._log_work.has_room and not self.long_commands
 
     def _gather(
         self, origin: Origin, data: bytes, operation: Operation | None, applying: int, now_us: int

@@ -1,0 +1,131 @@
+"""Decides which requests are handled in this iteration, and which ones wait for their turn."""
+
+from __future__ import annotations
+
+from typing import Final, Protocol
+
+from raftudp.consensus.vocabulary import Cluster
+from raftudp.limits import LEASE_ID_BYTES, WAITING_WORK_MAXIMUM
+from raftudp.replica.budget import WorkBudget
+from raftudp.replica.log_work import LogWork
+from raftudp.replica.received import Origin
+from raftudp.replica.turns import Turns
+from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, Steps, work_of
+from raftudp.wire.client_messages import (
+    Backup,
+    HistoryRequest,
+    LeaseRequest,
+    Part,
+    Read,
+    Request,
+    Status,
+    Write,
+)
+
+SMALL_COMMAND_BYTES: Final = 1_536
+"""A Write with one such command, such as the renewal of a lock, never waits for its turn."""
+SMALL_GETS: Final = 8
+"""The same for a Read of so many keys."""
+
+
+class Handler(Protocol):
+    """Handles a request now, and returns the work."""
+
+    def __call__(
+        self,
+        origin: Origin,
+        request: Request,
+        cluster: Cluster | None,
+        now_us: int,
+        may_be_long: bool,
+        /,
+    ) -> int:
+        """`may_be_long`: whether a long command may enter the log."""
+
+
+class Intake:
+    """The requests that have arrived and were not handled yet. To their clients, they are still on
+    the network: neither accepted nor refused.
+    """
+
+    def __init__(self, budget: WorkBudget, log_work: LogWork, handle: Handler) -> None:
+        self._budget = budget
+        self._log_work = log_work
+        self._handle = handle
+        self._arrived = Turns(budget, WAITING_WORK_MAXIMUM)
+        """Requests that an iteration had no budget for."""
+        self._long_commands = Turns(budget, WAITING_WORK_MAXIMUM)
+        """These wait until the log has room."""
+
+    def __len__(self) -> int:
+        return len(self._arrived) + len(self._long_commands)
+
+    @property
+    def has_work(self) -> bool:
+        """Whether `take_turns` has something to do."""
+        return bool(self._arrived or (self._long_commands and self._log_work.has_room))
+
+    def admit(self, origin: Origin, request: Request, cluster: Cluster | None, now_us: int) -> None:
+        """Handle a new request, or let it wait."""
+        budget = self._budget
+        if (budget.requests <= 0 or self._arrived) and _is_large(request, budget):
+            self.postpone(origin, request, cluster, now_us, is_long=False)
+        else:
+            work = self._handle(origin, request, cluster, now_us, not self._long_commands)
+            budget.requests -= work
+
+    def take_turns(self, now_us: int) -> None:
+        """Handle requests that wait. New small ones have come first, but they can't take all."""
+        budget, done = self._budget, 0
+        allowance = max(budget.requests, budget.share // 2, 1)
+        while self._long_commands and self._log_work.has_room and done < allowance:
+            done += self._long_commands.run(1, now_us)
+        done += self._arrived.run(allowance - done, now_us)
+        budget.requests -= done
+
+    def postpone(
+        self,
+        origin: Origin,
+        request: Request,
+        cluster: Cluster | None,
+        now_us: int,
+        *,
+        is_long: bool,
+    ) -> None:
+        """Let a request wait. If there is no room, it is dropped like a lost datagram. A refusal
+        would need the same checks as an acceptance, because a write may be a repetition.
+        """
+        turns = self._long_commands if is_long else self._arrived
+
+        def steps() -> Steps[None]:
+            yield 0
+            may_be_long = is_long or not self._long_commands
+            yield self._handle(origin, request, cluster, turns.now_us, may_be_long)
+
+        name: object = (origin, cluster, type(request), request)
+        size = CHANGE_WORK * len(request.gets) if isinstance(request, Read) else COMMAND_WORK
+        if isinstance(request, Write):  # a repetition has another `attempt`
+            name = (origin, cluster, request.process, request.commands)
+            size = work_of(CHANGE_WORK * len(request.commands), sum(map(len, request.commands)))
+        turns.add((origin.process, type(request)), name, steps(), now_us, size=size)
+
+
+def _is_large(request: Request, budget: WorkBudget) -> bool:
+    """Whether a request may have to wait. The number of datagrams limits the work of all others."""
+    if type(request) is Write:
+        commands = request.commands
+        # A small command can be a transaction with many parts, so these have a limit too.
+        is_small = len(commands) == 1 and len(commands[0]) <= SMALL_COMMAND_BYTES
+        return not is_small or budget.requests <= -budget.share
+    return len(request.gets) > SMALL_GETS if type(request) is Read else type(request) is Backup
+
+
+def intake_work(request: Request) -> int:
+    """The work to take in a request other than a Write."""
+    if type(request) is Read:
+        return CHANGE_WORK + len(request.gets)
+    if type(request) is Part:
+        return work_of(CHANGE_WORK, len(request.data))
+    if type(request) is LeaseRequest and request.is_renewal:
+        return COMMAND_WORK + len(request.first_key or b"") // LEASE_ID_BYTES
+    return 4 * COMMAND_WORK if isinstance(request, Status | HistoryRequest) else COMMAND_WORK // 2
