@@ -351,6 +351,12 @@ ETCD_OPERATIONS_MAXIMUM = 128
 """In one list of a transaction, as in etcd."""
 ETCD_CALLS_MAXIMUM = 1_024
 """Calls that run at the same time on one connection. Clients wait with further ones."""
+ETCD_SERVER_CALLS_MAXIMUM = 8_192
+"""Calls of all connections together. Then only connections with few calls can make more."""
+ETCD_STREAMS_MAXIMUM = 16_384
+"""Calls of Watch and LeaseKeepAlive at one server."""
+ETCD_WATCHES_MAXIMUM = 65_536
+"""At one server. One token gets half of them, unless it has a limit of its own."""
 
 # The HTTP gateway.
 HTTP_HEAD_BYTES_MAXIMUM = 16 * KIB

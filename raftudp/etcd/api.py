@@ -16,7 +16,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
-from raftudp.client.keyspace import Keyspace
+from raftudp.client.keyspace import Keyspace, Renewals
 from raftudp.errors import ClientError
 from raftudp.etcd import failures
 from raftudp.etcd.change_feed import ChangeFeed
@@ -26,19 +26,27 @@ from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.failures import Code, EtcdError, etcd_error
 from raftudp.etcd.grpc_connection import GrpcCall
 from raftudp.etcd.json_call import JsonCall, error_response
+from raftudp.etcd.lease_rights import LeaseRights
 from raftudp.etcd.methods import BY_JSON_PATH, Method, grpc_method, unimplemented
 from raftudp.etcd.shared_reads import SharedReads
 from raftudp.etcd.streams import MessageStream
 from raftudp.gateway.app import Application
 from raftudp.gateway.connections import CONNECTION
 from raftudp.gateway.proxies import public_url
+from raftudp.gateway.quota import Quota
 from raftudp.gateway.request_input import header
 from raftudp.gateway.responses import HttpError, json_response
 from raftudp.gateway.routing import WithoutToken, address_of, route
 from raftudp.gateway.shared_state import Gateway
+from raftudp.gateway.turns import CALL_WORK, Share
+from raftudp.limits import ETCD_SERVER_CALLS_MAXIMUM, ETCD_STREAMS_MAXIMUM, ETCD_WATCHES_MAXIMUM
 
 HEALTH_TIMEOUT_S: Final = 2.0
 INTERVAL_S: Final = 1.0
+FEW_CALLS: Final = 4
+"""A connection can always have so many, so that other callers can't lock it out."""
+CATCH_UPS_MAXIMUM: Final = 128
+"""So many watches read from the replicas by themselves at a time."""
 
 
 class EtcdApi(Application):
@@ -50,7 +58,21 @@ class EtcdApi(Application):
         self.gateway = gateway
         self._settings = settings
         self._space = Keyspace(gateway.client)
-        self._feed = ChangeFeed(self._space)
+        self._feed = ChangeFeed(self._space, Share(gateway.urgent_turns))
+        self._renewals = Renewals(self._space)
+        self._lease_rights = LeaseRights(self._space)
+        self._catch_up_slots = asyncio.Semaphore(CATCH_UPS_MAXIMUM)
+        self._calls = 0
+        self._streams = Quota(
+            ETCD_STREAMS_MAXIMUM, "streams", token_maximum=ETCD_STREAMS_MAXIMUM * 3 // 4
+        )
+        # Here a watch needs no connection of its own, so there can be more of them.
+        gateway.watch_quota = Quota(
+            ETCD_WATCHES_MAXIMUM,
+            "watches",
+            gateway.settings.watches_per_token,
+            ETCD_WATCHES_MAXIMUM // 2,
+        )
         self._reads = SharedReads(self._space)
         routes = [Route(path, _JsonEndpoint(self), methods=["POST"]) for path in BY_JSON_PATH]
         routes.append(route("/version", GET=WithoutToken(self._version)))
@@ -64,13 +86,33 @@ class EtcdApi(Application):
         try:
             method = grpc_method(path)
             call.request_class = method.request
-            await self._answer(method, call, origin, state)
+            if method.stream is None:
+                await self._answer_in_turn(method, call, origin, state)
+            else:
+                await origin.connection.urgent_share.take(CALL_WORK)
+                await self._answer(method, call, origin, state)
         except ClientDisconnect:
             return EtcdError(*failures.TIMED_OUT)
         except Exception as error:
             failure = self._failure(error, state, origin.address)
         self.count(state, "POST", failure.http_status if failure else 200, began_s)
         return failure
+
+    async def _answer_in_turn(
+        self, method: Method, call: GrpcCall, origin: Origin, state: MutableMapping[str, Any]
+    ) -> None:
+        if self._calls >= ETCD_SERVER_CALLS_MAXIMUM and call.earlier_calls >= FEW_CALLS:
+            raise HttpError(
+                429,
+                f"this server has reached its limit of {ETCD_SERVER_CALLS_MAXIMUM:,} calls: try"
+                " again later, or run more servers",
+            )
+        self._calls += 1
+        try:
+            await origin.connection.share.take(CALL_WORK)
+            await self._answer(method, call, origin, state)
+        finally:
+            self._calls -= 1
 
     async def answer_json(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Answer a request to one of the paths below `/v3/`."""
@@ -85,6 +127,8 @@ class EtcdApi(Application):
             is_grpc=False,
         )
         call = JsonCall(request, send, method.request, is_stream=method.stream is not None)
+        if method.stream is None:  # nobody would read the answer
+            origin.connection.task_to_cancel = asyncio.current_task()
         try:
             await call.run(self._answer(method, call, origin, scope["state"]))
         except (EtcdError, ClientError, HttpError) as error:
@@ -99,13 +143,22 @@ class EtcdApi(Application):
     ) -> None:
         state["route"] = method.path
         caller = EtcdCaller(
-            self.gateway, self._settings, self._space, self._feed, self._reads, origin
+            self.gateway,
+            self._settings,
+            self._space,
+            self._feed,
+            self._reads,
+            self._renewals,
+            self._lease_rights,
+            self._catch_up_slots,
+            origin,
         )
         if method.needs_token:
             await caller.identify()
             state["token_name"] = call.token_name = caller.token.name
         if method.stream is not None:
-            await method.stream(caller, call)
+            with self._streams.use(1, call.token_name):
+                await method.stream(caller, call)
             return
         assert method.answer is not None, "a method has one of the two"
         requests = await call.receive()
@@ -113,7 +166,9 @@ class EtcdApi(Application):
             raise EtcdError(Code.INVALID_ARGUMENT, "raftudp: this call takes one request")
         if method.needs_token:
             await caller.confirm()  # the request may have arrived long after the token
-        await call.send(await method.answer(caller, requests[0]))
+        response = await method.answer(caller, requests[0])
+        await origin.connection.urgent_share.take(CALL_WORK)
+        await call.send(response)
 
     def _failure(
         self, error: Exception, state: MutableMapping[str, Any], address: str

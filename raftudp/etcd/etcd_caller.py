@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable
-from contextlib import AbstractContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from raftudp.client.keyspace import Keyspace, LeaseNotFound
+from raftudp.client.keyspace import Keyspace, LeaseNotFound, Renewals
 from raftudp.etcd import failures
 from raftudp.etcd.change_feed import ChangeFeed
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.failures import EtcdError
 from raftudp.etcd.key_ranges import covers
+from raftudp.etcd.lease_rights import LeaseRights
 from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.shared_reads import SharedReads
 from raftudp.gateway.access.rights import KeySet
@@ -21,6 +23,7 @@ from raftudp.gateway.caller import Caller
 from raftudp.gateway.connections import Connection
 from raftudp.gateway.responses import HttpError
 from raftudp.gateway.shared_state import Gateway
+from raftudp.gateway.turns import Share
 
 MEMBER_ID: Final = 1
 """Callers see the cluster as one member, which is always the leader."""
@@ -39,6 +42,8 @@ class Origin(NamedTuple):
     """Whether a watch must end if the cluster has no leader."""
     connection: Connection
     is_grpc: bool
+    large_calls: AbstractAsyncContextManager[object] = nullcontext()
+    """Limits the connection's calls with many keys. HTTP/1.1 has only one call at a time."""
 
 
 @dataclass(slots=True)
@@ -50,6 +55,9 @@ class EtcdCaller:
     space: Keyspace
     feed: ChangeFeed
     reads: SharedReads
+    renewals: Renewals
+    lease_rights: LeaseRights
+    catch_up_slots: asyncio.Semaphore
     origin: Origin
     identity: ValidToken | None = None
 
@@ -58,6 +66,11 @@ class EtcdCaller:
         """The token that `identify` has found."""
         assert self.identity is not None, "only calls that need a token ask for it"
         return self.identity
+
+    @property
+    def share(self) -> Share:
+        """Its connection's part of the event loop."""
+        return self.origin.connection.share
 
     async def identify(self) -> None:
         """Find the token: the one that was sent, the certificate's, or the one for all others."""
@@ -105,16 +118,22 @@ class EtcdCaller:
 
     async def may_use_leases(self, leases: Iterable[int]) -> None:
         """Refuse the call unless the token may write all keys of these leases."""
-        prefixes = self.token.rights.write.prefixes
-        if not prefixes:
-            raise EtcdError(*failures.DENIED)
+        prefixes = self._write_prefixes()
         for lease in () if b"" in prefixes else leases:
-            try:
-                found = await self.space.time_to_live(lease, with_keys=True)
-            except LeaseNotFound:
-                continue  # the request itself reports this, if it comes to use the lease
-            if not all(key.startswith(prefixes) for key in found.keys):
-                raise EtcdError(*failures.DENIED)
+            with suppress(LeaseNotFound):  # the request reports this, if it comes to use the lease
+                if not await self.lease_rights.may_use(lease, prefixes):
+                    raise EtcdError(*failures.DENIED)
+
+    async def may_renew(self, leases: Iterable[int]) -> None:
+        """The same, but a recent check of a lease still counts."""
+        prefixes = self._write_prefixes()
+        if b"" not in prefixes and not await self.lease_rights.may_renew(leases, prefixes):
+            raise EtcdError(*failures.DENIED)
+
+    def _write_prefixes(self) -> tuple[bytes, ...]:
+        if not self.token.rights.write.prefixes:
+            raise EtcdError(*failures.DENIED)
+        return self.token.rights.write.prefixes
 
     def response(self, kind: Proto, revision: int) -> Proto:
         """A new message of this class, with its header."""

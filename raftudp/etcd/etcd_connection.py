@@ -20,6 +20,8 @@ from raftudp.gateway.proxies import caller_address
 from raftudp.gateway.shared_state import Gateway
 from raftudp.network.addresses import HostPort
 
+LARGE_CALLS_MAXIMUM: Final = 16
+"""So many ranges and large transactions of one connection are at the replicas at a time."""
 _HTTP2_START: Final = b"PRI "
 _HOST: Final = re.compile(r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}")
 _KEEP_ALIVE: Final = (("TCP_KEEPIDLE", 60), ("TCP_KEEPINTVL", 10), ("TCP_KEEPCNT", 6))
@@ -31,7 +33,7 @@ class EtcdConnections(Connections):
 
     def __init__(self, settings: EtcdSettings, gateway: Gateway) -> None:
         self.api = EtcdApi(gateway, settings)
-        super().__init__(self.api)
+        super().__init__(self.api, gateway)
         gateway.start_task(self.api.enable())
         gateway.start_task(self.api.follow_leader())
 
@@ -49,6 +51,7 @@ class _EtcdConnection(Connection):
         self._start: bytes | None = b""
         """The first bytes, until there are enough to know the protocol."""
         self._grpc: GrpcConnection | None = None
+        self._large_calls = asyncio.Semaphore(LARGE_CALLS_MAXIMUM)
         self.certificate_name: str | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -71,7 +74,9 @@ class _EtcdConnection(Connection):
             if data.startswith(_HTTP2_START) and self._parser is not None:
                 self.keep_while_idle()
                 quota = self._api.gateway.body_quota
-                self._grpc = GrpcConnection(self.transport, self._answer, quota)
+                self._grpc = GrpcConnection(
+                    self.transport, self._answer, quota, self.share, self.urgent_share
+                )
         if self._grpc is None:
             super().data_received(data)
         else:
@@ -100,6 +105,7 @@ class _EtcdConnection(Connection):
             headers.get(b"hasleader") == b"true",
             self,
             is_grpc=True,
+            large_calls=self._large_calls,
         )
         return await self._api.answer_grpc(call, origin)
 

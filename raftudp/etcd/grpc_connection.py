@@ -13,13 +13,16 @@ from google.protobuf.message import DecodeError
 from jh2 import events
 from jh2.config import H2Configuration
 from jh2.connection import H2Connection
+from jh2.errors import ErrorCodes
 from jh2.exceptions import H2Error
 from jh2.hyperframe.frame import GoAwayFrame
 from jh2.settings import SettingCodes, Settings
 
 from raftudp.etcd.failures import TIMED_OUT, Code, EtcdError
+from raftudp.etcd.frames import FRAME_BYTES_MAXIMUM, Frames
 from raftudp.etcd.messages import Proto, pb
 from raftudp.gateway.quota import Quota
+from raftudp.gateway.turns import Share, work_of
 from raftudp.limits import (
     ETCD_CALLS_MAXIMUM,
     ETCD_MESSAGE_BYTES_MAXIMUM,
@@ -30,11 +33,16 @@ from raftudp.limits import (
 )
 
 WINDOW_BYTES: Final = 4 * MIB
-"""What a connection may send before its calls have read it. One call may send 64 KiB of it."""
+"""What a connection may send before its calls have read it."""
+CALL_WINDOW_BYTES: Final = 65_535
+"""The same for one call, unless it waits for a large message. A backlog of renewals then stays in
+the client, which sends one for each lease, and does not pile up here with all its repetitions.
+"""
 ACKNOWLEDGE_S: Final = 0.02
 """Go's client sends a ping after each answer. Its acknowledgement waits for so long to share a
 system call with the next answer.
 """
+FRAME_WORK: Final = 16
 _PREFIX: Final = struct.Struct(">BI")
 """Before each message: whether it is compressed, and its length."""
 _HEADERS: Final = [(b":status", b"200"), (b"content-type", b"application/grpc")]
@@ -64,11 +72,16 @@ class GrpcCall:
         self.http_status = 200
         """Another one only for a request that is not gRPC."""
         self.token_name = ""
+        self.earlier_calls = len(connection.calls)
+        """How many calls of its connection were running when it arrived."""
+        self.held = ExitStack()
+        """A large request counts for the quota until it is answered, or the next one is read."""
         self._connection = connection
         self._http2 = connection.http2
         self._id = stream_id
         self._received = bytearray()
         self._unacknowledged = 0
+        self._window_bytes = CALL_WINDOW_BYTES
         self._has_all = False
         self._has_sent = False
         self._arrival: asyncio.Future[None] | None = None
@@ -90,6 +103,7 @@ class GrpcCall:
 
     async def receive(self) -> list[Proto]:
         """Wait for messages. The list is empty when the caller has sent its last one."""
+        self.held.close()
         while len(self._received) < _PREFIX.size:
             if self._has_all and not self._received:
                 return []
@@ -106,6 +120,8 @@ class GrpcCall:
             except DecodeError:
                 raise EtcdError(Code.INTERNAL, "grpc: error unmarshalling request") from None
             del self._received[:end]
+        if not self._has_all:
+            self.acknowledge()  # the next ones can arrive while these are handled
         return messages
 
     def _message_end(self) -> int:
@@ -119,15 +135,18 @@ class GrpcCall:
         return _PREFIX.size + int(length)
 
     async def _wait_for_message(self, end: int) -> None:
-        with ExitStack() as stack:
-            if end > HTTP_SMALL_BYTES:
-                stack.enter_context(self._connection.body_quota.use(end, self.token_name))
-            try:
-                async with asyncio.timeout(HTTP_TRANSFER_TIMEOUT_S):
-                    while len(self._received) < end:
-                        await self._wait_for_bytes()
-            except TimeoutError:
-                raise EtcdError(Code.DEADLINE_EXCEEDED, "raftudp: the request stalled") from None
+        if end > HTTP_SMALL_BYTES:
+            self.held.enter_context(self._connection.body_quota.use(end, self.token_name))
+            if end > self._window_bytes and not self._has_all:
+                self._http2.increment_flow_control_window(end - self._window_bytes, self._id)
+                self._window_bytes = end
+                self._connection.flush_soon()
+        try:
+            async with asyncio.timeout(HTTP_TRANSFER_TIMEOUT_S):
+                while len(self._received) < end:
+                    await self._wait_for_bytes()
+        except TimeoutError:
+            raise EtcdError(Code.DEADLINE_EXCEEDED, "raftudp: the request stalled") from None
 
     async def _wait_for_bytes(self) -> None:
         if self._has_all:
@@ -136,26 +155,26 @@ class GrpcCall:
         self._arrival = asyncio.get_running_loop().create_future()
         await self._arrival
 
-    async def send(self, response: Proto) -> None:
-        """Send a message. This waits while the caller does not read. Only one task may send."""
-        message = response.SerializeToString()
+    async def send(self, *responses: Proto) -> None:
+        """Send messages. This waits while the caller does not read. Only one task may send."""
+        data = b"".join(map(_framed, responses))
         try:
-            if len(message) <= HTTP_SMALL_BYTES or type(response) is not pb.RangeResponse:
-                await self._send_bytes(message)
+            if len(data) <= HTTP_SMALL_BYTES or type(responses[0]) is not pb.RangeResponse:
+                await self._send_bytes(data)
                 return
             # Only the answer to a read may be refused. After a write, that would not be true.
-            with self._connection.body_quota.use(len(message), self.token_name):
+            with self._connection.body_quota.use(len(data), self.token_name):
                 async with asyncio.timeout(HTTP_TRANSFER_TIMEOUT_S):
-                    await self._send_bytes(message)
+                    await self._send_bytes(data)
         except (H2Error, TimeoutError):
             raise EtcdError(*TIMED_OUT) from None
 
-    async def _send_bytes(self, message: bytes) -> None:
+    async def _send_bytes(self, data: bytes) -> None:
         http2, connection = self._http2, self._connection
         if not self._has_sent:
             self._has_sent = True
             http2.send_headers(self._id, _HEADERS)
-        data, sent = _PREFIX.pack(0, len(message)) + message, 0
+        sent = 0
         connection.flush_soon()
         while sent < len(data):
             room = min(http2.local_flow_control_window(self._id), http2.max_outbound_frame_size)
@@ -166,6 +185,8 @@ class GrpcCall:
             sent += room
             if sent > room:
                 connection.flush()  # a large answer must not pile up in the library
+                if sent % (8 * FRAME_BYTES_MAXIMUM) < room and sent < len(data):
+                    await connection.share.take(8 * work_of(FRAME_BYTES_MAXIMUM, FRAME_WORK))
 
     def finish(self, error: EtcdError | None) -> None:
         """Send the status."""
@@ -182,6 +203,15 @@ class GrpcCall:
         self._connection.flush_soon()
 
 
+def _work_of_frames(frames: list[bytes]) -> int:
+    return work_of(sum(map(len, frames)), FRAME_WORK * len(frames))
+
+
+def _framed(response: Proto) -> bytes:
+    message: bytes = response.SerializeToString()
+    return _PREFIX.pack(0, len(message)) + message
+
+
 class GrpcConnection:
     """Runs `answer` for each call. It returns the error with which the call ends, if any."""
 
@@ -190,13 +220,21 @@ class GrpcConnection:
         transport: asyncio.Transport,
         answer: Callable[[GrpcCall], Awaitable[EtcdError | None]],
         body_quota: Quota,
+        share: Share,
+        urgent_share: Share,
     ) -> None:
+        self.share = share
+        self._urgent_share = urgent_share
+        self._frames = Frames()
+        self._parsing: asyncio.Task[None] | None = None
+        """While frames wait for their turn. Meanwhile the socket is not read."""
+        self._is_reading = True
         self.body_quota = body_quota
         self.is_paused = False
         self._transport = transport
         self._answer = answer
         self._loop = asyncio.get_running_loop()
-        self._calls: dict[int, tuple[GrpcCall, asyncio.Task[None]]] = {}
+        self.calls: dict[int, tuple[GrpcCall, asyncio.Task[None]]] = {}
         self._room = asyncio.Event()
         self._will_flush = False
         self._timer: asyncio.TimerHandle | None = None
@@ -204,6 +242,7 @@ class GrpcConnection:
         self.http2: Any = _Http2(_CONFIGURATION)
         limits = {
             SettingCodes.MAX_CONCURRENT_STREAMS: ETCD_CALLS_MAXIMUM,
+            SettingCodes.INITIAL_WINDOW_SIZE: CALL_WINDOW_BYTES,
             SettingCodes.MAX_HEADER_LIST_SIZE: HTTP_HEAD_BYTES_MAXIMUM,
         }
         self.http2.local_settings = Settings(client=False, initial_values=limits)
@@ -214,12 +253,37 @@ class GrpcConnection:
     @property
     def is_idle(self) -> bool:
         """Whether no call is running."""
-        return not self._calls
+        return not self.calls
 
     def receive(self, data: bytes) -> None:
         """Take bytes from the socket."""
+        self._frames.add(data)
+        while self._parsing is None and (frames := self._next_frames()):
+            if self._urgent_share.turns.take_now(_work_of_frames(frames)):
+                self._parse(frames)
+            else:
+                self._parsing = self._loop.create_task(self._parse_in_turns(frames))
+                self._control_reading()
+
+    def _next_frames(self) -> list[bytes]:
         try:
-            self._handle(self.http2.receive_data(data))
+            return [] if self._transport.is_closing() else self._frames.take()
+        except ValueError:
+            self.http2.close_connection(ErrorCodes.FRAME_SIZE_ERROR)
+            self._close()
+            return []
+
+    async def _parse_in_turns(self, frames: list[bytes]) -> None:
+        while frames:
+            await self._urgent_share.take(_work_of_frames(frames))
+            self._parse(frames)
+            frames = self._next_frames()
+        self._parsing = None
+        self._control_reading()
+
+    def _parse(self, frames: list[bytes]) -> None:
+        try:
+            self._handle(self.http2.receive_data(b"".join(frames)))
         except H2Error:
             self._close()  # the library has put the reason into its last frame
         if self._timer is None:
@@ -235,15 +299,15 @@ class GrpcConnection:
             if kind is events.RequestReceived:
                 call = GrpcCall(self, event.stream_id, event.headers)
                 task = self._loop.create_task(self._run(event.stream_id, call))
-                self._calls[event.stream_id] = call, task
+                self.calls[event.stream_id] = call, task
             elif kind is events.DataReceived:
-                if running := self._calls.get(event.stream_id):
+                if running := self.calls.get(event.stream_id):
                     running[0].add(event.data, event.flow_controlled_length)
             elif kind is events.StreamEnded:
-                if running := self._calls.get(event.stream_id):
+                if running := self.calls.get(event.stream_id):
                     running[0].add(b"", 0, is_last=True)
             elif kind is events.StreamReset:
-                if running := self._calls.pop(event.stream_id, None):
+                if running := self.calls.pop(event.stream_id, None):
                     running[1].cancel()
                     running[0].acknowledge()
             elif kind in (events.WindowUpdated, events.RemoteSettingsChanged):
@@ -258,7 +322,8 @@ class GrpcConnection:
             with suppress(H2Error):  # the caller has gone
                 call.finish(error)
         finally:
-            self._calls.pop(stream_id, None)
+            call.held.close()
+            self.calls.pop(stream_id, None)
             if self._is_stopping:
                 self.stop()
 
@@ -283,11 +348,15 @@ class GrpcConnection:
     def pause(self, *, is_paused: bool) -> None:
         """The socket is full, or no longer. Requests wait meanwhile: each would add an answer."""
         self.is_paused = is_paused
-        if is_paused:
-            self._transport.pause_reading()
-        else:
-            self._transport.resume_reading()
+        self._control_reading()
+        if not is_paused:
             self._room.set()
+
+    def _control_reading(self) -> None:
+        is_wanted = not self.is_paused and self._parsing is None
+        if is_wanted != self._is_reading and not self._transport.is_closing():
+            self._is_reading = is_wanted
+            (self._transport.resume_reading if is_wanted else self._transport.pause_reading)()
 
     def stop(self) -> None:
         """Send the caller's next calls elsewhere. Close the connection when none is running."""
@@ -310,6 +379,8 @@ class GrpcConnection:
 
     def cancel_calls(self) -> None:
         """The connection has ended."""
-        for _, task in self._calls.values():
+        if self._parsing is not None:
+            self._parsing.cancel()
+        for _, task in self.calls.values():
             task.cancel()
-        self._calls.clear()
+        self.calls.clear()

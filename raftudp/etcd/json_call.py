@@ -4,24 +4,40 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from collections.abc import Coroutine
 from http import HTTPStatus
 from typing import Any, Final
 
 from google.protobuf.json_format import MessageToDict, ParseDict, ParseError
+from google.protobuf.message import Message
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Send
 
 from raftudp.etcd import failures
 from raftudp.etcd.failures import Code, EtcdError
-from raftudp.etcd.messages import Proto
+from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.streams import until_first_ends
 from raftudp.gateway.connections import CONNECTION
 from raftudp.gateway.request_input import read_body
 from raftudp.gateway.responses import json_response
-from raftudp.limits import HTTP_HEAD_BYTES_MAXIMUM, HTTP_JSON_BYTES_MAXIMUM, HTTP_SMALL_BYTES
+from raftudp.gateway.turns import MESSAGE_WORK, Share, pieces, work_of
+from raftudp.limits import (
+    HTTP_HEAD_BYTES_MAXIMUM,
+    HTTP_JSON_BYTES_MAXIMUM,
+    HTTP_SMALL_BYTES,
+    KIB,
+    TRANSACTION_KEYS_MAXIMUM,
+)
 
+OBJECTS_MAXIMUM: Final = 3 * TRANSACTION_KEYS_MAXIMUM
+"""In one request. Each part of a transaction has two."""
+STREAM_OBJECTS_MAXIMUM: Final = 128
+"""So many requests of a stream are parsed in one turn."""
+WHOLE_BYTES_MAXIMUM: Final = 4 * KIB
+"""A larger response is encoded field by field."""
+_NO_SPACE: Final = re.compile(r"\S")
 _DECODER: Final = json.JSONDecoder()
 _HEADERS: Final = [(b"content-type", b"application/json")]
 
@@ -35,6 +51,9 @@ class JsonCall:
         self._request = request
         self._send = send
         self._kind = kind
+        connection = request.scope[CONNECTION]
+        is_renewal = kind is pb.LeaseKeepAliveRequest
+        self._share: Share = connection.urgent_share if is_renewal else connection.share
         self._is_stream = is_stream
         self._unparsed = ""
         self._has_all = False
@@ -54,33 +73,42 @@ class JsonCall:
         """Wait for requests. The list is empty when the caller has sent its last one."""
         try:
             if self._is_stream:
-                return [*map(self._message, await self._next_objects())]
+                objects = await self._next_objects()
+                await self._share.take(2 * MESSAGE_WORK * len(objects))
+                return [*map(self._message, objects)]
             maximum = HTTP_JSON_BYTES_MAXIMUM if self.token_name else HTTP_HEAD_BYTES_MAXIMUM
             body = await read_body(self._request, maximum)
+            if (count := body.count(b"{")) > OBJECTS_MAXIMUM:
+                raise EtcdError(*failures.TOO_LARGE)
+            await self._share.take(MESSAGE_WORK * work_of(len(body), count))
             return [self._message(json.loads(body.strip() or b"{}"))]
         except (ValueError, TypeError, OverflowError, RecursionError, ParseError) as error:
             text = f"raftudp: the body is not valid for this call: {str(error)[:200]}"
             raise EtcdError(Code.INVALID_ARGUMENT, text) from None
 
     async def _next_objects(self) -> list[object]:
-        found: list[object] = []
-        while not (found or self._has_all):
+        while not ((found := self._parse_objects()) or self._has_all):
+            if len(self._unparsed) > HTTP_SMALL_BYTES:
+                raise EtcdError(*failures.TOO_LARGE)
             part = await self._request.receive()
             if part["type"] == "http.disconnect":
                 raise ClientDisconnect
             self._has_all = not part["more_body"]
             self._unparsed += part["body"].decode("latin-1")  # these requests have no text
-            while text := self._unparsed.lstrip():
-                try:
-                    fields, end = _DECODER.raw_decode(text)
-                except ValueError:
-                    if self._has_all:
-                        raise
-                    break  # the rest of it may follow
-                found.append(fields)
-                self._unparsed = text[end:]
-            if len(self._unparsed) > HTTP_SMALL_BYTES:
-                raise EtcdError(*failures.TOO_LARGE)
+        return found
+
+    def _parse_objects(self) -> list[object]:
+        found: list[object] = []
+        text, at = self._unparsed, 0
+        while len(found) < STREAM_OBJECTS_MAXIMUM and (start := _NO_SPACE.search(text, at)):
+            try:
+                fields, at = _DECODER.raw_decode(text, start.start())
+            except ValueError:
+                if self._has_all:
+                    raise
+                break  # the rest of it may follow
+            found.append(fields)
+        self._unparsed = text[at:].lstrip()
         return found
 
     def _message(self, fields: object) -> Proto:
@@ -88,31 +116,62 @@ class JsonCall:
             raise TypeError("it must be a JSON object")
         return ParseDict(fields, self._kind(), ignore_unknown_fields=True)
 
-    async def send(self, response: Proto) -> None:
-        """Send a response. In a stream, this waits while the caller does not read."""
-        fields = MessageToDict(response, preserving_proto_field_name=True)
-        if self._is_stream:
-            await self._send_part({"result": fields})
-        else:
-            self.has_sent = True
-            await json_response(fields)(self._request.scope, self._request.receive, self._send)
+    async def send(self, *responses: Proto) -> None:
+        """Send responses. In a stream, this waits while the caller does not read."""
+        for response in responses:
+            text = await json_of(response, self._share)
+            if self._is_stream:
+                await self._send_part(f'{{"result": {text}}}')
+            else:
+                self.has_sent = True
+                answer = Response(f"{text}\n", media_type="application/json")
+                await answer(self._request.scope, self._request.receive, self._send)
 
     async def finish(self, error: EtcdError | None) -> None:
         """End a stream."""
         if error is not None:
             status = HTTPStatus(error.http_status)
             fields = {"grpc_code": error.code, "http_code": status, "message": str(error)}
-            await self._send_part({"error": {**fields, "http_status": status.phrase}})
+            await self._send_part(json.dumps({"error": {**fields, "http_status": status.phrase}}))
         if self._is_stream:
-            await self._send_part(None)
+            await self._send_part("")
 
-    async def _send_part(self, fields: object) -> None:
+    async def _send_part(self, text: str) -> None:
         """Each object is one chunk, because some clients parse each chunk by itself."""
         if not self.has_sent:
             self.has_sent = True
             await self._send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
-        body = b"" if fields is None else f"{json.dumps(fields)}\n".encode()
+        body = f"{text}\n".encode() if text else b""
         await self._send({"type": "http.response.body", "body": body, "more_body": bool(body)})
+
+
+async def json_of(message: Proto, share: Share) -> str:
+    """The same text as protobuf's own encoder gives, but a large message takes many turns."""
+    size_bytes = message.ByteSize()
+    if size_bytes <= WHOLE_BYTES_MAXIMUM:
+        await share.take(MESSAGE_WORK + size_bytes // MESSAGE_WORK)
+        return json.dumps(_fields_of(message))
+    texts = []
+    for field, value in message.ListFields():
+        if isinstance(value, Message):
+            text = await json_of(value, share)
+        elif field.message_type is not None:
+            text = f"[{', '.join([await json_of(each, share) for each in value])}]"
+        elif isinstance(value, bytes | str | int):
+            await share.take(MESSAGE_WORK * work_of(len(value) if isinstance(value, bytes) else 0))
+            text = json.dumps(_fields_of(type(message)(**{field.name: value}))[field.name])
+        else:
+            elements = []
+            for piece, work in pieces(value, lambda _: 2):
+                await share.take(work)
+                elements += _fields_of(type(message)(**{field.name: piece}))[field.name]
+            text = json.dumps(elements)
+        texts.append(f'"{field.name}": {text}')
+    return f"{{{', '.join(texts)}}}"
+
+
+def _fields_of(message: Proto) -> dict[str, Any]:
+    return MessageToDict(message, preserving_proto_field_name=True)
 
 
 def error_response(error: EtcdError) -> Response:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import nullcontext
 from typing import Final, TypeAlias, assert_never
 
 from raftudp.client.keyspace import (
@@ -24,7 +26,12 @@ from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.key_ranges import NO_END
 from raftudp.etcd.messages import Proto, pb
-from raftudp.limits import ETCD_OPERATIONS_MAXIMUM, KEY_BYTES_MAXIMUM
+from raftudp.gateway.turns import CALL_WORK, Share, pieces, work_of
+from raftudp.limits import ETCD_OPERATIONS_MAXIMUM, KEY_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
+
+SMALL_TRANSACTION_PARTS: Final = 16
+PART_WORK: Final = 4
+_SMALL: Final = nullcontext()
 
 _Part: TypeAlias = Range | PutKey | DeleteRange | Txn
 _Result: TypeAlias = RangeResult | PutResult | DeleteResult | TxnResult
@@ -42,8 +49,9 @@ async def read_range(caller: EtcdCaller, request: Proto) -> Proto:
     """KV.Range."""
     part = _range(request)
     caller.may_read(part.key, part.end)
-    result = await caller.reads.range(part, stale=request.serializable)
-    return _fill(caller.response(pb.RangeResponse, result.revision), result)
+    async with caller.origin.large_calls if part.end and part.limit != 1 else _SMALL:
+        result = await caller.reads.range(part, stale=request.serializable)
+        return await _response(caller, pb.RangeResponse, result)
 
 
 async def put(caller: EtcdCaller, request: Proto) -> Proto:
@@ -52,7 +60,7 @@ async def put(caller: EtcdCaller, request: Proto) -> Proto:
     await _permit(caller, [part])
     with caller.audited("put", part.key, size_bytes=_size([part])):
         result = await caller.space.put(part)
-    return _fill(caller.response(pb.PutResponse, result.revision), result)
+    return await _response(caller, pb.PutResponse, result)
 
 
 async def delete_range(caller: EtcdCaller, request: Proto) -> Proto:
@@ -61,21 +69,34 @@ async def delete_range(caller: EtcdCaller, request: Proto) -> Proto:
     await _permit(caller, [part])
     with caller.audited("delete-range" if part.end else "delete", *_named([part])):
         result = await caller.space.delete(part)
-    return _fill(caller.response(pb.DeleteRangeResponse, result.revision), result)
+    return await _response(caller, pb.DeleteRangeResponse, result)
 
 
 async def transact(caller: EtcdCaller, request: Proto) -> Proto:
     """KV.Txn."""
-    transaction = _transaction(request, ETCD_OPERATIONS_MAXIMUM)
+    count = _count_parts(request, ETCD_OPERATIONS_MAXIMUM)
+    if count <= SMALL_TRANSACTION_PARTS:
+        return await _transact(caller, request, 0)
+    async with caller.origin.large_calls:
+        return await _transact(caller, request, PART_WORK * count)
+
+
+async def _transact(caller: EtcdCaller, request: Proto, step_work: int) -> Proto:
+    """A large transaction waits for a turn before each of its steps."""
+    if step_work:
+        await caller.share.take(step_work)
+    transaction = _transaction(request)
     _refuse_duplicates([transaction])
     parts = [*_all_parts([transaction])]
     await _permit(caller, parts)
+    if step_work:
+        await caller.share.take(step_work)
     if keys := [*_named(parts)]:
         with caller.audited("transaction", *keys, size_bytes=_size(parts)):
             result = await caller.space.txn(transaction)
     else:
         result = await caller.space.txn(transaction)
-    return _fill(caller.response(pb.TxnResponse, result.revision), result)
+    return await _response(caller, pb.TxnResponse, result)
 
 
 async def compact(caller: EtcdCaller, request: Proto) -> Proto:
@@ -146,19 +167,31 @@ def _comparison(request: Proto) -> Compare:
     return Compare(key, request.range_end, target, Relation(request.result), operand)
 
 
-def _transaction(request: Proto, room: int) -> Txn:
-    """As in etcd, a nested transaction has the room that its parent's longest list leaves."""
-    room -= max(len(request.compare), len(request.success), len(request.failure))
+def _count_parts(request: Proto, room: int) -> int:
+    """Refuse a transaction with too many parts, before it is translated. As in etcd, a nested one
+    has the room that its parent's longest list leaves.
+    """
+    lengths = len(request.compare), len(request.success), len(request.failure)
+    room, count = room - max(lengths), sum(lengths)
     if room < 0:
         raise EtcdError(*failures.TOO_MANY_OPERATIONS)
+    for each in (*request.success, *request.failure):
+        if each.HasField("request_txn"):
+            count += _count_parts(each.request_txn, room)
+            if count > TRANSACTION_KEYS_MAXIMUM:
+                raise EtcdError(*failures.TOO_LARGE)
+    return count
+
+
+def _transaction(request: Proto) -> Txn:
     return Txn(
         tuple(map(_comparison, request.compare)),
-        tuple(_part(each, room) for each in request.success),
-        tuple(_part(each, room) for each in request.failure),
+        tuple(map(_part, request.success)),
+        tuple(map(_part, request.failure)),
     )
 
 
-def _part(request: Proto, room: int) -> _Part:
+def _part(request: Proto) -> _Part:
     match request.WhichOneof("choice"):
         case "request_range":
             return _range(request.request_range)
@@ -167,7 +200,7 @@ def _part(request: Proto, room: int) -> _Part:
         case "request_delete_range":
             return _delete(request.request_delete_range)
         case "request_txn":
-            return _transaction(request.request_txn, room)
+            return _transaction(request.request_txn)
         case _:
             raise EtcdError(*failures.KEY_NOT_FOUND)
 
@@ -182,11 +215,7 @@ def _refuse_duplicates(parts: Sequence[_Part]) -> tuple[set[bytes], list[DeleteR
     deletes = [part for part in parts if isinstance(part, DeleteRange)]
 
     def add(keys: set[bytes]) -> None:
-        if keys & puts or any(
-            key == one.key if not one.end else one.key <= key < one.end
-            for key in keys
-            for one in deletes
-        ):
+        if keys & puts or (keys and deletes and _deletes_any(deletes, sorted(keys))):
             raise EtcdError(*failures.DUPLICATE_KEY)
         puts.update(keys)
 
@@ -195,10 +224,19 @@ def _refuse_duplicates(parts: Sequence[_Part]) -> tuple[set[bytes], list[DeleteR
             one, other = _refuse_duplicates(part.success), _refuse_duplicates(part.failure)
             add(one[0] | other[0])  # only one branch runs, so both may put the same key
             deletes += one[1] + other[1]
-    for part in parts:
-        if isinstance(part, PutKey):
-            add({part.key})
+    own = [part.key for part in parts if isinstance(part, PutKey)]
+    if len({*own}) < len(own):
+        raise EtcdError(*failures.DUPLICATE_KEY)
+    add({*own})
     return puts, deletes
+
+
+def _deletes_any(deletes: Sequence[DeleteRange], sorted_keys: Sequence[bytes]) -> bool:
+    for start, end, _ in deletes:
+        at = bisect_left(sorted_keys, start)
+        if at < len(sorted_keys) and (sorted_keys[at] < end if end else sorted_keys[at] == start):
+            return True
+    return False
 
 
 # -- rights and audit -----------------------------------------------------------------------------
@@ -257,25 +295,38 @@ def fill_item(message: Proto, item: KeyValue) -> None:
     message.lease = item.lease
 
 
-def _fill(response: Proto, result: _Result) -> Proto:
+async def _response(caller: EtcdCaller, kind: Proto, result: _Result) -> Proto:
+    response = caller.response(kind, result.revision)
+    await _fill(response, result, caller.share)
+    return response
+
+
+async def _fill(response: Proto, result: _Result, share: Share) -> None:
     match result:
         case RangeResult():
-            for item in result.items:
-                fill_item(response.kvs.add(), item)
+            await _add_items(response.kvs, result.items, share)
             response.more, response.count = result.more, result.total
         case PutResult():
             if result.previous is not None:
                 fill_item(response.prev_kv, result.previous)
         case DeleteResult():
             response.deleted = result.deleted
-            for item in result.previous:
-                fill_item(response.prev_kvs.add(), item)
+            await _add_items(response.prev_kvs, result.previous, share)
         case TxnResult():
             response.succeeded = result.succeeded
+            if len(result.results) > SMALL_TRANSACTION_PARTS:
+                await share.take(PART_WORK * len(result.results))
             for each in result.results:
                 inner = getattr(response.responses.add(), _RESPONSE_FIELDS[type(each)])
                 inner.header.revision = 0 if isinstance(each, TxnResult) else each.revision
-                _fill(inner, each)
+                await _fill(inner, each, share)
         case _:
             assert_never(result)
-    return response
+
+
+async def _add_items(messages: Proto, items: Sequence[KeyValue], share: Share) -> None:
+    for piece, work in pieces(items, lambda item: work_of(len(item.value))):
+        if work > CALL_WORK:  # less than that is a part of each answer
+            await share.take(work)
+        for item in piece:
+            fill_item(messages.add(), item)

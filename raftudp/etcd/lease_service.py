@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import Final
 
 from raftudp.client.keyspace import LeaseNotFound
@@ -11,6 +10,7 @@ from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import EtcdError
 from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.streams import MessageStream, until_first_ends
+from raftudp.gateway.turns import Share, pieces
 
 TTL_S_MINIMUM: Final = 2
 """etcd with its default settings raises shorter times to this."""
@@ -38,32 +38,28 @@ async def revoke(caller: EtcdCaller, request: Proto) -> Proto:
 
 
 async def keep_alive(caller: EtcdCaller, stream: MessageStream) -> None:
-    """Lease.LeaseKeepAlive. A client sends the requests for all its leases on one stream, so those
-    that arrive together are sent to the cluster together.
+    """Lease.LeaseKeepAlive. A client sends the requests for all its leases on one stream. Those
+    that have arrived are renewed together, each lease once, and flow control holds back the rest.
     """
+    share = Share(caller.gateway.lease_turns)
 
     async def answer_all() -> None:
         while requests := await stream.receive():
+            await share.take(len(requests))
+            leases = [request.ID for request in requests]
             await caller.confirm()
-            renewals = (_renew(caller, request.ID) for request in requests)
-            for response in await asyncio.gather(*renewals, return_exceptions=True):
-                if isinstance(response, BaseException):
-                    raise response
-                await stream.send(response)
+            await caller.may_renew(dict.fromkeys(leases))
+            renewed = await caller.renewals.renew(leases)
+            revision = max([each.revision for each in renewed.values()])
+            kind = pb.LeaseKeepAliveResponse
+            header = caller.response(kind, revision).header
+            for piece, work in pieces(leases, lambda _: 1):
+                await share.take(work)
+                await stream.send(
+                    *[kind(header=header, ID=one, TTL=renewed[one].granted_s) for one in piece]
+                )
 
     await until_first_ends(answer_all(), caller.wait_for_end())
-
-
-async def _renew(caller: EtcdCaller, lease_id: int) -> Proto:
-    await caller.may_use_leases([lease_id])
-    try:
-        lease = await caller.space.keep_alive(lease_id)
-        revision, ttl_s = lease.revision, lease.granted_s
-    except LeaseNotFound:
-        revision, ttl_s = await caller.space.revision(), 0
-    response = caller.response(pb.LeaseKeepAliveResponse, revision)
-    response.ID, response.TTL = lease_id, ttl_s
-    return response
 
 
 async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:
@@ -74,8 +70,10 @@ async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:
         response = caller.response(pb.LeaseTimeToLiveResponse, await caller.space.revision())
         response.ID, response.TTL = request.ID, -1
         return response
-    for key in lease.keys:
-        caller.may_read(key, b"")
+    for keys, work in pieces(lease.keys, lambda _: 1):
+        await caller.share.take(work)
+        for key in keys:
+            caller.may_read(key, b"")
     response = caller.response(pb.LeaseTimeToLiveResponse, lease.revision)
     response.ID, response.TTL, response.grantedTTL = request.ID, int(lease.left_s), lease.granted_s
     response.keys.extend(lease.keys)
@@ -86,6 +84,8 @@ async def list_leases(caller: EtcdCaller, _request: Proto) -> Proto:
     """Lease.LeaseLeases."""
     found = await caller.space.leases()
     response = caller.response(pb.LeaseLeasesResponse, found.revision)
-    for lease in found.leases:
-        response.leases.add(ID=lease)
+    for leases, work in pieces(found.leases, lambda _: 1):
+        await caller.share.take(work)
+        for lease in leases:
+            response.leases.add(ID=lease)
     return response

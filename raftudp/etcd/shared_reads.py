@@ -17,21 +17,24 @@ class SharedReads:
     def __init__(self, space: Keyspace) -> None:
         self._space = space
         self._unsent: dict[tuple[Range, bool], asyncio.Task[RangeResult]] = {}
+        self._callers: dict[asyncio.Task[RangeResult], int] = {}
 
     async def range(self, wanted: Range, *, stale: bool) -> RangeResult:
-        """As `Keyspace.range`."""
+        """As `Keyspace.range`. A read ends when all its callers have gone."""
         task = self._unsent.get((wanted, stale))
         if task is None:
             task = self._unsent[wanted, stale] = asyncio.create_task(self._read(wanted, stale))
-            task.add_done_callback(_ignore_failure)
-        return await asyncio.shield(task)
+        self._callers[task] = self._callers.get(task, 0) + 1
+        try:
+            return await asyncio.shield(task)
+        finally:
+            self._callers[task] -= 1
+            if not self._callers[task]:
+                del self._callers[task]
+                if self._unsent.get((wanted, stale)) is task:
+                    del self._unsent[wanted, stale]
+                task.cancel()  # it also keeps asyncio from logging an unread error
 
     async def _read(self, wanted: Range, stale: bool) -> RangeResult:
         del self._unsent[wanted, stale]
         return await self._space.range(wanted, stale=stale)
-
-
-def _ignore_failure(task: asyncio.Task[RangeResult]) -> None:
-    """Otherwise asyncio would log the error of a read whose callers have all gone."""
-    if not task.cancelled():
-        task.exception()

@@ -18,8 +18,8 @@ class MessageStream(Protocol):
     async def receive(self) -> list[Proto]:
         """Wait for requests. The list is empty when the caller has sent its last one."""
 
-    async def send(self, response: Proto) -> None:
-        """Send a response. This waits while the caller does not read. Only one task may send."""
+    async def send(self, *responses: Proto) -> None:
+        """Send responses. This waits while the caller does not read. Only one task may send."""
 
 
 async def until_first_ends(*works: Coroutine[Any, Any, None]) -> None:

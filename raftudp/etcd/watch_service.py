@@ -9,30 +9,40 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Sequence
-from contextlib import ExitStack
-from typing import Final
+from typing import Final, NamedTuple
 
-from raftudp.client.keyspace import Compacted, Event, KeyValue
+from raftudp.client.keyspace import Compacted, Event, KeyValue, RangeWatch
 from raftudp.errors import ClientError, InvalidRequest
 from raftudp.etcd import failures
 from raftudp.etcd.change_feed import ChangeFeed
 from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import EtcdError, etcd_error
-from raftudp.etcd.key_ranges import NO_END
+from raftudp.etcd.key_ranges import NO_END, KeyRange
 from raftudp.etcd.kv_service import fill_item
 from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.streams import MessageStream, until_first_ends
 from raftudp.gateway.responses import HttpError
-from raftudp.limits import KEY_BYTES_MAXIMUM, KIB, MIB
+from raftudp.gateway.turns import CALL_WORK, MESSAGE_WORK, pieces, work_of
+from raftudp.limits import HTTP_SMALL_BYTES, KEY_BYTES_MAXIMUM, KIB, MIB
 
 NO_WATCH: Final = -1
 """The ID in a response that is about no single watch."""
 UNSENT_BYTES_MAXIMUM: Final = 256 * KIB
+UNSENT_BYTES_PER_WATCH: Final = 2 * KIB
+"""A stream may have this much more for each watch, so that an event for all of them fits."""
+OVERHEAD_BYTES: Final = 128
+"""What a response or an event counts beside its key and values."""
+RESPONSES_MAXIMUM: Final = 128
+"""So many are sent together."""
+READERS_MAXIMUM: Final = 16
+"""So many watches of one stream read by themselves at a time."""
 FRAGMENT_BYTES: Final = MIB
 PROGRESS_INTERVAL_S: Final = 10.0
 """How often a quiet watch gets its revision, if it has asked for that."""
 CHECK_INTERVAL_S: Final = 2.0
 RETRY_S: Final = 0.2
+JOIN_RETRY_S: Final = 0.005
+"""The pause of a watch that has all events of its replica, if the feed is further already."""
 
 
 async def watch(caller: EtcdCaller, stream: MessageStream) -> None:
@@ -41,106 +51,98 @@ async def watch(caller: EtcdCaller, stream: MessageStream) -> None:
 
 
 class _Watch:
-    """One watch of a stream."""
+    """One watch of a stream. It is in the feed, or waits for its turn to read by itself."""
 
     def __init__(self, watches: _Watches, watch_id: int, request: Proto, current: int) -> None:
         self.id = watch_id
-        self.key: bytes = request.key
-        self.end: bytes = request.range_end
+        self.key_range: KeyRange = request.key, request.range_end
         self.request = request
         self._watches = watches
         self._feed = watches.feed
         self._revision: int = request.start_revision - 1 if request.start_revision else current
-        """The events up to here were sent. In the feed, so were those up to the feed's revision."""
-        self.is_in_feed = False
+        """The events up to here were posted. In the feed, so were those up to its revision."""
+        # Only the store knows whether an earlier revision is compacted.
+        self._is_new = self._revision < current
+        self._own: RangeWatch | None = None
+        self.is_in_feed = self.is_stopped = False
         self.was_quiet = True
-        self._has_left = asyncio.Event()
 
     @property
     def is_current(self) -> bool:
-        """Whether it has sent exactly the events up to the feed's revision."""
+        """Whether it has posted exactly the events up to the feed's revision."""
         return self.is_in_feed and self._revision <= self._feed.revision
 
-    async def run(self, current: int) -> None:
-        """Send events until this is cancelled. Raises Compacted."""
-        # Only the store knows whether an earlier revision is compacted.
-        may_join = self._revision >= current
-        try:
-            while True:
-                if not (may_join and self._feed.join(self, self._revision, current)):
-                    await self._catch_up()
-                self.is_in_feed, may_join = True, False
-                await self._has_left.wait()
-                self._has_left.clear()
-        finally:
-            self.leave_feed()
+    def start(self, current: int) -> None:
+        """Join the feed, or begin to catch up."""
+        self.is_in_feed = not self._is_new and self._feed.join(self, self._revision, current)
+        if not self.is_in_feed:
+            self._watches.catch_up(self)
 
-    async def _catch_up(self) -> None:
-        """Read without the feed, and then join it."""
-        watch = self._watches.caller.space.watch(
-            self.key, self.end, after=max(self._revision, 0), with_previous=self.request.prev_kv
+    async def read(self) -> bool:
+        """Read the next events without the feed, and join it if possible. Returns whether the
+        replica had no more. Raises ClientError.
+        """
+        self._own = self._own or self._watches.caller.space.watch(
+            *self.key_range,
+            after=max(self._revision, 0),
+            with_previous=self.request.prev_kv,
+            is_new=self._is_new,
         )
-        waits = False
-        while True:
-            await self._watches.wait_for_room()
-            try:
-                batch = await watch.read(wait=waits)
-            except (Compacted, InvalidRequest):
-                raise
-            except ClientError:
-                await asyncio.sleep(RETRY_S)  # a watch outlasts the failures of the cluster
-                continue
-            self._send(batch.events, batch.revision)
-            waits = batch.is_current
+        batch = await self._own.read(wait=False)
+        if not self.is_stopped:
+            self._post(batch.events, batch.revision)
             current = batch.revision if batch.is_current else None
             if self._feed.join(self, self._revision, current):
-                return
+                self.is_in_feed, self._is_new, self._own = True, False, None
+        return batch.is_current
 
     def take(self, events: Sequence[Event], revision: int) -> None:
-        """Send events of the feed, or leave it if the caller is too slow."""
-        if self._watches.has_room:
-            self._send(events, revision)
+        """Post events of the feed, or leave it if the caller is too slow."""
+        if self.is_in_feed and self._watches.has_room_for(events):
+            self._post(events, revision)
         else:
-            self.leave_feed()
+            self.fall_behind()
 
-    def leave_feed(self) -> None:
+    def fall_behind(self) -> None:
         """Go on without the feed."""
         if self.is_in_feed:
-            self.is_in_feed = False
-            self._revision = max(self._revision, self._feed.revision)
-            self._feed.remove(self)
-            self._has_left.set()
+            self._leave_feed()
+            self._watches.catch_up(self)
 
-    def _send(self, events: Sequence[Event], revision: int) -> None:
-        request, response, size = self.request, None, 0
-        for event in events:
-            # The filters NOPUT and NODELETE have the numbers of the types that they remove.
-            if event.item.mod_revision <= self._revision or event.is_deletion in request.filters:
-                continue
-            if response is not None and request.fragment and size >= FRAGMENT_BYTES:
-                response.fragment = True
-                self._watches.post(response)
-                response, size = None, 0
-            if response is None:
-                response = self._watches.response(self.id, revision)
-            message = response.events.add(type=int(event.is_deletion))
-            fill_item(message.kv, event.item)
-            if request.prev_kv and (previous := _before_revision(event, events)):
-                fill_item(message.prev_kv, previous)
-            size += message.ByteSize() if request.fragment else 0
-        if response is not None:
-            self.was_quiet = False
-            self._watches.post(response)
+    def stop(self) -> None:
+        """Post no more events."""
+        self.is_stopped = True
+        if self.is_in_feed:
+            self._leave_feed()
+
+    def _leave_feed(self) -> None:
+        self.is_in_feed = False
+        self._revision = max(self._revision, self._feed.revision)
+        self._feed.remove(self)
+
+    def _post(self, events: Sequence[Event], revision: int) -> None:
+        if events and revision > self._revision:
+            self._watches.post_events(_Delivery(self, events, self._revision, revision))
         self._revision = max(self._revision, revision)
 
 
-def _before_revision(event: Event, events: Sequence[Event]) -> KeyValue | None:
-    """The key before the event's revision. One transaction may have put it and then deleted it."""
-    key, revision = event.item.key, event.item.mod_revision
-    if event.previous is None or event.previous.mod_revision < revision:
-        return event.previous
-    same = (one for one in events if (one.item.key, one.item.mod_revision) == (key, revision))
-    return next(same).previous
+class _Delivery(NamedTuple):
+    """Events for one watch. Many watches share the list, and it is encoded when it is sent."""
+
+    watch: _Watch
+    events: Sequence[Event]
+    after: int
+    """The watch has the events up to this revision already."""
+    revision: int
+
+
+def _work_of_event(event: Event) -> int:
+    return work_of(_bytes_of(event), 2)
+
+
+def _bytes_of(event: Event) -> int:
+    previous_bytes = len(event.previous.value) if event.previous else 0
+    return OVERHEAD_BYTES + len(event.item.key) + len(event.item.value) + previous_bytes
 
 
 class _Watches:
@@ -150,9 +152,13 @@ class _Watches:
         self.caller = caller
         self.feed: ChangeFeed = caller.feed
         self._stream = stream
-        self._running: dict[int, tuple[_Watch, asyncio.Task[None]]] = {}
+        self._running: dict[int, _Watch] = {}
+        self._behind: deque[_Watch] = deque()
+        self._readers: set[asyncio.Task[None]] = set()
+        self._quota = caller.gateway.watch_quota
         self._next_id = 0
-        self._unsent: deque[tuple[Proto, int]] = deque()
+        self._unsent: deque[tuple[Proto | _Delivery, int]] = deque()
+        self._posted_events: Sequence[Event] = ()
         self._unsent_bytes = 0
         self._posted = asyncio.Event()
         self._sent = asyncio.Event()
@@ -172,6 +178,8 @@ class _Watches:
                 self.caller.wait_for_end(),
             )
         finally:
+            for reader in self._readers:
+                reader.cancel()
             for watch_id in [*self._running]:
                 self._stop(watch_id)
 
@@ -187,19 +195,31 @@ class _Watches:
 
     def post(self, response: Proto) -> None:
         """Send a response after all that were posted before."""
-        size = response.ByteSize()
-        self._unsent.append((response, size))
+        self._add_unsent(response, OVERHEAD_BYTES)
+
+    def post_events(self, delivery: _Delivery) -> None:
+        """The same for events. Those that the previous delivery has too take no more memory."""
+        is_shared, self._posted_events = delivery.events is self._posted_events, delivery.events
+        size = 0 if is_shared else sum(map(_bytes_of, delivery.events))
+        self._add_unsent(delivery, OVERHEAD_BYTES + size)
+
+    def _add_unsent(self, unsent: Proto | _Delivery, size: int) -> None:
+        self._unsent.append((unsent, size))
         self._unsent_bytes += size
         self._posted.set()
 
+    def has_room_for(self, events: Sequence[Event]) -> bool:
+        """Whether the caller reads fast enough for these events too."""
+        return events is self._posted_events or self._has_room
+
     @property
-    def has_room(self) -> bool:
-        """Whether the caller reads fast enough for more responses."""
-        return self._unsent_bytes < UNSENT_BYTES_MAXIMUM
+    def _has_room(self) -> bool:
+        room = UNSENT_BYTES_MAXIMUM + UNSENT_BYTES_PER_WATCH * len(self._running)
+        return self._unsent_bytes < room
 
     async def wait_for_room(self) -> None:
-        """Wait until `has_room`."""
-        while not self.has_room:
+        """Wait until the caller has read enough for more responses."""
+        while not self._has_room:
             self._sent.clear()
             await self._sent.wait()
 
@@ -207,11 +227,92 @@ class _Watches:
         while await self._posted.wait():
             self._posted.clear()
             while self._unsent:
-                response, size = self._unsent.popleft()
-                await self.caller.confirm()
-                await self._stream.send(response)
-                self._unsent_bytes -= size
-                self._sent.set()
+                await self._send_some()
+            self._posted_events = ()
+
+    async def _send_some(self) -> None:
+        """Send small responses together, or one that has many or large events."""
+        share, count = self.caller.share, min(len(self._unsent), RESPONSES_MAXIMUM)
+        await share.take(MESSAGE_WORK * count)
+        responses: list[Proto] = []
+        freed_bytes = made_bytes = 0
+        while count and made_bytes < HTTP_SMALL_BYTES:
+            unsent, size = self._unsent.popleft()
+            made = await self._encode(unsent) if isinstance(unsent, _Delivery) else [unsent]
+            responses += made
+            made_bytes += sum([each.ByteSize() for each in made])
+            freed_bytes, count = freed_bytes + size, count - 1
+        if responses:
+            await self.caller.confirm()
+            await self._stream.send(*responses)
+        self._unsent_bytes -= freed_bytes
+        self._sent.set()
+
+    async def _encode(self, delivery: _Delivery) -> list[Proto]:
+        """One response, its fragments, or none if the filters leave no event."""
+        running, events, after, revision = delivery
+        request, size = running.request, 0
+        responses: list[Proto] = []
+        # One transaction may have put a key and then deleted it. Both name the key before it.
+        before_revision: dict[tuple[bytes, int], KeyValue | None] = {}
+        for piece, work in pieces(events, _work_of_event):
+            if work > MESSAGE_WORK:
+                await self.caller.share.take(work)
+            for is_deletion, item, previous in piece:
+                before = None
+                if request.prev_kv:
+                    before = before_revision.setdefault((item.key, item.mod_revision), previous)
+                # The filters NOPUT and NODELETE have the numbers of the types that they remove.
+                if item.mod_revision <= after or is_deletion in request.filters:
+                    continue
+                if size >= FRAGMENT_BYTES:
+                    responses[-1].fragment, size = True, 0
+                if not responses or responses[-1].fragment:
+                    responses.append(self.response(running.id, revision))
+                message = responses[-1].events.add(type=int(is_deletion))
+                fill_item(message.kv, item)
+                if before is not None and previous is not None:
+                    fill_item(message.prev_kv, before)
+                size += message.ByteSize() if request.fragment else 0
+        running.was_quiet &= not responses
+        return responses
+
+    # -- watches that are behind ------------------------------------------------------------------
+
+    def catch_up(self, behind: _Watch) -> None:
+        """Let a watch read by itself until it can join the feed. Such watches take turns."""
+        self._behind.append(behind)
+        if len(self._readers) < READERS_MAXIMUM:
+            self._readers.add(asyncio.create_task(self._read_for_all()))
+
+    async def _read_for_all(self) -> None:
+        try:
+            while self._behind:
+                await self._read_for(self._behind.popleft())
+        except Exception as error:
+            self._failures.put_nowait(error)
+        finally:
+            self._readers.discard(asyncio.current_task())
+
+    async def _read_for(self, behind: _Watch) -> None:
+        await self.wait_for_room()
+        if behind.is_stopped:
+            return
+        await self.caller.share.take(CALL_WORK)
+        try:
+            async with self.caller.catch_up_slots:
+                pause_s = JOIN_RETRY_S if await behind.read() else 0
+        except Compacted as error:
+            if not behind.is_stopped:
+                self._cancel(behind.id, 0, compact_revision=error.revision)
+            return
+        except InvalidRequest:
+            raise
+        except ClientError:
+            pause_s = RETRY_S  # a watch outlasts the failures of the cluster
+        if not behind.is_in_feed:
+            await asyncio.sleep(pause_s)
+            self._behind.append(behind)
 
     # -- requests ---------------------------------------------------------------------------------
 
@@ -219,6 +320,7 @@ class _Watches:
         while requests := await self._stream.receive():
             current = await self.caller.space.revision()
             for request in requests:
+                await self.caller.share.take(2 * MESSAGE_WORK)
                 await self.wait_for_room()
                 match request.WhichOneof("choice"):
                     case "create_request":
@@ -235,8 +337,7 @@ class _Watches:
 
     def _create(self, request: Proto, current: int) -> None:
         request.key = request.key or b"\0"
-        quota = ExitStack()
-        if (reason := self._refusal(request, quota)) is not None:
+        if (reason := self._refusal(request)) is not None:
             fields = {"created": True, "canceled": True, "cancel_reason": reason}
             self.post(self.response(NO_WATCH, current, **fields))
             return
@@ -246,12 +347,10 @@ class _Watches:
                 self._next_id += 1
             watch_id, self._next_id = self._next_id, self._next_id + 1
         self.post(self.response(watch_id, current, created=True))
-        new = _Watch(self, watch_id, request, current)
-        task = asyncio.create_task(self._run_watch(new, current))
-        task.add_done_callback(lambda _: quota.close())
-        self._running[watch_id] = new, task
+        new = self._running[watch_id] = _Watch(self, watch_id, request, current)
+        new.start(current)
 
-    def _refusal(self, request: Proto, quota: ExitStack) -> str | None:
+    def _refusal(self, request: Proto) -> str | None:
         """Why a watch is not created. Otherwise it takes its part of the server's limit."""
         key, end = request.key, request.range_end
         try:
@@ -262,20 +361,12 @@ class _Watches:
                 return "mvcc: watcher range is empty"
             if request.watch_id and request.watch_id in self._running:
                 return "mvcc: duplicate watch ID provided on the WatchStream"
-            quota.enter_context(self.caller.gateway.watch_quota.use(1, self.caller.token.name))
+            self._quota.take(1, self.caller.token.name)
         except EtcdError as error:
             return error.cancel_reason
         except HttpError as error:
             return etcd_error(error).cancel_reason
         return None
-
-    async def _run_watch(self, running: _Watch, current: int) -> None:
-        try:
-            await running.run(current)
-        except Compacted as error:
-            self._cancel(running.id, 0, compact_revision=error.revision)
-        except Exception as error:
-            self._failures.put_nowait(error)
 
     async def _raise_failure(self) -> None:
         raise await self._failures.get()
@@ -286,9 +377,8 @@ class _Watches:
             self.post(self.response(watch_id, revision, canceled=True, **fields))
 
     def _stop(self, watch_id: int) -> None:
-        running, task = self._running.pop(watch_id)
-        running.leave_feed()  # the feed may run before the task has ended
-        task.cancel()
+        self._running.pop(watch_id).stop()
+        self._quota.give_back(1, self.caller.token.name)
 
     # -- progress and health ----------------------------------------------------------------------
 
@@ -299,7 +389,7 @@ class _Watches:
         while True:
             wanted = await self._progress_requests.get()
             while self._running:
-                watches = (each for each, _ in self._running.values())
+                watches = self._running.values()
                 if self.feed.revision >= wanted and all(each.is_current for each in watches):
                     self.post(self.response(NO_WATCH, self.feed.revision))
                     break
@@ -308,8 +398,9 @@ class _Watches:
     async def _notify_of_progress(self) -> None:
         while True:
             await asyncio.sleep(PROGRESS_INTERVAL_S)
-            await self.wait_for_room()
-            for each, _ in self._running.values():
+            for each in [*self._running.values()]:
+                await self.caller.share.take(MESSAGE_WORK if each.request.progress_notify else 1)
+                await self.wait_for_room()
                 if each.request.progress_notify and each.was_quiet and each.is_current:
                     self.post(self.response(each.id, self.feed.revision))
                 each.was_quiet = True

@@ -23,6 +23,7 @@ from raftudp.gateway.authentication import CHECK_AGE_US_MAXIMUM, CHECK_INTERVAL_
 from raftudp.gateway.connections import Connection
 from raftudp.gateway.responses import DONE, NOT_DONE, UNKNOWN, HttpError, http_error, quoted
 from raftudp.gateway.shared_state import Gateway
+from raftudp.gateway.turns import MESSAGE_WORK, work_of
 from raftudp.gateway.versioned_keys import Expectation, Versioned
 from raftudp.gateway.watches import INCOMPLETE, LOST, SendEvents, Start, position_event
 from raftudp.limits import HTTP_SMALL_BYTES, KEY_BYTES_MAXIMUM
@@ -90,6 +91,7 @@ class Caller:
         """Raise HttpError when a waiting request must end: its token has, or the gateway stops."""
         clock = asyncio.get_running_loop().time
         while not self._gateway.stopping.is_set():
+            await self._connection.urgent_share.take(MESSAGE_WORK)
             await self._confirm()
             await asyncio.sleep(CHECK_INTERVAL_S - clock() % CHECK_INTERVAL_S)  # all wake together
         raise HttpError(503, "this gateway is stopping: send the request again")
@@ -191,7 +193,17 @@ class Caller:
         self, prefix: bytes, after: bytes | None, limit: int
     ) -> tuple[list[Versioned], bool]:
         """The next keys that the token may read, and whether more follow."""
-        return await self._keys.page(self._visible(self._rights.read, prefix), after, limit)
+        return await self._page(self._visible(self._rights.read, prefix), after, limit)
+
+    async def _page(
+        self, keys: KeySet, after: bytes | None, limit: int
+    ) -> tuple[list[Versioned], bool]:
+        """Read a page, and wait for the turn to encode it."""
+        async with self._gateway.list_slots:
+            found, more = await self._keys.page(keys, after, limit)
+            size_bytes = sum([len(item.value) for item, _ in found])
+            await self._connection.share.take(MESSAGE_WORK * work_of(size_bytes, len(found)))
+        return found, more
 
     async def put(self, key: bytes, value: bytes, ttl_s: float | None) -> Position:
         """Write a key."""
@@ -231,6 +243,7 @@ class Caller:
         """Make all changes at once, if the conditions are met and the lock is still held."""
         await self._permit(read=[*expect], write=[*put, *delete, *([lock.name] if lock else [])])
         size_bytes = sum(len(key) + len(value) for key, value in put.items())
+        await self._connection.share.take(work_of(size_bytes, len(expect) + len(put) + len(delete)))
         with self.audited("transaction", *put, *delete, size_bytes=size_bytes):
             if lock is None:
                 return _met(await self._keys.transact(expect, put, delete))
@@ -250,10 +263,10 @@ class Caller:
 
         async def send_while_valid(events: bytes) -> None:
             for start in range(0, len(events) or 1, HTTP_SMALL_BYTES):
-                if start:
-                    await asyncio.sleep(0)  # `send` does not yield while the caller reads fast
+                part = events[start : start + HTTP_SMALL_BYTES]
+                await self._connection.share.take(work_of(len(part), 2 * MESSAGE_WORK))
                 await self._confirm()
-                await send(events[start : start + HTTP_SMALL_BYTES])
+                await send(part)
 
         with self._gateway.watch_quota.use(1, self.identity.name):
             if after == INCOMPLETE:
@@ -277,7 +290,7 @@ class Caller:
         keys = KeySet(
             tuple(LOCK_PREFIX + each for each in names.prefixes), LOCK_PREFIX + names.excluded
         )
-        found, more = await self._keys.page(keys, LOCK_PREFIX + (after or b""), limit)
+        found, more = await self._page(keys, LOCK_PREFIX + (after or b""), limit)
         holders = [(item.key.removeprefix(LOCK_PREFIX), holder_of(item)) for item, _ in found]
         return [(name, holder) for name, holder in holders if holder is not None], more
 

@@ -19,6 +19,8 @@ import httptools
 from starlette.types import ASGIApp, Message, Scope
 
 from raftudp.gateway.responses import HttpError
+from raftudp.gateway.shared_state import Gateway
+from raftudp.gateway.turns import CALL_WORK, Share
 from raftudp.limits import (
     HTTP_BUFFER_BYTES_MAXIMUM,
     HTTP_CONNECTIONS_MAXIMUM,
@@ -42,8 +44,9 @@ _INVALID: Final = (
 class Connections:
     """All connections of one server."""
 
-    def __init__(self, application: ASGIApp) -> None:
+    def __init__(self, application: ASGIApp, gateway: Gateway) -> None:
         self.application = application
+        self.gateway = gateway
         self.open: set[Connection] = set()
         self.tasks: set[asyncio.Task[None]] = set()
         """The requests that are running."""
@@ -95,6 +98,8 @@ class Connection(asyncio.Protocol):
         self._connections = connections
         self._loop = asyncio.get_running_loop()
         self.closed: asyncio.Future[None] = self._loop.create_future()
+        self.share = Share(connections.gateway.turns)
+        self.urgent_share = Share(connections.gateway.urgent_turns)
         self._parser: httptools.HttpRequestParser | None = httptools.HttpRequestParser(self)
         """None if no further request is accepted. Then all that arrives is discarded."""
         self._url = b""
@@ -303,8 +308,15 @@ class Connection(asyncio.Protocol):
         try:
             if not self.writable.is_set():
                 await self.writable.wait()
-            await self._connections.application(exchange.scope, exchange.receive, exchange.send)
+            scope = exchange.scope
+            await (self.urgent_share if _is_urgent(scope) else self.share).take(2 * CALL_WORK)
+            if self.closed.done():
+                return
+            if scope["method"] == "GET":  # nobody would read the answer
+                self.task_to_cancel = asyncio.current_task()
+            await self._connections.application(scope, exchange.receive, exchange.send)
         finally:
+            self.task_to_cancel = None
             self._connections.tasks.discard(cast("asyncio.Task[None]", asyncio.current_task()))
             if not self.closed.done():
                 self._end(exchange)
@@ -462,6 +474,14 @@ class _Exchange:
         connection = self._connection
         if data and not (connection.closed.done() or connection.transport.is_closing()):
             connection.transport.write(data)
+
+
+def _is_urgent(scope: Scope) -> bool:
+    """Renewals of locks and leases, and probes."""
+    path: str = scope["path"]
+    if scope["method"] == "PUT":
+        return path.startswith("/v1/locks/")
+    return path in ("/livez", "/readyz") or path.endswith("/lease/keepalive")
 
 
 def _head(status: int, headers: list[tuple[bytes, bytes]]) -> bytes:

@@ -53,7 +53,7 @@ async def serve(
         try:
             if other_api is None:
                 routes = more_routes(gateway) if more_routes else ()
-                connections = Connections(Application(gateway, routes))
+                connections = Connections(Application(gateway, routes), gateway)
             else:
                 connections = other_api(gateway)
             on_start(gateway)

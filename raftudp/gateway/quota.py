@@ -13,7 +13,15 @@ from raftudp.gateway.responses import HttpError
 class Quota:
     """A number of watches, requests or bytes."""
 
-    def __init__(self, maximum: int, what: str, per_token: TokenLimits = NO_LIMITS) -> None:
+    def __init__(
+        self,
+        maximum: int,
+        what: str,
+        per_token: TokenLimits = NO_LIMITS,
+        token_maximum: int | None = None,
+    ) -> None:
+        """`token_maximum` is for the tokens for which `per_token` has no limit."""
+        self._token_maximum = token_maximum
         self._maximum = maximum
         self._what = what
         self._per_token = per_token
@@ -36,6 +44,8 @@ class Quota:
         if not amount:
             return
         own_maximum = self._per_token.of(token_name)
+        if own_maximum is None:
+            own_maximum = self._token_maximum
         if own_maximum is not None and self._by_token[token_name] >= own_maximum:
             raise HttpError(
                 429,

@@ -12,7 +12,9 @@ from urllib.parse import parse_qsl, unquote_to_bytes
 from starlette.requests import ClientDisconnect, Request
 
 from raftudp.common.durations import parse_duration
+from raftudp.gateway.connections import CONNECTION
 from raftudp.gateway.responses import HttpError, quoted
+from raftudp.gateway.turns import JSON_BYTES_PER_WORK
 from raftudp.limits import (
     HTTP_JSON_BYTES_MAXIMUM,
     HTTP_SMALL_BYTES,
@@ -149,6 +151,7 @@ async def json_body(
 ) -> dict[str, Any]:
     """The body as a JSON object, whatever its `Content-Type` says. No body is an empty object."""
     body = await read_body(request, bytes_maximum)
+    await request.scope[CONNECTION].share.take(len(body) // JSON_BYTES_PER_WORK)
     try:
         fields = json.loads(body or b"{}", object_pairs_hook=_unique)
     except (ValueError, RecursionError) as error:

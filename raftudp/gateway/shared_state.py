@@ -17,11 +17,14 @@ from raftudp.gateway.gateway_settings import GatewaySettings
 from raftudp.gateway.idempotency import RequestRecords
 from raftudp.gateway.quota import Quota
 from raftudp.gateway.sign_in import SignIn
+from raftudp.gateway.turns import Turns
 from raftudp.gateway.versioned_keys import VersionedKeys
 from raftudp.gateway.watches import SharedWatches
 from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_LOCK_WAITS_MAXIMUM, HTTP_WATCHES_MAXIMUM
 
 MONITOR_INTERVAL_S: Final = 1.0
+LISTS_MAXIMUM: Final = 32
+"""So many pages of lists are read at a time. Each may have a MiB."""
 
 
 class Gateway:
@@ -41,7 +44,14 @@ class Gateway:
         self.request_records = RequestRecords(client, settings.timeout_s, self.start_task)
         self.sign_in = SignIn(client, self.authenticator)
         self.keys = VersionedKeys(client)
-        self.watches = SharedWatches(client)
+        self.turns = Turns()
+        """For new work."""
+        self.urgent_turns = Turns()
+        """For renewals of locks, probes, and what running requests depend on."""
+        self.lease_turns = Turns()
+        """For etcd's renewals. One connection may need more than an equal part of the others."""
+        self.watches = SharedWatches(client, self.turns)
+        self.list_slots = asyncio.Semaphore(LISTS_MAXIMUM)
         self.watch_quota = Quota(HTTP_WATCHES_MAXIMUM, "watches", settings.watches_per_token)
         self.lock_quota = Quota(
             HTTP_LOCK_WAITS_MAXIMUM,

@@ -24,6 +24,7 @@ from raftudp.errors import ChangesLost, ClientError
 from raftudp.gateway.access.rights import KeySet
 from raftudp.gateway.quota import Quota
 from raftudp.gateway.responses import encode_event
+from raftudp.gateway.turns import MESSAGE_WORK, Share, Turns, pieces, work_of
 from raftudp.gateway.versioned_keys import VersionedKeys
 from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, KIB
 
@@ -41,7 +42,6 @@ STARTS_MAXIMUM: Final = 4
 """How many watchers read their contents at the same time."""
 CONTENTS_ATTEMPTS_MAXIMUM: Final = 5
 """How often the contents are read, if too many changes are made meanwhile."""
-ITEMS_PER_ITERATION: Final = 1_000
 INCOMPLETE: Final = "incomplete"
 """The id of a stream during its contents. A watcher that comes back with it gets `lost`."""
 LOST: Final = encode_event(
@@ -62,37 +62,47 @@ class _Batch(NamedTuple):
     changes: Sequence[Change]
     encoded: bytes
 
-    def since(self, revision: int) -> bytes:
+    async def since(self, revision: int, share: Share) -> bytes:
         """The events for a watcher that has all changes up to `revision`."""
         if revision <= self.after:
             return self.encoded
-        return encode_changes([one for one in self.changes if one.revision > revision], self.end)
+        newer = [one for one in self.changes if one.revision > revision]
+        return await encode_changes(newer, self.end, share)
 
 
-def encode_changes(changes: Sequence[Change], end: Position) -> bytes:
+async def encode_changes(changes: Sequence[Change], end: Position, share: Share) -> bytes:
     """Events for changes. Only the last change of a revision has a position, so that a stream never
     continues in the middle of a transaction.
     """
-    events = []
-    for number, change in enumerate(changes, 1):
-        more = number < len(changes) and changes[number].revision == change.revision
-        position = None if more else str(Position(end.cluster, change.revision))
-        events.append(encode_event(None, change_fields(change._replace(more=more)), position))
+    events: list[bytes] = []
+    for piece, work in pieces(changes, _work_of_change):
+        await share.take(work)
+        for number, change in enumerate(piece, len(events) + 1):
+            more = number < len(changes) and changes[number].revision == change.revision
+            position = None if more else str(Position(end.cluster, change.revision))
+            events.append(encode_event(None, change_fields(change._replace(more=more)), position))
     return b"".join(events)
 
 
-async def _read_batch(watch: AsyncWatch, keys: KeySet) -> _Batch:
+def _work_of_change(change: Change) -> int:
+    return MESSAGE_WORK * work_of(len(change.value or b""))
+
+
+async def _read_batch(watch: AsyncWatch, keys: KeySet, share: Share) -> _Batch:
     after = position_from(watch.position).revision
     await watch.read()
     changes = [change for change in watch.take_all() if change.key in keys]
     end = position_from(watch.position)
-    return _Batch(after, end, changes, encode_changes(changes, end))
+    return _Batch(after, end, changes, await encode_changes(changes, end, share))
 
 
 class _Feed:
     """The latest changes of some keys, for all who watch them."""
 
-    def __init__(self, watch: AsyncWatch, keys: KeySet, pause_s: Callable[[], float]) -> None:
+    def __init__(
+        self, watch: AsyncWatch, keys: KeySet, pause_s: Callable[[], float], share: Share
+    ) -> None:
+        self._share = share
         self.watchers = 0
         self.position = position_from(watch.position)
         self.changed = asyncio.Event()
@@ -106,13 +116,13 @@ class _Feed:
         """Whether the feed has or will have all changes after this position."""
         return not self.task.done() and position.revision >= self._begins_after
 
-    def next_after(self, position: Position) -> tuple[bytes, Position]:
+    async def next_after(self, position: Position) -> tuple[bytes, Position]:
         """The next events after a position that the feed covers, and the position after them."""
         revision = position.revision
         newer = [*takewhile(lambda batch: batch.end.revision > revision, reversed(self._batches))]
         for batch in reversed(newer):
-            if events := batch.since(revision):
-                return events, batch.end
+            if batch.changes[-1].revision > revision:
+                return await batch.since(revision, self._share), batch.end
         return b"", max(position, self.position)
 
     async def _run(self, watch: AsyncWatch, keys: KeySet, pause_s: Callable[[], float]) -> None:
@@ -121,7 +131,7 @@ class _Feed:
         try:
             with suppress(ClientError):  # each watcher then reads by itself, and gets the error
                 while True:
-                    batch = await _read_batch(watch, keys)
+                    batch = await _read_batch(watch, keys, self._share)
                     self._add(batch)
                     if batch.changes or clock() >= woken_s + HEARTBEAT_S:
                         woken_s = clock()
@@ -148,8 +158,9 @@ class _Feed:
 class SharedWatches:
     """All watches of one gateway."""
 
-    def __init__(self, client: AsyncClient) -> None:
+    def __init__(self, client: AsyncClient, turns: Turns) -> None:
         self._client = client
+        self._turns = turns
         self._feeds: dict[tuple[KeySet, Cluster], _Feed] = {}
         self._followers = 0
         self._starts = asyncio.Semaphore(STARTS_MAXIMUM)
@@ -195,11 +206,12 @@ class SharedWatches:
         else:
             contents, position = await self._read_contents(keys)
         events: list[bytes] = []
-        for key in sorted(contents):
-            fields = change_fields(contents.pop(key)._replace(more=bool(contents)))
-            events.append(encode_event(None, fields, None if events else INCOMPLETE))
-            if len(events) % ITEMS_PER_ITERATION == 0:
-                await asyncio.sleep(0)
+        share, count = Share(self._turns), len(contents)
+        for piece, work in pieces(map(contents.pop, sorted(contents)), _work_of_change):
+            await share.take(work)
+            for change in piece:
+                fields = change_fields(change._replace(more=len(events) + 1 < count))
+                events.append(encode_event(None, fields, None if events else INCOMPLETE))
         return b"".join((*events, position_event("ready", position))), position
 
     async def _read_contents(self, keys: KeySet) -> tuple[dict[bytes, Change], Position]:
@@ -227,7 +239,7 @@ class SharedWatches:
 
     async def _catch_up(self, keys: KeySet, position: Position, send: SendEvents) -> Position:
         """Read without a feed, until one covers the position or can start there."""
-        watch = self._watch(keys, position)
+        watch, share = self._watch(keys, position), Share(self._turns)
         while True:
             feed = self._feeds.get((keys, position.cluster))
             if feed is None or feed.task.done():
@@ -237,7 +249,7 @@ class SharedWatches:
                 # A position ahead of the feed counts only if a replica has confirmed it.
                 if watch.is_current or position.revision <= feed.position.revision:
                     return position
-            batch = await _read_batch(watch, keys)
+            batch = await _read_batch(watch, keys, share)
             await send(batch.encoded)
             position = batch.end
 
@@ -246,13 +258,14 @@ class SharedWatches:
         place = (keys, position.cluster)
         feed = self._feeds.get(place)
         if feed is None or feed.task.done():
-            feed = self._feeds[place] = _Feed(self._watch(keys, position), keys, self._pause_s)
+            watch = self._watch(keys, position)
+            feed = self._feeds[place] = _Feed(watch, keys, self._pause_s, Share(self._turns))
         feed.watchers += 1
         self._followers += 1
         try:
             was_woken = False
             while feed.covers(position):
-                events, position = feed.next_after(position)
+                events, position = await feed.next_after(position)
                 if events or was_woken:
                     await send(events or position_event("position", position))
                     was_woken = False

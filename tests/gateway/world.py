@@ -37,7 +37,7 @@ NARROW_BYTES = 65_536
 
 
 def own_api(gateway: Gateway) -> Connections:
-    return Connections(Application(gateway, ()))
+    return Connections(Application(gateway, ()), gateway)
 
 
 class World:

@@ -9,6 +9,7 @@ from raftudp.client.keyspace.failures import (
     LeaseNotFound,
     ReservedKey,
 )
+from raftudp.client.keyspace.renewals import Renewals
 from raftudp.client.keyspace.types import (
     DeleteRange,
     DeleteResult,
@@ -48,6 +49,7 @@ __all__ = [
     "RangeResult",
     "RangeWatch",
     "Relation",
+    "Renewals",
     "ReservedKey",
     "StoreFull",
     "Target",

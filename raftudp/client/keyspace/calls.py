@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import secrets
+from collections.abc import Sequence
+from contextlib import nullcontext
 from typing import Final, Protocol, TypeVar
 
 from raftudp.client.calls import ValueT, call_timeout, value_or_raise
@@ -37,10 +40,14 @@ from raftudp.limits import (
 from raftudp.store import keyspace_commands as commands
 from raftudp.store.key_records import key_value_of
 from raftudp.store.keyspace_commands import Branches, Failure, Fetch, Page, Receipt
+from raftudp.store.shared_leases import lease_name
 from raftudp.wire import client_messages as wire
 
 STARTS_MAXIMUM: Final = 3
 """How often a read of many pages begins, if its revision is lost meanwhile."""
+LONG_READS_MAXIMUM: Final = 2
+LONG_READ_PAGES: Final = 8
+"""Reads with more pages wait for each other, because each keeps all its keys in memory."""
 _NOTHING: Final = Branches((), (), ())
 _NO_KEYS: Final = Fetch(b"", b"", 0, False)
 
@@ -72,6 +79,7 @@ class Keyspace:
 
     def __init__(self, client: Requester) -> None:
         self._client = client
+        self._long_reads = asyncio.Semaphore(LONG_READS_MAXIMUM)
 
     async def enable(self, *, timeout: float | None = None) -> int:
         """Raise the feature level, unless the log has it. Returns the current revision."""
@@ -175,13 +183,17 @@ class Keyspace:
         page = first or await self._read_page(request, timeout)
         items, total = list(map(key_value_of, page.keys, page.records)), page.total
         count = total if fetch.limit is None else min(total, fetch.limit)
-        while len(items) < count:
-            key = items[-1].key + b"\0" if items else fetch.key
-            rest = fetch._replace(key=key, limit=count - len(items))
-            page = await self._read_page(request._replace(fetch=rest), timeout)
-            if not page.keys:
-                raise _RevisionLost
-            items += map(key_value_of, page.keys, page.records)
+        if len(items) >= count:
+            return items, total
+        is_long = count > LONG_READ_PAGES * max(len(items), 1)
+        async with self._long_reads if is_long else nullcontext():
+            while len(items) < count:
+                key = items[-1].key + b"\0" if items else fetch.key
+                rest = fetch._replace(key=key, limit=count - len(items))
+                page = await self._read_page(request._replace(fetch=rest), timeout)
+                if not page.keys:
+                    raise _RevisionLost
+                items += map(key_value_of, page.keys, page.records)
         return items, total
 
     async def _read_page(self, request: wire.RangeRequest, timeout: float | None) -> Page:
@@ -197,10 +209,17 @@ class Keyspace:
         return (await self._write(commands.Compact(revision), timeout)).revision
 
     def watch(
-        self, key: bytes, end: bytes = b"", *, after: int, with_previous: bool = False
+        self,
+        key: bytes,
+        end: bytes = b"",
+        *,
+        after: int,
+        with_previous: bool = False,
+        is_new: bool = True,
     ) -> RangeWatch:
-        """The changes of a range after a revision."""
-        return RangeWatch(self, EventProgress(key, end, after, with_previous=with_previous))
+        """The changes of a range after a revision. `compact` refuses only a new watch."""
+        progress = EventProgress(key, end, after, with_previous=with_previous, is_new=is_new)
+        return RangeWatch(self, progress)
 
     # ---- leases
 
@@ -224,10 +243,38 @@ class Keyspace:
         return (await self._write(commands.RevokeLease(lease), timeout)).revision
 
     async def keep_alive(self, lease: int, *, timeout: float | None = None) -> LeaseInfo:
-        """Start the time to live of a lease again."""
+        """Start the time to live of a lease again. `Renewals` does that for many."""
+        revision, (ttl_s,) = await self.renew_at_leader([lease], timeout=timeout)
+        if ttl_s is None:
+            return await self.renew_in_log(lease, timeout=timeout)
+        if not ttl_s:
+            raise error_of(Failure.LEASE_NOT_FOUND)
+        return LeaseInfo(revision, lease, ttl_s, ttl_s)
+
+    async def renew_at_leader(
+        self, leases: Sequence[int], *, timeout: float | None = None
+    ) -> tuple[int, Sequence[int | None]]:
+        """Renew up to `RENEWALS_MAXIMUM` leases without a log entry. Returns the revision, and for
+        each lease its seconds, 0 if it does not exist, or None if it needs `renew_in_log`.
+        """
+        question = Question(wire.renewal_of(b"".join(map(lease_name, leases))))
+        timeout_s = call_timeout(timeout, self._client._timeout_s)
+        answer = await self._client._result_of(question, timeout_s)
+        if isinstance(answer, wire.LeaseAnswer):  # the leader runs version 0.5.0
+            return answer.revision, [None] * len(leases)
+        _, revision, ttls_ms = value_or_raise(answer, wire.RenewalAnswer)
+        return revision, [ttl_ms and ttl_ms // 1_000 for ttl_ms in ttls_ms]
+
+    async def renew_in_log(self, lease: int, *, timeout: float | None = None) -> LeaseInfo:
+        """Renew a lease with a command."""
         receipt = await self._write(commands.KeepLease(lease), timeout)
         ttl_s = receipt.numbers[0] // 1_000
         return LeaseInfo(receipt.revision, lease, ttl_s, ttl_s)
+
+    async def keys_of_lease(self, lease: int, first: bytes) -> tuple[Sequence[bytes], bool]:
+        """One page of the keys of a lease from `first` on, and whether more follow."""
+        answer = await self._read(wire.LeaseRequest(0, lease, first), wire.LeaseAnswer, None)
+        return answer.keys, answer.more
 
     async def time_to_live(
         self, lease: int, *, with_keys: bool = False, timeout: float | None = None

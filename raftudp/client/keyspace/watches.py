@@ -18,11 +18,13 @@ from raftudp.wire.client_messages import EventsAnswer, EventsRequest
 class EventProgress:
     """Of one watch."""
 
-    def __init__(self, key: bytes, end: bytes, after: int, *, with_previous: bool) -> None:
+    def __init__(
+        self, key: bytes, end: bytes, after: int, *, with_previous: bool, is_new: bool = True
+    ) -> None:
         self._range: Final = ranges.bounds(key, end)
         self._with_previous = with_previous
         self._place = Place(max(after, 0))
-        self._is_new = True
+        self._is_new = is_new
         self._wait_ms = BUSY_WAIT_MS
         self._held: list[Event] = []
         """The first changes of a revision, until the rest is read."""

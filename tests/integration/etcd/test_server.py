@@ -13,7 +13,7 @@ import grpc
 import pytest
 
 from raftudp import LocalCluster
-from raftudp.limits import HTTP_WATCHES_MAXIMUM, MIB
+from raftudp.limits import MIB
 from tests.integration.etcd.clients import Grpc, Json
 from tests.integration.etcd.servers import OPEN, server, server_process, tcp_ports
 from tests.integration.gateway.callers import TIMEOUT_S, Http, until
@@ -58,21 +58,71 @@ def test_large_values_and_a_slow_watcher(client: Grpc, port: int) -> None:
         assert [event.prev_kv.value for part in parts for event in part.events] == values
 
 
-def test_watches_count_for_the_limit_until_they_end(client: Grpc, port: int) -> None:
+def test_watches_count_for_the_limit_until_they_end(cluster: LocalCluster) -> None:
     """One more is refused, and its stream goes on."""
-    until(lambda: Http(port).gauge("watches") == 0)
+    most = 2_000
+    options = (*OPEN, "--watches-per-token", f"administrator={most}")
+    with server(cluster, *options) as port, Grpc(port) as client:
+        with client.stream("Watch") as stream:
+            for number in range(most + 1):
+                stream.send(create_request={"key": b"many/%d" % number})
+            *created, refused = (stream.receive() for _ in range(most + 1))
+            assert [response.watch_id for response in created] == [*range(most)]
+            assert "too many requests" in refused.cancel_reason
+            client("Put", key=b"many/700")
+            assert stream.receive().watch_id == 700
+        until(lambda: Http(port).gauge("watches") == 0)
+        with Json(port).open("/v3/watch", '{"create_request": {"key": "YQ=="}}') as response:
+            response.readline()
+            until(lambda: Http(port).gauge("watches") == 1)
+        until(lambda: Http(port).gauge("watches") == 0)
+
+
+def test_many_watches_resume_and_get_the_next_event(client: Grpc) -> None:
+    """Each gets both events once and in order, although they are large for one stream."""
+    count, values = 1_500, [bytes(300), bytes(2_000)]
+    first = client("Put", key=b"crowd/a", value=values[0]).header.revision
+    got: dict[int, list[bytes]] = {number: [] for number in range(count)}
     with client.stream("Watch") as stream:
-        for number in range(HTTP_WATCHES_MAXIMUM + 1):
-            stream.send(create_request={"key": b"many/%d" % number})
-        *created, refused = (stream.receive() for _ in range(HTTP_WATCHES_MAXIMUM + 1))
-        assert [response.watch_id for response in created] == [*range(HTTP_WATCHES_MAXIMUM)]
-        assert "too many requests" in refused.cancel_reason
-        client("Put", key=b"many/700")
-        assert stream.receive().watch_id == 700
-    with Json(port).open("/v3/watch", '{"create_request": {"key": "YQ=="}}') as response:
-        response.readline()
-        until(lambda: Http(port).gauge("watches") == 1)
-    until(lambda: Http(port).gauge("watches") == 0)
+        for _ in range(count):
+            stream.send(create_request={**below(b"crowd"), "start_revision": first})
+        for number in range(3 * count):
+            if number == count:  # some have caught up by now
+                client("Put", key=b"crowd/b", value=values[1])
+            response = stream.receive()
+            got[response.watch_id] += [event.kv.value for event in response.events]
+            if sum(map(len, got.values())) == 2 * count:
+                break
+    assert all(each == values for each in got.values())
+
+
+def test_each_renewal_of_a_stream_is_answered_in_order(client: Grpc) -> None:
+    """Also a repeated one, and one of a lease that does not exist."""
+    leases = [client("LeaseGrant", TTL=600 + number).ID for number in range(3)]
+    asked = [*zip([*leases, 5], [600, 601, 602, 0], strict=True)] * 300
+    with client.stream("LeaseKeepAlive") as stream:
+        for lease, _ in asked:
+            stream.send(ID=lease)
+        assert [(one.ID, one.TTL) for one in (stream.receive() for _ in asked)] == asked
+
+
+def test_a_large_nested_transaction_gets_its_answer(client: Grpc) -> None:
+    """Each count sees the puts before it. One with too many parts is refused."""
+
+    def nested(count: int) -> list[dict[str, Any]]:
+        counting = {"request_range": {**below(b"nested"), "count_only": True}}
+        puts = [
+            [{"request_put": {"key": b"nested/%d-%d" % (outer, inner)}} for inner in range(32)]
+            for outer in range(count)
+        ]
+        return [
+            {"request_txn": {"success": [part for put in some for part in (put, counting)]}}
+            for some in puts
+        ]
+
+    last = client("Txn", success=nested(60)).responses[-1].response_txn.responses[-1]
+    assert last.response_range.count == 1_920
+    assert client.error("Txn", success=nested(64)) == "etcdserver: request is too large"
 
 
 def test_a_quiet_watch_is_told_its_progress(client: Grpc) -> None:

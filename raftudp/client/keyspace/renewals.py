@@ -1,0 +1,93 @@
+"""Merges the renewals of all callers into few requests."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Final
+
+from raftudp.client.keyspace.calls import Keyspace
+from raftudp.client.keyspace.failures import LeaseNotFound
+from raftudp.client.keyspace.types import LeaseInfo
+from raftudp.wire.client_messages import RENEWALS_MAXIMUM
+
+REQUESTS_MAXIMUM: Final = 32
+"""So many are on their way at a time. Meanwhile the next ones fill up."""
+
+
+class _Batch:
+    """The leases of one request."""
+
+    task: asyncio.Task[dict[int, LeaseInfo]]
+
+    def __init__(self) -> None:
+        self.leases: list[int] = []
+        self.callers = 0
+
+
+class Renewals:
+    """A renewal joins only a request that has not been sent yet. So its caller can count the time
+    to live from the moment at which it asked.
+    """
+
+    def __init__(self, space: Keyspace) -> None:
+        self._space = space
+        self._slots = asyncio.Semaphore(REQUESTS_MAXIMUM)
+        self._unsent: dict[int, _Batch] = {}
+        """By lease."""
+        self._filling: _Batch | None = None
+
+    async def renew(self, leases: Iterable[int]) -> dict[int, LeaseInfo]:
+        """Start the times to live again. A lease that does not exist gets the time 0."""
+        batch_of = {lease: self._unsent.get(lease) or self._add(lease) for lease in leases}
+        batches = dict.fromkeys(batch_of.values())
+        for batch in batches:
+            batch.callers += 1
+        try:
+            results = {batch: await asyncio.shield(batch.task) for batch in batches}
+        finally:
+            for batch in batches:
+                batch.callers -= 1
+                if not batch.callers:
+                    self._close(batch)
+                    batch.task.cancel()  # it also keeps asyncio from logging an unread error
+        return {lease: results[batch][lease] for lease, batch in batch_of.items()}
+
+    def _add(self, lease: int) -> _Batch:
+        batch = self._filling
+        if batch is None or len(batch.leases) == RENEWALS_MAXIMUM:
+            batch = self._filling = _Batch()
+            batch.task = asyncio.create_task(self._send(batch))
+        batch.leases.append(lease)
+        self._unsent[lease] = batch
+        return batch
+
+    def _close(self, batch: _Batch) -> None:
+        """No further renewal joins this batch."""
+        if self._filling is batch:
+            self._filling = None
+        if self._unsent.get(batch.leases[0]) is batch:
+            for lease in batch.leases:
+                del self._unsent[lease]
+
+    async def _send(self, batch: _Batch) -> dict[int, LeaseInfo]:
+        async with self._slots:
+            self._close(batch)
+            revision, ttls_s = await self._space.renew_at_leader(batch.leases)
+            found = {
+                lease: LeaseInfo(revision, lease, ttl_s, ttl_s)
+                for lease, ttl_s in zip(batch.leases, ttls_s, strict=True)
+                if ttl_s is not None
+            }
+            rest = [self._renew_in_log(lease) for lease in batch.leases if lease not in found]
+            for result in await asyncio.gather(*rest, return_exceptions=True):
+                if isinstance(result, BaseException):
+                    raise result
+                found[result.lease] = result
+            return found
+
+    async def _renew_in_log(self, lease: int) -> LeaseInfo:
+        with suppress(LeaseNotFound):
+            return await self._space.renew_in_log(lease)
+        return LeaseInfo(await self._space.revision(), lease, 0, 0)

@@ -1,0 +1,107 @@
+"""Shares a server's event loop between its callers, so that none waits behind another's long work.
+
+Work is counted in keys, not by a clock. Who is about to do some asks for it first, and divides long
+work into pieces. An event-loop iteration has one budget for new work, and others for urgent work.
+When a budget is used up, the piece goes next whose caller would then have had the least (self-
+clocked fair queueing). So a caller that asks for little waits for an iteration or two.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Iterator
+from heapq import heappop, heappush
+from itertools import count
+from typing import Final, TypeVar
+
+from raftudp.limits import KIB
+
+ITERATION_WORK: Final = 4_096
+"""Each budget. A key takes about 2 µs."""
+PIECE_WORK: Final = 1_024
+CALL_WORK: Final = 96
+"""The start of a request, and again its answer."""
+MESSAGE_WORK: Final = 8
+"""A message of a stream, or a key in JSON."""
+BYTES_PER_WORK: Final = KIB
+JSON_BYTES_PER_WORK: Final = 16
+"""For a request that is not parsed yet."""
+
+T = TypeVar("T")
+
+
+class Turns:
+    """One budget, and the pieces that wait for it."""
+
+    def __init__(self) -> None:
+        self._left = ITERATION_WORK
+        self._waiting: list[tuple[int, int, int, asyncio.Future[None]]] = []
+        """A heap: the place, the order of arrival, the work, and who waits."""
+        self._arrivals = count()
+        self.place = 0
+        """That of the latest piece that had to wait and got its turn."""
+
+    def __len__(self) -> int:
+        return len(self._waiting)
+
+    def take_now(self, work: int) -> bool:
+        """Use the budget, if some is left and nobody waits."""
+        if self._left <= 0 or self._waiting:
+            return False
+        self._left -= work
+        return True
+
+    def wait(self, place: int, work: int) -> asyncio.Future[None]:
+        """The future ends when the work may begin. Lower places go first."""
+        loop = asyncio.get_running_loop()
+        if not self._waiting:
+            loop.call_soon(self._begin_iteration)
+        turn = loop.create_future()
+        heappush(self._waiting, (place, next(self._arrivals), work, turn))
+        return turn
+
+    def _begin_iteration(self) -> None:
+        self._left = ITERATION_WORK
+        while self._waiting and self._left > 0:
+            self.place, _, work, turn = heappop(self._waiting)
+            if not turn.cancelled():
+                self._left -= work
+                turn.set_result(None)
+        if self._waiting:
+            asyncio.get_running_loop().call_soon(self._begin_iteration)
+
+
+class Share:
+    """One caller's part of a budget. Its pieces keep their order."""
+
+    __slots__ = ("_place", "turns")
+
+    def __init__(self, turns: Turns) -> None:
+        self.turns = turns
+        self._place = 0
+
+    async def take(self, work: int) -> None:
+        """Wait until this much work may be done."""
+        turns = self.turns
+        if not turns.take_now(work):
+            self._place = max(self._place, turns.place) + work
+            await turns.wait(self._place, work)
+
+
+def work_of(size_bytes: int, keys: int = 1) -> int:
+    """The work for keys of this size together."""
+    return keys + size_bytes // BYTES_PER_WORK
+
+
+def pieces(items: Iterable[T], work_of_item: Callable[[T], int]) -> Iterator[tuple[list[T], int]]:
+    """Divide items into pieces for one turn each. Gives each piece with its work."""
+    piece: list[T] = []
+    work = 0
+    for item in items:
+        piece.append(item)
+        work += work_of_item(item)
+        if work >= PIECE_WORK:
+            yield piece, work
+            piece, work = [], 0
+    if piece:
+        yield piece, work

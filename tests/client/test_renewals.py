@@ -1,0 +1,114 @@
+"""Renewals of many callers share requests."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from raftudp.client.keyspace import Keyspace, Renewals
+from raftudp.client.keyspace.renewals import REQUESTS_MAXIMUM
+from raftudp.client.results import Replied
+from raftudp.encoding.keyspace import encode_result
+from raftudp.errors import NoAnswer
+from raftudp.store.commands import CallStatus
+from raftudp.store.keyspace_commands import Failure, KeepLease, Page, Receipt
+from raftudp.store.shared_leases import lease_id
+from raftudp.wire import client_messages as w
+
+ABSENT, EXPIRING = 404, 405
+
+
+class Leader:
+    """In place of a client. It answers while `is_answering` is set."""
+
+    _timeout_s = 1.0
+    cluster = None
+
+    def __init__(self, *, is_old: bool = False) -> None:
+        self.is_old = is_old
+        self.error: NoAnswer | None = None
+        self.is_answering = asyncio.Event()
+        self.is_answering.set()
+        self.requests: list[list[int]] = []
+        self.logged: list[int] = []
+        self.renewals = Renewals(Keyspace(self))
+
+    async def _result_of(self, operation: Any, _timeout_s: float) -> Any:
+        if isinstance(operation, KeepLease):
+            self.logged.append(operation.lease)
+            failure = Failure.LEASE_NOT_FOUND if operation.lease == ABSENT else Failure.NONE
+            receipt = Receipt(failure, 1, 1, numbers=(10_000,))
+            return Replied(encode_result(receipt, ()), CallStatus(0), 1)
+        if isinstance(operation.message, w.RangeRequest):
+            return w.RangeAnswer(0, Failure.NONE, 1, Page(0, (), ()))
+        names = operation.message.first_key
+        leases = [lease_id(names[at : at + 8]) for at in range(0, len(names), 8)]
+        self.requests.append(leases)
+        await self.is_answering.wait()
+        if self.is_old:
+            return w.LeaseAnswer(0, Failure.LEASE_NOT_FOUND, 1, 0, 0, (), False)
+        ttls_ms = tuple({ABSENT: 0, EXPIRING: None}.get(lease, 10_000) for lease in leases)
+        return self.error or w.RenewalAnswer(0, 1, ttls_ms)
+
+    async def renew(self, *leases: int) -> dict[int, int]:
+        return {
+            lease: info.granted_s for lease, info in (await self.renewals.renew(leases)).items()
+        }
+
+
+async def settle() -> None:
+    for _ in range(10):
+        await asyncio.sleep(0)
+
+
+def test_renewals_that_arrive_together_share_requests() -> None:
+    """Each lease is sent once. A renewal never joins a request that was sent before it."""
+
+    async def main() -> None:
+        leader, most = Leader(), w.RENEWALS_MAXIMUM
+        leader.is_answering.clear()
+        first = asyncio.gather(leader.renew(1, 1, 2), leader.renew(*range(2, most + 2)))
+        await settle()
+        later = asyncio.create_task(leader.renew(most + 1))
+        await settle()
+        leader.is_answering.set()
+        assert (await first)[0] == {1: 10, 2: 10} and await later == {most + 1: 10}
+        assert leader.requests == [[*range(1, most + 1)], [most + 1], [most + 1]]
+        assert not leader.logged
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize(("is_old", "logged"), [(False, [EXPIRING]), (True, [1, ABSENT, EXPIRING])])
+def test_the_log_is_used_if_the_leader_cannot_renew(is_old: bool, logged: list[int]) -> None:
+    """It runs version 0.5.0, or has proposed the expiry."""
+
+    async def main() -> None:
+        leader = Leader(is_old=is_old)
+        assert await leader.renew(1, ABSENT, EXPIRING) == {1: 10, ABSENT: 0, EXPIRING: 10}
+        assert leader.logged == logged
+
+    asyncio.run(main())
+
+
+def test_renewals_of_callers_that_have_gone_are_not_sent() -> None:
+    """Those that another caller waits for are. All callers of a request get its error."""
+
+    async def main() -> None:
+        leader, count = Leader(), (REQUESTS_MAXIMUM + 5) * w.RENEWALS_MAXIMUM
+        leader.is_answering.clear()
+        gone = asyncio.create_task(leader.renew(*range(1, count + 1)))
+        staying = asyncio.create_task(leader.renew(count))
+        await settle()
+        assert len(leader.requests) == REQUESTS_MAXIMUM
+        gone.cancel()
+        await settle()
+        leader.error = NoAnswer("no answer", "silent")
+        leader.is_answering.set()
+        with pytest.raises(NoAnswer):
+            await staying
+        assert len(leader.requests) == REQUESTS_MAXIMUM + 1
+
+    asyncio.run(main())

@@ -1,0 +1,249 @@
+"""The parts that keep the work for many frames, keys, leases and watches small."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Sequence
+from typing import Any
+
+import pytest
+from google.protobuf.json_format import MessageToDict
+from hypothesis import given
+from hypothesis import strategies as st
+
+from raftudp.client.keyspace import Event, Events, KeyValue, Range
+from raftudp.etcd import api, frames
+from raftudp.etcd.change_feed import LATE_BATCHES_MAXIMUM, ChangeFeed
+from raftudp.etcd.frames import Frames
+from raftudp.etcd.json_call import json_of
+from raftudp.etcd.key_ranges import KeyRange, RangeIndex, in_range, prefix_end
+from raftudp.etcd.lease_rights import LeaseRights
+from raftudp.etcd.messages import pb
+from raftudp.etcd.shared_reads import SharedReads
+from raftudp.gateway.turns import ITERATION_WORK, Share, Turns
+from tests.client.test_renewals import settle
+from tests.etcd_api.test_connections import EMPTY, MEMBERS, Http2, serve
+from tests.etcd_api.test_translation import BOUNDS, KEYS
+from tests.gateway.conftest import world as world  # noqa: PLC0414  # the fixture
+from tests.gateway.test_turns import Iterations
+from tests.gateway.world import World
+
+PREFACE = bytes(frames.PREFACE_BYTES)
+
+
+def frame(kind: int, flags: int, stream: int, body: bytes) -> bytes:
+    return len(body).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + body
+
+
+def meaning(sent: list[bytes]) -> list[bytes]:
+    """Plain data byte by byte, and all other frames as they are."""
+    return [
+        part
+        for one in sent
+        for part in ([one[3:9] + bytes([b]) for b in one[9:]] if one[3:5] == b"\0\0" else [one])
+    ]
+
+
+BIT = st.integers(0, 1)
+
+
+@given(st.lists(st.builds(frame, BIT, BIT, BIT, st.binary(max_size=4))), st.integers(1, 100))
+def test_joined_frames_mean_the_same(sent: list[bytes], size: int) -> None:
+    """However the bytes are divided."""
+    cutter, data, taken = Frames(), PREFACE + b"".join(sent), []
+    for start in range(0, len(data), size):
+        cutter.add(data[start : start + size])
+        while piece := cutter.take():
+            taken += piece
+    assert taken[0] == PREFACE and meaning(taken[1:]) == meaning(sent)
+
+
+def test_a_piece_has_few_frames_of_the_permitted_size() -> None:
+    """Thousands of renewals become a few frames."""
+    cutter = Frames()
+    cutter.add(PREFACE + frame(6, 0, 0, bytes(8)) * 100 + frame(0, 0, 1, bytes(15)) * 2_000)
+    taken = [*iter(cutter.take, [])]
+    assert [*map(len, taken)] == [1 + frames.FRAMES_MAXIMUM, 39]
+    assert max(len(piece[-1]) for piece in taken) <= 9 + frames.FRAME_BYTES_MAXIMUM
+    cutter.add(frame(0, 0, 1, bytes(frames.FRAME_BYTES_MAXIMUM + 1))[:9])
+    with pytest.raises(ValueError, match="larger"):
+        cutter.take()
+
+
+@given(st.lists(st.tuples(BOUNDS, BOUNDS), unique=True), st.integers(0, 3))
+def test_the_index_finds_the_ranges_of_a_key(ranges: list[KeyRange], removed: int) -> None:
+    """Each of them once."""
+    index = RangeIndex()
+    for one in ranges:
+        index.add(one)
+    for one in ranges[:removed]:
+        index.remove(one)
+    for key in KEYS:
+        wanted = sorted(one for one in ranges[removed:] if in_range(key, *one))
+        assert sorted(index.find(key)[0]) == wanted
+
+
+def test_the_index_does_not_test_other_prefixes() -> None:
+    """So an event costs little, however many prefixes are watched."""
+    index = RangeIndex()
+    for prefix in (b"app/%d/" % number for number in range(10_000)):
+        index.add((prefix, prefix_end(prefix)))
+    assert index.find(b"app/77/x") == ([(b"app/77/", b"app/770")], 5)
+
+
+def test_a_large_answer_in_json_takes_many_turns() -> None:
+    """Its text is the same."""
+    items = [{"key": b"%d" % n, "value": bytes(5_000 * (n == 3)), "lease": n} for n in range(3_000)]
+    found = pb.RangeResponse(header={"revision": 2}, kvs=items, more=True, count=9)
+    answers = (
+        pb.TxnResponse(succeeded=True, responses=[{"response_range": found}]),
+        pb.LeaseTimeToLiveResponse(ID=-1, keys=[b"key"] * 20_000),
+    )
+
+    async def main() -> None:
+        for answer in answers:
+            iterations = Iterations()
+            text = await json_of(answer, Share(Turns()))
+            assert text == json.dumps(MessageToDict(answer, preserving_proto_field_name=True))
+            assert iterations.count > 5
+
+    asyncio.run(main())
+
+
+class Space:
+    """In place of a `Keyspace`."""
+
+    def __init__(self, keys: Sequence[bytes] = ()) -> None:
+        self.keys = keys
+        self.pages = self.reads = 0
+        self.batches: asyncio.Queue[Events] = asyncio.Queue()
+
+    async def keys_of_lease(self, _lease: int, first: bytes) -> tuple[list[bytes], bool]:
+        self.pages += 1
+        keys = [key for key in self.keys if key >= first]
+        return keys[:10], len(keys) > 10
+
+    async def range(self, *_: object, **__: object) -> None:
+        self.reads += 1
+        try:
+            await asyncio.Event().wait()
+        finally:
+            self.reads -= 1
+
+    def watch(self, *_: object, **__: object) -> Space:
+        return self
+
+    async def read(self) -> Events:
+        return await self.batches.get()
+
+
+@pytest.mark.parametrize("foreign", [None, b"0", b"b", b"d"])
+def test_the_rights_on_a_lease_cost_a_page_for_each_prefix(foreign: bytes | None) -> None:
+    """A renewal that was permitted is not checked again soon, except for other prefixes."""
+    keys = [b"%b/%03d" % (prefix, n) for prefix in (b"a", b"c") for n in range(500)]
+    space: Any = Space(sorted([*keys, foreign] if foreign else keys))
+
+    async def main() -> None:
+        rights = LeaseRights(space)
+        for _ in range(2):
+            assert await rights.may_renew([7], (b"a/", b"c/")) is (foreign is None)
+        assert foreign or space.pages == 3
+        assert not await rights.may_renew([7], (b"a/",))
+
+    asyncio.run(main())
+
+
+def test_a_shared_read_ends_with_its_last_caller() -> None:
+    """Its further pages are not read."""
+    space: Any = Space()
+
+    async def main() -> None:
+        reads = SharedReads(space)
+        callers = [asyncio.create_task(reads.range(Range(b"a"), stale=False)) for _ in range(2)]
+        for caller in callers:
+            await settle()
+            assert space.reads == 1
+            caller.cancel()
+        await settle()
+        assert space.reads == 0
+
+    asyncio.run(main())
+
+
+class Reader:
+    key_range = (b"a", b"")
+
+    def __init__(self, feed: ChangeFeed) -> None:
+        self.feed, self.revision, self.has_left = feed, 0, False
+
+    def take(self, _events: Sequence[Event], revision: int) -> None:
+        self.revision = revision
+
+    def fall_behind(self) -> None:
+        self.has_left = True
+        self.feed.remove(self)
+
+
+def test_an_event_for_many_readers_takes_many_turns() -> None:
+    """Meanwhile no reader can join that would miss it."""
+
+    async def main() -> None:
+        space: Any = Space()
+        feed = ChangeFeed(space, Share(Turns()))
+        readers = [Reader(feed) for _ in range(3 * ITERATION_WORK)]
+        assert all(feed.join(reader, 1, 1) for reader in readers)
+        space.batches.put_nowait(
+            Events(2, (Event(False, KeyValue(b"a", b"", 2, 2, 1, 0), None),), True)
+        )
+        await asyncio.sleep(0)
+        assert (readers[0].revision, readers[-1].revision, feed.revision) == (2, 0, 1)
+        assert not feed.join(Reader(feed), 1, 1)
+        await settle()
+        assert readers[-1].revision == feed.revision == 2
+
+    asyncio.run(main())
+
+
+def test_a_feed_that_stays_behind_sends_its_readers_away() -> None:
+    """By themselves, they can skip the changes of other keys."""
+
+    async def main() -> None:
+        space: Any = Space()
+        reader = Reader(feed := ChangeFeed(space, Share(Turns())))
+        feed.join(reader, 0, 0)
+        for revision in range(LATE_BATCHES_MAXIMUM + 1):
+            assert not reader.has_left
+            space.batches.put_nowait(Events(revision, (), False))
+            await settle()
+        assert reader.has_left
+
+    asyncio.run(main())
+
+
+def test_calls_beyond_the_limit_are_refused(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """But not the first ones of another connection."""
+    monkeypatch.setattr(api, "ETCD_SERVER_CALLS_MAXIMUM", 10)
+    server = serve(world)
+    crowd, other = Http2(world, server), Http2(world, server)
+    calls = [crowd.begin(MEMBERS, b"", ends=False) for _ in range(11)]
+    assert crowd.status(calls[10]) == (8, "etcdserver: too many requests")
+    assert other.urls(other.begin(MEMBERS))
+    crowd.send(calls[9], EMPTY)
+    assert crowd.urls(calls[9])
+
+
+def test_a_backlog_stays_in_the_client(world: World) -> None:
+    """One call can send 64 KiB ahead."""
+    caller = Http2(world, serve(world))
+    assert caller.urls(caller.begin(MEMBERS))
+    assert caller.http2.local_flow_control_window(caller.begin(MEMBERS, b"", ends=False)) < 2**16
+
+
+def test_one_token_cannot_have_all_watches(world: World) -> None:
+    """It gets half of them."""
+    quota = serve(world).gateway.watch_quota
+    quota.take(api.ETCD_WATCHES_MAXIMUM // 2, "app")
+    with pytest.raises(api.HttpError, match="the token 'app' has reached its limit of 32,768"):
+        quota.take(1, "app")
+    quota.take(1, "other")
