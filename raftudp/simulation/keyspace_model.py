@@ -54,6 +54,8 @@ class KeyspaceModel:
         """Revision, key, and the key after and before each change."""
         self.executions: dict[int, Execution | None] = {}
         """By log index. None if the transaction failed."""
+        self.expiries: dict[int, int] = {}
+        """For each lease that has expired, the log index."""
         self._is_enabled = False
         self._offset = 0
         self._epoch = 1
@@ -111,6 +113,7 @@ class KeyspaceModel:
             case commands.RevokeLease(lease):
                 self._end_lease(lease, index)
             case commands.ExpireSharedLease(lease, at) if self._leases.get(lease) == at:
+                self.expiries[lease] = index
                 self._end_lease(lease, index)
             case commands.AdvanceEpoch(minimum, epoch) if epoch > self._epoch:
                 self._offset = max(self._offset + (epoch - self._epoch) * 2**20, minimum - index)

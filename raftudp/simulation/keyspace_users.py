@@ -10,6 +10,7 @@ import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from math import inf
 from typing import Any, Final, TypeAlias, TypeVar
 
 from raftudp.client import keyspace as api
@@ -18,7 +19,9 @@ from raftudp.client.requests import Operation
 from raftudp.client.results import Replied, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
+from raftudp.replica.lease_expiry import SHARED_MARGIN_US
 from raftudp.simulation.checks.between_servers import Checks
+from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 from raftudp.simulation.keyspace_model import Execution, Items, KeyspaceModel, select
@@ -29,7 +32,7 @@ RANGES: Final = ((b"e", b"f"), (b"e1", b"e4"), (b"e2", b""), (b"\0", b"\0"), (b"
 OWN_RANGES: Final = RANGES[:3]
 PAUSE_US: Final = 150_000
 LEASE_S: Final = 2
-LEASE_US_MINIMUM: Final = LEASE_S * 1_000_000 * 10 // 11
+SECOND_US_MINIMUM: Final = 1_000_000 * 10 // 11
 """The clock of a server may be a tenth too fast."""
 
 T = TypeVar("T")
@@ -43,11 +46,15 @@ class Observations:
     highest: dict[bytes, int] = field(default_factory=dict)
     """The highest revision, by the ID of the cluster."""
     checks: list[tuple[Cluster, _Check]] = field(default_factory=list)
+    stale_renewals: list[Violation] = field(default_factory=list)
+    """They are raised last, so that a run also shows whether a lease has ended early."""
 
     def check(self, models: Mapping[Cluster, KeyspaceModel]) -> None:
         """Raise Violation unless the committed logs explain all answers."""
         for cluster, check in self.checks:
             check(models[cluster])
+        if self.stale_renewals:
+            raise self.stale_renewals[0]
 
 
 @types.coroutine
@@ -79,8 +86,8 @@ class KeyspaceUser(SimulatedCaller):
         """The log index of its command."""
         self._count = 0
         self._lease = 0
-        self._renewed: tuple[Cluster | None, int] = (None, 0)
-        """Where the lease was renewed last, and when that request was sent."""
+        self._granted: tuple[int, Cluster | None] = (0, None)
+        """The latest lease that is known to have existed, and where."""
         self._program: Coroutine[None, Any, None] = self._run()
         self._schedule.after(0, self._resume, None)
 
@@ -148,7 +155,10 @@ class KeyspaceUser(SimulatedCaller):
             return result
         revision: int = result[0]  # type: ignore[index]  # all results begin with it
         if revision < highest.get(cluster.cluster_id, 0):
-            raise Violation("revision", f"{self.name} got {result} after {highest} was seen")
+            fallen = Violation("revision", f"{self.name} got {result} after {highest} was seen")
+            if not isinstance(result, api.LeaseInfo):
+                raise fallen
+            self._seen.stale_renewals.append(fallen)
         self._seen.highest[cluster.cluster_id] = max(
             revision, self._seen.highest.get(cluster.cluster_id, 0)
         )
@@ -228,32 +238,80 @@ class KeyspaceUser(SimulatedCaller):
         return api.Txn((compare,), success, failure)
 
     async def _use_lease(self) -> None:
-        sent_us = self._schedule.now_us
-        if not self._lease or self._random.random() < 0.15:
-            earlier, self._lease = self._lease, self._random.getrandbits(32) + 1
-            self._renewed = (None, 0)
-            if self._random.random() < 0.5:  # otherwise it expires
-                await self._space.revoke(earlier)
-            await self._observe(self._space.grant(LEASE_S, self._lease), lambda *_: None)
-            # Nothing else changes this key, so it is there when the lease ends.
-            await self._space.put(api.PutKey(b"g%d" % self._lease, self._new_value(), self._lease))
-        else:
-            try:
-                await self._observe(self._space.keep_alive(self._lease), lambda *_: None)
-            except api.LeaseNotFound:
-                self._check_expiry()
-                self._lease = 0
-                return
-        self._renewed = (self._answered_by[-1], sent_us)
+        if self._lease and self._random.random() > 0.15:
+            await self._renew(LEASE_S, in_log=self._random.random() < 0.3)
+            return
+        earlier, self._lease = self._lease, 0
+        if earlier and self._random.random() < 0.5:  # otherwise it expires
+            await self._space.revoke(earlier)
+        await self._grant(LEASE_S)
+        # Nothing else changes this key, so it is there when the lease ends.
+        await self._space.put(api.PutKey(b"g%d" % self._lease, self._new_value(), self._lease))
 
-    def _check_expiry(self) -> None:
-        cluster, renewed_us = self._renewed
-        lived_us = self._schedule.now_us - renewed_us
-        is_comparable = (
-            cluster == self._answered_by[-1] and self._checks.clock_jumped_us < renewed_us
-        )
-        if is_comparable and lived_us < LEASE_US_MINIMUM:
-            raise Violation("lease", f"{self.name} lost its lease {lived_us} µs after a renewal")
+    async def _grant(self, ttl_s: int) -> None:
+        self._lease = self._random.getrandbits(32) + 1
+        await self._expect_life(self._space.grant(ttl_s, self._lease), ttl_s)
+
+    async def _renew(self, ttl_s: int, *, in_log: bool = False) -> None:
+        """A client of version 0.5.0 renews in the log."""
+        renew = self._space.renew_in_log if in_log else self._space.keep_alive
+        lease = self._lease
+        try:
+            await self._expect_life(renew(lease), ttl_s)
+        except api.LeaseNotFound:
+            self._lease, cluster = 0, self._answered_by[-1]
+            if cluster is not None and self._granted == (lease, cluster):
+                self._seen.checks.append((cluster, _check_of_end(lease)))
+
+    async def _expect_life(self, call: Awaitable[api.LeaseInfo], ttl_s: int) -> None:
+        """If the call succeeds, the lease must not expire within its time to live from now."""
+        sent_us, lease = self._schedule.now_us, self._lease
+        at_end: list[Moment] = []
+
+        def note_end() -> None:
+            if self._checks.clock_jumped_us < sent_us:
+                at_end.append(self._checks.moment())
+
+        def check(model: KeyspaceModel, *_: object) -> None:
+            for moment in at_end:
+                if moment.cluster == cluster and model.expiries.get(lease, inf) <= moment.committed:
+                    text = f"ended within {ttl_s} s of its renewal at {sent_us} µs"
+                    raise Violation("lease", f"the lease of {self.name} {text}")
+
+        self._schedule.after(ttl_s * SECOND_US_MINIMUM, note_end)
+        await self._observe(call, check)
+        cluster = self._answered_by[-1]
+        self._granted = lease, cluster
+
+
+def _check_of_end(lease: int) -> _Check:
+    def check(model: KeyspaceModel) -> None:
+        if lease not in model.expiries:
+            raise Violation("lease", f"the lease {lease} was not found, but has not ended")
+
+    return check
+
+
+class LeaseKeeper(KeyspaceUser):
+    """Renews a short lease often, and now and then leaves it for a new one."""
+
+    async def _act(self) -> None:
+        if self._lease and self._random.random() > 0.03:
+            await self._renew(1)
+        else:
+            await self._grant(1)
+
+
+class LateLeaseKeeper(KeyspaceUser):
+    """Renews a lease at about the moment at which the leader lets it expire."""
+
+    async def _act(self) -> None:
+        await self._grant(1)
+        while self._lease and not self._is_finishing:
+            early_us = self._random.randrange(self._random.choice((4_000, 40_000)))
+            self._schedule.after(1_000_000 + SHARED_MARGIN_US - early_us, self._resume, None)
+            await _suspend()
+            await self._renew(1)
 
 
 class KeyspaceWatcher(KeyspaceUser):

@@ -33,7 +33,13 @@ from raftudp.simulation.checks.steady_leader import SteadyLeader
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.clients import CallerEnvironment, Done, SimulatedCaller, SimulatedClient
 from raftudp.simulation.event_queue import EventQueue
-from raftudp.simulation.keyspace_users import KeyspaceUser, KeyspaceWatcher, Observations
+from raftudp.simulation.keyspace_users import (
+    KeyspaceUser,
+    KeyspaceWatcher,
+    LateLeaseKeeper,
+    LeaseKeeper,
+    Observations,
+)
 from raftudp.simulation.links import Link, Links
 from raftudp.simulation.lockers import Locker, Resource
 from raftudp.simulation.machine_replay import MachineReplay
@@ -292,7 +298,7 @@ class World:
             Locker(f"locker-{i}", self._new_environment(names), resource=self._resource)
             for i in range(LOCKERS)
         ]
-        kinds = (KeyspaceUser, KeyspaceUser, KeyspaceWatcher)
+        kinds = (KeyspaceUser, KeyspaceUser, KeyspaceWatcher, LeaseKeeper, LateLeaseKeeper)
         self._keyspace_users = [
             kind(f"etcd-{i}", self._new_environment(names), self.checks, self._observations)
             for i, kind in enumerate(kinds if self.drawn_faults.wants_keyspace else ())

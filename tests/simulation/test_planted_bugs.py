@@ -41,6 +41,7 @@ SPOILT = PlantedBug("spoilt", ("one vote",), (Patch(Victim, "answer", "spoilt"),
         "full-store-refuses-deletes",
         "full-store-stays-full",
         "lock-granted-after-renewal",
+        "renewal-moves-no-end",
         "transaction-reads-before-its-writes",
     ],
 )

@@ -2,17 +2,28 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from raftudp.client.locks.lock_progress import LockProgress
 from raftudp.client.results import Value
+from raftudp.consensus import replication
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.replica.lease_expiry import LeaseExpiry
+from raftudp.replica.lease_expiry import LeaseExpiry, SharedLeaseExpiry
+from raftudp.replica.read_requests import Reads
+from raftudp.replica.received import Origin
 from raftudp.replica.write_requests import WriteRequests
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, replaces
 from raftudp.store.commands import ExpireLease, Operation, Outcome
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.wire.client_messages import LeaseRequest, LeasesRequest, LifetimeRequest
 
 _begin = LeaseExpiry._begin
 _receive = LockProgress.receive
+_receive_lifetime = Reads.receive_lifetime
+_renew = SharedLeaseExpiry._renew
+_stop = LeaseExpiry.stop
+
+RENEWING: Final = SHORT._replace(seconds=10, rate=5, faults=(), uses_keyspace=True)
 
 
 def _expire_anyway(self: ReplicatedState, operation: ExpireLease, index: int) -> Outcome:
@@ -56,3 +67,89 @@ def _count_from_answer(
 def _without_time(self: WriteRequests, data: bytes, operation: Operation, now_us: int) -> bytes:
     """Fencing tokens are only counted, so a cluster that lost data gives out old ones again."""
     return data
+
+
+# ---- renewals without a log entry
+
+
+@bug("renewal-moves-no-end", ["lease"], settings=RENEWING)
+@replaces(SharedLeaseExpiry, "_renew")
+def _only_answer(self: SharedLeaseExpiry, name: bytes, now_us: int) -> int | None:
+    """The leader says that the lease is renewed, and counts on from the last command."""
+    lease = self._leases.get(name)
+    return 0 if lease is None else lease.ttl_ms
+
+
+@bug("renewal-after-proposed-expiry", ["lease"], settings=RENEWING._replace(faults=("delay",)))
+@replaces(SharedLeaseExpiry, "_renew")
+def _renew_anyway(self: SharedLeaseExpiry, name: bytes, now_us: int) -> int | None:
+    """The leader renews a lease whose expiry is in its log, but not committed yet."""
+    self._proposed.pop(name, None)
+    return _renew(self, name, now_us)
+
+
+@bug(
+    "renewal-without-read-index",
+    ["lease"],
+    settings=RENEWING._replace(seconds=20, faults=("partitions",)),
+)
+@also(Patch(replication, "heard_from_quorum_us", lambda _state, now_us: now_us))
+@also(Patch(SharedLeaseExpiry, "_takeover_us", 0))
+@replaces(Reads, "receive_lifetime")
+def _answer_at_once(
+    self: Reads,
+    origin: Origin,
+    request: LifetimeRequest | LeaseRequest | LeasesRequest,
+    now_us: int,
+) -> None:
+    """A leader answers a renewal at once. It does not step down without a majority either, so it
+    goes on while its successor counts. The successor adds no extra second, which would hide most
+    of that.
+    """
+    if isinstance(request, LeaseRequest) and request.is_renewal:
+        expiry = self._keyspace.expiry
+        if answer := expiry.finish_renewal(expiry.begin_renewal(request, now_us), now_us):
+            self._responses.add(origin, answer)
+            return
+    _receive_lifetime(self, origin, request, now_us)
+
+
+def _load_unknown(self: LeaseExpiry, now_us: int) -> None:
+    keys, self._is_loading = self._leases.page(self._loaded)
+    for key in keys:
+        if key not in self._ends:
+            self._begin(key, now_us)
+        self._loaded = key
+
+
+@bug(
+    "lease-counted-from-earlier-term",
+    ["lease"],
+    settings=RENEWING._replace(seconds=20, faults=("transfers",)),
+)
+@also(Patch(LeaseExpiry, "_load", _load_unknown))
+@replaces(LeaseExpiry, "stop")
+def _keep_ends(self: LeaseExpiry) -> None:
+    """A leader that is elected again keeps its old ends, although others have renewed since."""
+    if isinstance(self, SharedLeaseExpiry):
+        kept = self._ends, self._queue, self._queued
+        _stop(self)
+        self._ends, self._queue, self._queued = kept
+    else:
+        _stop(self)
+
+
+@bug(
+    "lease-not-restarted-at-takeover",
+    ["lease"],
+    settings=RENEWING._replace(seconds=20, faults=("transfers",)),
+)
+@replaces(LeaseExpiry, "_load")
+def _load_as_due(self: LeaseExpiry, now_us: int) -> None:
+    """A new leader gives shared leases only half their time, as if the log told when they were
+    renewed.
+    """
+    keys, self._is_loading = self._leases.page(self._loaded)
+    for key in keys:
+        self._begin(key, now_us - 750_000 * isinstance(self, SharedLeaseExpiry))
+        self._loaded = key
