@@ -14,8 +14,6 @@ from tests.benchmarks.stress.trial import Trial, for_each
 
 TTL_S = 10
 REPEAT_S = 0.5
-GRANTING_S = 25.0
-"""Leases that could not be granted in this time are left out."""
 HOLDING_S = 14.0
 """Longer than a lease lasts without a renewal: raftudp waits 20% longer than its time to live."""
 
@@ -86,15 +84,16 @@ class Keeper:
         self._trial.refused[f"the stream of renewals ended: {error}"] += 1
 
 
-async def _keep(trial: Trial, count: int, *, kills_leader: bool) -> None:
+async def _keep(trial: Trial, count: int, granting_s: float, *, kills_leader: bool) -> None:
+    """Leases that could not be granted within `granting_s` are left out."""
     keeper, connection = Keeper(trial, TTL_S), await trial.connect()
-    async with trial.observed(planned_s=GRANTING_S + HOLDING_S), keeper.running():
-        end_s = time.monotonic() + GRANTING_S
+    async with trial.observed(planned_s=granting_s + HOLDING_S), keeper.running():
+        end_s = time.monotonic() + granting_s
         leases = takewhile(lambda _: time.monotonic() < end_s, range(1, count + 1))
         try:
             await for_each(leases, 256, lambda lease: keeper.grant(connection, lease))
             if len(trial.held) < count:
-                trial.notes.append(f"only {len(trial.held):,} were granted in {GRANTING_S:g} s")
+                trial.notes.append(f"only {len(trial.held):,} were granted in {granting_s:g} s")
             if kills_leader:
                 await asyncio.sleep(TTL_S / 3)
                 await trial.kill_leader()
@@ -111,10 +110,10 @@ async def _keep(trial: Trial, count: int, *, kills_leader: bool) -> None:
 async def keep_leases(trial: Trial) -> None:
     count = trial.scaled(20_000)
     trial.what = f"{count:,} leases of {TTL_S} s are kept alive"
-    await _keep(trial, count, kills_leader=False)
+    await _keep(trial, count, 25, kills_leader=False)
 
 
 async def keep_leases_through_a_death(trial: Trial) -> None:
     count = trial.scaled(50_000)
     trial.what = f"{count:,} leases of {TTL_S} s are kept alive, and the leader dies"
-    await _keep(trial, count, kills_leader=True)
+    await _keep(trial, count, 60, kills_leader=True)

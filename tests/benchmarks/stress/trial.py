@@ -23,7 +23,7 @@ from tests.benchmarks.stress.systems import RaftudpSystem, System
 
 T = TypeVar("T")
 
-PREPARATION_LIMIT_S = 120.0
+PREPARATION_LIMIT_S = 240.0
 AFTERWARDS_S = 1.0
 """How long the observation goes on after a situation. Followers apply a command later."""
 
