@@ -517,8 +517,14 @@ class AsyncClient(ClientBase):
             return await outcome
         except asyncio.CancelledError:
             if self._outcomes.get(handle) is outcome:  # otherwise it has ended
-                self._link.session.cancel(handle)
+                self._cancel(handle)
             raise
+
+    def _cancel(self, handle: int) -> None:
+        """End an operation. The next turn frees it, and sends one that has waited for its place."""
+        self._link.session.cancel(handle)
+        if self._next_turn is None and not self._loop.is_closed():
+            self._next_turn = self._loop.call_soon(self._turn)
 
     async def _ask_for_lock(
         self,
@@ -537,7 +543,7 @@ class AsyncClient(ClientBase):
             if outcome.done():
                 receive_late(outcome.result())
             else:
-                self._link.session.cancel(handle)
+                self._cancel(handle)
                 await self._wait_while(lambda: self._link.session.is_ending_locks, SETTLE_S)
             raise
 

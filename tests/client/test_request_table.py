@@ -9,6 +9,7 @@ import pytest
 from raftudp.client import calls
 from raftudp.client.requests import AskMachine, ListKeys, Operation, Question, ReadChanges
 from raftudp.client.session.request_table import REQUESTS
+from raftudp.client.results import Changes
 from raftudp.errors import ClientError, NotDone
 from raftudp.wire import client_messages as wire
 from tests.client.world import CLUSTER, NOBODY, SECOND, World
@@ -46,7 +47,8 @@ def test_a_request_ends_without_a_trace(operation: Operation, is_refused: bool) 
     world = World()
     world.change(script=script)
     outcome = world.ask(operation, SECOND)
-    assert isinstance(outcome, NotDone if is_refused else ClientError)
+    late = Changes if isinstance(operation, ReadChanges) else ClientError  # a watch goes on
+    assert isinstance(outcome, NotDone if is_refused else late)
     assert ("application key" in str(outcome)) == is_refused
     left = world.session._requests
     assert not (left.by_handle or left.by_number or left.queue or left.leaderless)

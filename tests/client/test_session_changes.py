@@ -148,12 +148,12 @@ def test_a_replica_that_is_down_may_have_the_changes() -> None:
 def test_an_older_version_is_named() -> None:
     """It answers everything except requests for changes. The call does not wait for its timeout."""
     world = changed()
-    world.change(script=ignores(WatchRequest))
+    world.change(script=ignores(WatchRequest), version="0.1.0")
     began_us = world.now_us
     refused = world.ask(read(), 60 * SECOND)
     expect(refused, NotDone, "which does not support watches: finish the update")
     assert world.now_us - began_us < 10 * SECOND
-    world["ss-1"].script = lambda _: None
+    world.change("ss-1", script=lambda _: None, version="0.2.0")
     for _ in range(3):
         assert isinstance(world.ask(read()), Changes)
 

@@ -198,6 +198,7 @@ class Replica:
         self.state = state
         self.replicas = replicas
         self.is_up = True
+        self.version = "0.5.0"
         self.is_open = True
         self.cluster: Cluster | None = CLUSTER
         self.membership = Membership(())
@@ -373,8 +374,8 @@ class Replica:
     def status(self, number: int) -> StatusAnswer:
         return StatusAnswer(
             number, self.name, self.identity.instance_id, "follower", "ready", "memory", 1,
-            self.hint, self.applied, self.applied, self.applied, 1, self.cluster, 1, "1",
-            self.membership, False, True, (),
+            self.hint, self.applied, self.applied, self.applied, 1, self.cluster, 1,
+            self.version, self.membership, False, True, (),
         )  # fmt: skip
 
 

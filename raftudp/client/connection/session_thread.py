@@ -304,7 +304,7 @@ class SessionThread:
             renewal_count = len(self._renewals)
             # Each interrupted call was submitted earlier, so it is known already or is one of these
             # submissions.
-            interrupted = [self._interrupted.popleft() for _ in range(len(self._interrupted))]
+            interrupted = {self._interrupted.popleft() for _ in range(len(self._interrupted))}
         for _ in range(renewal_count):
             self._selector.unregister(self.link.socket)
             self._abandon(calls.BEGUN_ANEW)
@@ -316,9 +316,8 @@ class SessionThread:
             operation, deadline_us, outcome = submissions[0]
             self._outcomes[self.link.submit(operation, time_us, deadline_us)] = outcome
             submissions.popleft()
-        for outcome in interrupted:
-            ended = [handle for handle, known in self._outcomes.items() if known is outcome]
-            for handle in ended:
+        if interrupted:
+            for handle in [handle for handle, one in self._outcomes.items() if one in interrupted]:
                 self.link.session.cancel(handle)
 
     def _end(self) -> None:

@@ -262,11 +262,11 @@ class PendingAction(PendingRequest):
         text = f"result unknown: request {request_id} may have been done. Reason: "
         self.finish(OutcomeUnknown(text, request_id).because(why))
 
-    def drop(self) -> None:
+    def drop(self, *, is_answered: bool = False) -> None:
         """End without a result."""
         for attempt in self._open_attempts.values():
             self._close(attempt)
-        super().drop()
+        super().drop(is_answered=is_answered)
 
 
 def _level_of(action: Action) -> int:

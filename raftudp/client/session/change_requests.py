@@ -2,7 +2,8 @@
 
 Any replica can answer. A session stays with one as long as it answers, so that the watches of many
 clients are spread over all replicas. If a replica is silent, behind or does not have the changes,
-the next one is asked.
+the next one is asked. If its answer is late, it is also asked for its status. A replica that gives
+it is busy, and the session stays with it: moving on would spread the overload.
 
 A client that waits for a lock asks the leader, which knows whose turn it is. Without a leader, it
 watches the key of the lock like any other. The watches of etcd's API prefer the leader too, because
@@ -17,12 +18,15 @@ from typing import Final
 from raftudp.client.requests import ReadChanges
 from raftudp.client.results import Changes
 from raftudp.client.session.pending import PendingRequest, PendingRequests, Submission
-from raftudp.client.session.refusals import refusal_text
+from raftudp.client.session.refusals import overloaded, refusal_text
 from raftudp.client.session.request_table import REQUESTS
 from raftudp.client.session.roster import KnownServer, Source
+from raftudp.client.session.timers import Deadlines
+from raftudp.client.session.window import Window
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.changes import decode_changes
 from raftudp.errors import ChangesLost, NoAnswer, NotDone
+from raftudp.limits import INTEGER_MAXIMUM, WATCH_WAIT_MS_MAXIMUM
 from raftudp.store.keyspace_commands import Failure
 from raftudp.wire.client_messages import (
     WAITS_FOR_LOCK,
@@ -40,11 +44,20 @@ from raftudp.wire.client_messages import (
 
 MARGIN_US: Final = 150_000
 """A replica with many watches answers up to this much later than it was asked to."""
-UNANSWERED_MAXIMUM: Final = 3
-"""A server that leaves this many requests for changes unanswered, but answers others, does not know
-them.
+SHORT_MARGIN_US: Final = 1_000
+"""The same for the first repetition, which finds out whether the replica still runs."""
+PROBE_INTERVAL_US: Final = 50_000
+"""Requests that are sent within this time share one question for the server's status."""
+REQUESTS_PER_BURST: Final = 128
+BURST_INTERVAL_US: Final = 10_000
+"""A replica does not acknowledge a request that waits for changes. So the clock limits how fast
+they are sent, and not a number of unanswered requests.
 """
-
+QUIET_REQUESTS_PER_SECOND: Final = 1_000
+"""A session with more watches lets each one wait longer at the replica."""
+WITHOUT_WATCHES: Final = ("0.1.",)
+WITHOUT_EVENTS: Final = ("0.1.", "0.2.", "0.3.", "0.4.")
+"""The versions that ignore a `WatchRequest`, and an `EventsRequest`."""
 ROUNDS_MAXIMUM: Final = 2
 """How often servers that are silent or not ready are asked, if the others do not have the changes.
 """
@@ -52,65 +65,85 @@ START_AGAIN: Final = "Start a new watch without `after`: it begins with the curr
 
 
 class WatchedServers:
-    """Which server a session asks for changes, and which ones do not know such requests."""
+    """Which server a session asks for changes, and how fast."""
 
     def __init__(self, requests: PendingRequests, random: Random) -> None:
         self._requests = requests
+        self._timers = requests.response_timers.timers
         self.random = random
+        self.window: Window[PendingRequest] = Window(self._timers, INTEGER_MAXIMUM, INTEGER_MAXIMUM)
         self.current: KnownServer | None = None
         """The server that answered last."""
-        self.silent: dict[str, None] = {}
-        """By address: servers that did not answer a request for changes."""
-        self.old_versions: dict[str, str] = {}
-        """By address: what a server runs that does not know these requests."""
-        self._version_questions: dict[str, int] = {}
-        """By address: the number of the latest question for the server's version."""
-        self._unanswered_counts: dict[str, int] = {}
-        """By address: requests for changes that were not answered, although others were."""
+        self.answered_us = 0
+        """When a request for changes was last answered."""
+        self._probed_us: dict[str, int] = {}
+        """By address: when the server was last asked for its status."""
+        self._silent_us: dict[str, int] = {}
+        """By address: when it was last found that the server does not answer that either."""
+        self._versions: dict[str, str] = {}
+        """By address: the version in the server's latest status."""
+        self._burst_end_us = 0
+        self._burst_left = 0
+        self._wake_up_us = 0
 
-    def ask_for_versions(self, now_us: int) -> None:
-        """Ask the silent servers for their status."""
-        for address in self.silent:
-            self._version_questions[address] = self._requests.send_once(address, Status, now_us)
-        self.silent.clear()
+    def flush(self, now_us: int) -> None:
+        """Queue the requests that may be sent now."""
+        window = self.window
+        if not window.has_work:
+            return
+        if now_us >= self._burst_end_us:
+            self._burst_end_us, self._burst_left = now_us + BURST_INTERVAL_US, REQUESTS_PER_BURST
+        repeated = window.take_repetitions(now_us)
+        new = window.take_new(now_us, self._burst_left)
+        self._burst_left -= len(new)
+        self._requests.queue |= dict.fromkeys(repeated + new)
+        if not self._burst_left and self._wake_up_us != self._burst_end_us:
+            self._wake_up_us = self._burst_end_us
+            self._timers.wake_up_at(self._wake_up_us)
 
-    def knows_watches(self, server: KnownServer) -> None:
-        """The server has answered or refused a request for changes."""
-        self._unanswered_counts.pop(server.address, None)
-        self.old_versions.pop(server.address, None)
+    def probe(self, server: KnownServer, now_us: int) -> int:
+        """Ask a server for its status, unless it was just asked. Returns when it was asked."""
+        probed_us = self._probed_us.get(server.address)
+        if probed_us is None or now_us >= probed_us + PROBE_INTERVAL_US:
+            probed_us = self._probed_us[server.address] = now_us
+            self._requests.send_once(server.address, Status, now_us)
+        return probed_us
 
     def receive_status(self, source: Source, answer: StatusAnswer) -> None:
-        """A server that did not answer a request for changes answers this one.
+        """Record the version of a server."""
+        if server := self._requests.roster.server_of(source):
+            self._versions[server.address] = answer.version
 
-        Either it belongs to another cluster, and ignores what is meant for this one. Or the request
-        was lost. If that happens again and again, the server does not know such requests.
-        """
-        address, theirs = source.server, source.cluster
-        if self._version_questions.get(address) != answer.request:
-            return
-        del self._version_questions[address]
-        is_other = False
-        for pending in (each for each in self._requests if isinstance(each, PendingChanges)):
-            if theirs is not None and theirs.cluster_id != pending.wanted.cluster.cluster_id:
-                is_other = True
-                pending.other_cluster = theirs
-                pending.without_changes.add(address)
-        if not is_other:
-            self._unanswered_counts[address] = self._unanswered_counts.get(address, 0) + 1
-        if self._unanswered_counts.get(address, 0) >= UNANSWERED_MAXIMUM:
-            self.old_versions[address] = f"{answer.name} runs {answer.version}"
+    def note_silence(self, server: KnownServer, now_us: int) -> None:
+        """The server has answered neither a request for changes nor the question for its status."""
+        self._silent_us[server.address] = now_us
+
+    def is_silent(self, server: KnownServer) -> bool:
+        """Whether the server has answered nothing since `note_silence`."""
+        return self._silent_us.get(server.address, -1) > (server.answered_us or 0)
+
+    def old_version(self, server: KnownServer, wanted: ReadChanges) -> str:
+        """The version of a server that does not know this request. Otherwise empty."""
+        version = self._versions.get(server.address, "")
+        is_old = version.startswith(WITHOUT_WATCHES if wanted.events is None else WITHOUT_EVENTS)
+        return version if is_old else ""
 
 
 class PendingChanges(PendingRequest):
     """A request for changes."""
 
     def __init__(
-        self, submission: Submission, wanted: ReadChanges, watched: WatchedServers
+        self,
+        submission: Submission,
+        wanted: ReadChanges,
+        watched: WatchedServers,
+        deadlines: Deadlines,
     ) -> None:
         number = next(submission.requests.numbers) + WAITS_FOR_LOCK * wanted.is_for_lock
-        super().__init__(submission, REQUESTS[WatchRequest], number=number)
+        super().__init__(submission, REQUESTS[WatchRequest], number=number, window=watched.window)
         self.wanted = wanted
         self._watched = watched
+        self._deadline_us = deadlines.time_of(self.handle)
         self.avoided: set[str] = set()
         """Addresses of servers that did not help in this round."""
         self.without_changes: set[str] = set()
@@ -121,35 +154,77 @@ class PendingChanges(PendingRequest):
         """What a server belongs to instead of the wanted cluster and epoch."""
         self._rounds = 0
         """How often all servers were asked."""
+        self._late_at: KnownServer | None = None
+        """The server that is asked again, because its answer is late."""
+        self._late_count = 0
+        """How often its answer was late."""
+        self._due_us = 0
+        """When the answer to the first message was due, if it took no time."""
 
     def send(self, now_us: int) -> None:
         """Ask the next server that may have the changes."""
-        self._watched.ask_for_versions(now_us)
-        wanted, ours = self.wanted, self.requests.roster.cluster
+        wanted, ours, watched = self.wanted, self.requests.roster.cluster, self._watched
         if ours is not None and ours != wanted.cluster and not _is_later(wanted.cluster, ours):
             self._lose(ours)
             return
-        server = self._choose()
+        if self._late_at is not None and watched.is_silent(self._late_at):
+            self._avoid(self._late_at)
+        server = self._late_at or self._choose()
         if server is None:
             self._ask_later(now_us)
             return
         # A server that may not answer is asked not to wait, so that its silence is noticed soon.
-        answers = server in (self._watched.current, self.requests.search.serving)
-        wait_ms = wanted.wait_ms if answers else 0
+        answers = not self.tries and server in (watched.current, self.requests.search.serving)
+        wait_ms = self._wait_ms(now_us) if answers else 0
         request: WatchRequest | EventsRequest
         if wanted.events is None:
             request = WatchRequest(self.number, wanted.prefix, wanted.after, wait_ms)
         else:
             request = wanted.events._replace(request=self.number, wait_ms=wait_ms)
         delivery = self.requests.transport.send(server.address, request, now_us, wanted.cluster)
-
-        def ask_another() -> None:
-            self._watched.silent[server.address] = None
-            self._avoid(server)
-
+        probed_us = None if answers else watched.probe(server, now_us)
+        self.tries += 1
+        self._due_us = self._due_us or now_us + wait_ms * 1_000
+        is_first_repetition = self._late_count == 1 and self.tries == 2
         self.response_timer = self.requests.response_timers.expect(
-            server, delivery, 0, ask_another, now_us, held_us=wait_ms * 1_000 + MARGIN_US
+            server,
+            delivery,
+            max(0, self._late_count - 1),
+            lambda: self._timed_out(server, probed_us),
+            now_us,
+            held_us=wait_ms * 1_000 + (SHORT_MARGIN_US if is_first_repetition else MARGIN_US),
+            of_kind=watched.window.round_trips,
         )
+
+    def _wait_ms(self, now_us: int) -> int:
+        """How long the replica may wait for a change. A lock needs exactly what it asked for."""
+        wait_ms = self.wanted.wait_ms
+        factor = 1 + len(self._watched.window.sent) // QUIET_REQUESTS_PER_SECOND
+        if factor == 1 or self.wanted.is_for_lock:
+            return wait_ms
+        half_left_ms = (self._deadline_us - now_us) // 2_000
+        return max(wait_ms, min(wait_ms * factor, half_left_ms, WATCH_WAIT_MS_MAXIMUM))
+
+    def _timed_out(self, server: KnownServer, probed_us: int | None) -> None:
+        """The answer is late. `probed_us`: when the server was asked for its status, if it was."""
+        assert self.response_timer is not None
+        theirs = server.told_cluster
+        if probed_us is None:
+            self._late_at, self._late_count = server, self._late_count + 1
+        elif (server.answered_us or -1) < probed_us:
+            self._watched.note_silence(server, self.response_timer.checked_us)
+            self._avoid(server)
+        elif theirs is not None and theirs.cluster_id != self.wanted.cluster.cluster_id:
+            self.other_cluster = theirs  # it ignores what is meant for another cluster
+            self.without_changes.add(server.address)
+            self._avoid(server)
+        elif self._watched.old_version(server, self.wanted):
+            self._avoid(server)
+        else:
+            self._late_at, self._late_count = server, self._late_count + 1
+            self._watched.current = self._watched.current or server
+        self.stop_waiting()
+        self.repeat()
 
     def _choose(self) -> KnownServer | None:
         """The server that answered last, or a random one that was not asked in this round. For a
@@ -167,41 +242,50 @@ class PendingChanges(PendingRequest):
         if not possible:
             members = [roster.server_at(address) for address in roster.members]
             possible = [s for s in members if s.address not in useless]
-        old = self._watched.old_versions
-        answering = [s for s in possible if s.unanswered_count == 0 and s.address not in old]
+        answering = [s for s in possible if s.unanswered_count == 0 and not self._old_version(s)]
         return self._watched.random.choice(answering or possible) if possible else None
+
+    def _old_version(self, server: KnownServer) -> str:
+        return self._watched.old_version(server, self.wanted)
 
     def _ask_later(self, now_us: int) -> None:
         """Each server was asked. End the request if none can help, or begin another round."""
-        roster, old = self.requests.roster, self._watched.old_versions
+        roster = self.requests.roster
         self._rounds += 1
         if self.without_changes and (
             self._rounds > ROUNDS_MAXIMUM or self.without_changes.issuperset(roster.servers)
         ):
             self._lose()
-        elif old and all(
-            address in old or server.unanswered_count or server.answered_us is None
-            for address, server in roster.servers.items()
+        elif self._old_servers() and all(
+            self._old_version(server) or server.unanswered_count or server.answered_us is None
+            for server in roster.servers.values()
         ):
             self._end_unsupported()
         elif roster.needs_administrator(self.submitted_us):
             self.finish(self.why_unanswered())
         else:
             self.avoided.clear()
-            self.requests.response_timers.later(self.enqueue, now_us)
+            self.repeat_later(now_us)
 
     def _avoid(self, server: KnownServer) -> None:
-        """The server does not help now: ask another one, unless that was done already."""
+        """The server does not help now. The next message goes to another one."""
         if self._watched.current is server:
             self._watched.current = None
-        if self.response_timer is not None and self.response_timer.server is server:
-            self.avoided.add(server.address)
-            self.stop_waiting()
-            self.enqueue()
+        self.avoided.add(server.address)
+        self._late_at, self._late_count = None, 0
+        self.stop_waiting()
 
-    def receive(self, source: Source, answer: Answer, _now_us: int) -> None:
+    def _is_asking(self, server: KnownServer) -> bool:
+        """Whether no other server was chosen since this one was asked."""
+        timer = self.response_timer
+        return server is (self._late_at if timer is None else timer.server)
+
+    def receive(self, source: Source, answer: Answer, now_us: int) -> None:
         """Process changes, or this client's turn to get a lock. Raises DecodeError."""
         server, after = self.requests.roster.server_of(source), self.wanted.after
+        self._watched.answered_us = now_us
+        if now_us >= self._due_us:  # an earlier answer has changes, and did not wait
+            self._watched.window.round_trips.note_unless_lost(now_us - self._due_us)
         if isinstance(answer, LockTurn):
             self.finish(Changes((), after, False, is_turn=True))
         elif isinstance(answer, EventsAnswer) and answer.failure is Failure.FORGOTTEN:
@@ -224,21 +308,27 @@ class PendingChanges(PendingRequest):
         self.beginnings.append(begins_after)
         if server is not None:
             self.without_changes.add(server.address)
-            self._avoid(server)
+            if self._is_asking(server):
+                self._avoid(server)
+                self.enqueue()
 
-    def refused(self, source: Source, answer: RequestRefused, _number: int, _now_us: int) -> None:
+    def refused(self, source: Source, answer: RequestRefused, _number: int, now_us: int) -> None:
         """Ask another server, also if this one does not know of a recovery yet."""
         server, theirs = self.requests.roster.server_of(source), source.cluster
         if server is None:
             return
-        self._watched.knows_watches(server)
         is_other_epoch = answer.reason is RefusalReason.OTHER_EPOCH
         if answer.reason is RefusalReason.FORBIDDEN:
             self.finish(NotDone(refusal_text(server, answer.reason)))
         elif is_other_epoch and theirs is not None and not _is_later(self.wanted.cluster, theirs):
             self._lose(theirs)
-        else:
+        elif self._is_asking(server):
+            self.note_refusal(server, answer.reason)
             self._avoid(server)
+            if answer.reason is RefusalReason.OVERLOADED:  # another one may have room for watches
+                self.repeat_later(now_us)
+            else:
+                self.repeat()
 
     def epoch_changed(self) -> None:
         """Earlier changes may have been undone."""
@@ -247,15 +337,47 @@ class PendingChanges(PendingRequest):
 
     def give_up(self, why: NoAnswer | None = None) -> None:
         """End with an error. Without `why`, the caller's time is over."""
-        if why is None and self.without_changes:
+        if why is None and self._is_server_busy():
+            self._end_without_changes()
+        elif why is None and self.without_changes:
             self._lose()
-        elif why is None and self._watched.old_versions:
+        elif why is None and self._old_servers():
             self._end_unsupported()
         else:
             super().give_up(why)
 
+    def _is_server_busy(self) -> bool:
+        """Whether the request only waits for a server that is known to run."""
+        server = self._late_at or self._watched.current
+        if server is None or self.overloaded_server or self._watched.is_silent(server):
+            return False
+        if server.address in self.avoided or server.address in self.without_changes:
+            return False
+        return (server.answered_us or -1) > max(self.submitted_us, self._due_us)
+
+    def _end_without_changes(self) -> None:
+        """An overload does not end a watch. It asks again, perhaps at another server if this one
+        has answered no watch at all.
+        """
+        if self._watched.answered_us < self.submitted_us:
+            self._watched.current = None
+        if self.wanted.events is None and not self.wanted.is_for_lock:
+            self.finish(Changes((), self.wanted.after, more=True))
+        else:
+            self.finish(self.why_unanswered())
+
+    def why_unanswered(self) -> NoAnswer:
+        """A request may wait in its window because all servers refuse the others."""
+        server = self.overloaded_server
+        return overloaded(server) if server else self.requests.roster.explain(self.submitted_us)
+
+    def _old_servers(self) -> list[str]:
+        """Each server that does not know the request, with its version."""
+        servers = self.requests.roster.servers.values()
+        return [f"{s.name} runs {version}" for s in servers if (version := self._old_version(s))]
+
     def _end_unsupported(self) -> None:
-        servers = ", ".join(self._watched.old_versions.values())
+        servers = ", ".join(self._old_servers())
         self.finish(NotDone(f"{servers}, which does not support watches: finish the update"))
 
     def _lose(self, theirs: Cluster | None = None) -> None:

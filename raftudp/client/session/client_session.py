@@ -45,7 +45,7 @@ from raftudp.client.session.request_transport import Outgoing, RequestTransport
 from raftudp.client.session.response_timer import ResponseTimers
 from raftudp.client.session.roster import KnownServer, Roster, Source
 from raftudp.client.session.timers import Deadlines, Timers
-from raftudp.client.session.writes import RECOVERED, PendingWrite, Writes
+from raftudp.client.session.writes import RECOVERED, RENEWALS, PendingWrite, Writes
 from raftudp.common.quick import new_tuple
 from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.errors import ClientError, NoAnswer, NotDone
@@ -56,9 +56,7 @@ from raftudp.wire.client_messages import (
     Answer,
     Ask,
     Called,
-    EventsAnswer,
     HelloAnswer,
-    LockTurn,
     Part,
     PartsArrived,
     PartsReceived,
@@ -66,7 +64,6 @@ from raftudp.wire.client_messages import (
     Request,
     RequestRefused,
     StatusAnswer,
-    WatchAnswer,
     WriteAnswer,
     WriteRefused,
 )
@@ -138,7 +135,10 @@ class Session:
         )
         self.address_requests = AddressRequests(self._requests)
         self._member_discovery = MemberDiscovery(self._requests, self._timers)
+        self._random = random
         self._writes = Writes(client_id, self._requests, random)
+        self._all_writes = [self._writes]
+        """If the session of `_writes` is too full for a renewal, a second one comes before it."""
         self._gets = GetBatches(self._transport)
         self._watched = WatchedServers(self._requests, random)
         self._endings = LockEndings()
@@ -169,7 +169,7 @@ class Session:
             case AskMachine(query, stale):
                 PendingQuestion(submission, Question(Ask(0, stale, query)))
             case ReadChanges():
-                PendingChanges(submission, operation, self._watched)
+                PendingChanges(submission, operation, self._watched, self._deadlines)
             case Administer():
                 PendingAction(submission, operation, self._client_name)
             case Release(_, cluster) if cluster not in (None, self.roster.cluster):
@@ -177,8 +177,23 @@ class Session:
             case Release():
                 self._endings.releases.add(handle)
                 self._writes.submit(handle, operation.write, now_us)
+            case _ if isinstance(operation, RENEWALS) and self._writes.is_crowded:
+                self._spare_writes().submit(handle, operation, now_us)
             case _:
                 self._writes.submit(handle, operation, now_us)
+
+    def _spare_writes(self) -> Writes:
+        """The writes of a second session, for renewals only. Keeping a few sequence numbers free
+        for them would not be enough: one late write blocks all numbers that are far beyond its own.
+        """
+        if len(self._all_writes) == 1:
+            client_id = self._random.randbytes(IDENTIFIER_BYTES)
+            self._all_writes.insert(0, Writes(client_id, self._requests, self._random))
+        return self._all_writes[0]
+
+    def _writes_of(self, client_id: bytes) -> Writes:
+        first = self._all_writes[0]
+        return first if first.has_session(client_id) else self._writes
 
     def receive(self, source: Source, body: bytes, now_us: int) -> None:
         """Process the body of an authentic answer. Raises DecodeError if it is not valid."""
@@ -201,7 +216,7 @@ class Session:
             if isinstance(answer, WriteRefused):
                 # Process the refusal before the new epoch. Otherwise a write that was certainly
                 # not done would end as unknown.
-                self._writes.receive_refusal(source, answer, now_us)
+                self._writes_of(answer.client_id).receive_refusal(source, answer, now_us)
             self._note_epoch(source, now_us)
         if scope is Scope.STORE:
             self._served(source)
@@ -213,9 +228,9 @@ class Session:
         """Give an answer to its request. Only answers without a number in `pending` have a case."""
         match answer:
             case WriteAnswer():
-                self._writes.receive_results(source, answer)
+                self._writes_of(answer.client_id).receive_results(source, answer)
             case Called():
-                self._writes.receive_call(source, answer)
+                self._writes_of(answer.client_id).receive_call(source, answer)
             case WriteRefused():
                 pass  # it was processed before the epoch
             case ReadAnswer(applied_index, results):
@@ -249,8 +264,6 @@ class Session:
             self._note_process(source, now_us)
             self._member_discovery.receive(answer)
             self._watched.receive_status(source, answer)
-        elif isinstance(answer, WatchAnswer | LockTurn | EventsAnswer) and server is not None:
-            self._watched.knows_watches(server)
 
     def _server_of(self, source: Source, answer: Answer) -> KnownServer | None:
         """The server that answered. For a Hello, the one that was asked."""
@@ -319,7 +332,8 @@ class Session:
         if leader is not None:
             self._search.abandon(leader, now_us)
         self._endings.epoch_changed()
-        self._writes.epoch_changed()
+        for writes in self._all_writes:
+            writes.epoch_changed()
         for request in self._requests:
             request.epoch_changed()
         assert self.epoch is not None
@@ -356,7 +370,9 @@ class Session:
             self._endings.add(handle, release)
             self._deadlines.add(handle, now_us + ENDING_US)
             self._writes.submit(handle, release, now_us)
-        self._writes.flush(now_us)
+        for writes in self._all_writes:
+            writes.flush(now_us)
+        self._watched.flush(now_us)
         self._requests.flush(now_us)
         self._gets.flush(now_us)
         self._member_discovery.flush(now_us)
@@ -384,7 +400,8 @@ class Session:
 
     def _leader_changed(self) -> None:
         self._member_discovery.leader_changed()
-        self._writes.leader_changed()
+        for writes in self._all_writes:
+            writes.leader_changed()
         for request in self._requests:
             if request.waits_for_leader:
                 request.leader_changed()
@@ -442,7 +459,7 @@ class Session:
         self._requests.by_handle[successor] = self._requests.by_handle.pop(handle)
         self._endings.add(successor, write.operation)
         self._deadlines.add(successor, self._deadlines.time_of(handle) + ENDING_US)
-        return self._writes.error_of(write, why)
+        return write.writes.error_of(write, why)
 
     def _expire(self, handle: int) -> None:
         if error := self._leave_to_itself(handle):

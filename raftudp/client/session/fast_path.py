@@ -239,7 +239,8 @@ class FastPathSession(Session):
         else:
             submission = Submission(self._requests, handle, submitted_us)
             get = PendingGet(submission, operation, self._gets, request.number)
-            del self._requests.queue[get]  # it was sent
+            assert get.window is not None
+            get.window.take_over(get)
             expect_answers([get], path.leader, Delivery(request.asked_us), request.asked_us)
 
 

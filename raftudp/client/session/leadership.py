@@ -23,6 +23,9 @@ ROUND_US_MAXIMUM: Final = 150_000
 """The longest time between rounds. It is short, because an election takes a few hundred
 milliseconds. If answers take longer, rounds are further apart.
 """
+SLOWER_US_PER_ROUND: Final = 10_000
+SLOW_ROUND_US_MAXIMUM: Final = 500_000
+"""If an election takes seconds, for example with slow disks, rounds get further apart."""
 PAUSE_US: Final = 50_000
 """The pause before others are asked, after a server said that it does not lead and knows no leader.
 """
@@ -74,6 +77,11 @@ class LeaderSearch:
         """The leader, if known. It may not be open to clients yet."""
         roster.is_leader = lambda server: server is self.leader
         self._is_doubted = False
+        """Whether a request to the leader was not answered, and no later one was."""
+        self._is_busy = False
+        """Whether it has answered a Hello since, and still claims to lead. Then the search pauses
+        until another answer is late.
+        """
         self._asked: OrderedDict[int, _PendingHello] = OrderedDict()
         self._round_trips = RoundTrips()
         """Round trips of Hellos. If many clients lose their leader, too many questions would keep
@@ -93,7 +101,7 @@ class LeaderSearch:
     @property
     def serving(self) -> KnownServer | None:
         """The leader, if it is open to clients and answers."""
-        return None if self._is_doubted else self.open_leader
+        return None if self._is_doubted and not self._is_busy else self.open_leader
 
     def want(self, now_us: int) -> None:
         """A request needs the leader: start a search, unless one is running."""
@@ -105,15 +113,15 @@ class LeaderSearch:
         self._roster.went_unanswered(server)
         if server is not self.leader:
             return
-        if not self._is_doubted:
-            self._is_doubted = True
+        if not self._is_doubted or self._is_busy:
+            self._is_doubted, self._is_busy = True, False
             self._rounds = 0
         self.want(now_us)
 
     def confirm(self, server: KnownServer | None) -> None:
         """The server did something that only a leader can do."""
         if server is not None and server is self.leader:
-            self._is_doubted = False
+            self._is_doubted = self._is_busy = False
             self._rounds = 0
             self._hints_left = HINTS_PER_ROUND
 
@@ -188,10 +196,12 @@ class LeaderSearch:
                 self._roster.went_unanswered(server)
                 # A leader that is not open gets no requests, so only an unanswered Hello shows that
                 # it is gone.
-                self._is_doubted = self._is_doubted or server is self.leader
+                if server is self.leader:
+                    self._is_doubted, self._is_busy = True, False
             self._ask(server, now_us)
         soonest_us = self._round_trips.timeout_us
-        longest_us = max(ROUND_US_MAXIMUM, soonest_us)
+        slow_us = min(self._rounds * SLOWER_US_PER_ROUND, SLOW_ROUND_US_MAXIMUM)
+        longest_us = max(ROUND_US_MAXIMUM, soonest_us, slow_us)
         wait_us = retry_us(self._rounds, self._random, longest_us, soonest_us)
         self._rounds += 1
         self._round_timer = self._timers.schedule(now_us + wait_us, self._ask_round)
@@ -273,6 +283,7 @@ class LeaderSearch:
         other server may have lost leadership without knowing.
         """
         if server is self.leader:
+            self._is_busy = self._is_doubted
             if is_news:
                 self._on_leader()
         elif self.leader is None or self._is_doubted:
@@ -280,7 +291,7 @@ class LeaderSearch:
 
     def _lead(self, server: KnownServer) -> None:
         self.leader = server
-        self._is_doubted = False
+        self._is_doubted = self._is_busy = False
         self._on_leader()
 
     def _follow(self, hint: LeaderHint, now_us: int) -> None:

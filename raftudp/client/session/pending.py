@@ -8,16 +8,21 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftudp.client.results import Value
 from raftudp.client.session.leadership import LeaderSearch
+from raftudp.client.session.refusals import not_sent, overloaded
 from raftudp.client.session.request_table import Receiver, RequestKind
 from raftudp.client.session.request_transport import RequestTransport
 from raftudp.client.session.response_timer import ResponseTimer, ResponseTimers
 from raftudp.client.session.roster import KnownServer, Roster, Source
+from raftudp.client.session.window import Window
 from raftudp.errors import ClientError, NoAnswer
-from raftudp.wire.client_messages import Answer, Request, RequestRefused
+from raftudp.wire.client_messages import Answer, RefusalReason, Request, RequestRefused
+
+GROWTH_MAXIMUM: Final = 4
+"""A window of reads can grow to this multiple of its first size."""
 
 
 class PendingRequests:
@@ -45,6 +50,15 @@ class PendingRequests:
         """What the next `flush` sends, in order."""
         self.leaderless: dict[PendingRequest, None] = {}
         """What waits for a leader. It is not in the queue, so that not every `flush` checks it."""
+        self._windows: dict[object, Window[PendingRequest]] = {}
+
+    def window_for(self, kind: object, size: int) -> Window[PendingRequest]:
+        """The window of this kind of request. A cheap kind never waits for an expensive one."""
+        window = self._windows.get(kind)
+        if window is None:
+            timers = self.response_timers.timers
+            window = self._windows[kind] = Window(timers, size, GROWTH_MAXIMUM * size)
+        return window
 
     def __iter__(self) -> Iterator[PendingRequest]:
         """All requests, without the writes. They may end during the iteration."""
@@ -65,7 +79,11 @@ class PendingRequests:
         return number
 
     def flush(self, now_us: int) -> None:
-        """Send what waits."""
+        """Send what waits, as far as the windows allow."""
+        for window in self._windows.values():
+            if window.has_work:
+                self.queue |= dict.fromkeys(window.take_repetitions(now_us))
+                self.queue |= dict.fromkeys(window.take_new(now_us))
         if self.leaderless and self.search.leader is not None:
             self.queue, self.leaderless = self.leaderless | self.queue, {}
         if self.queue:
@@ -102,7 +120,7 @@ class PendingOperation(ABC):
 
 
 class PendingRequest(PendingOperation):
-    """One request, until it ends. A new one is in the queue."""
+    """One request, until it ends. A new one waits in its window, or else is in the queue."""
 
     handle: int
     is_ended = False
@@ -110,6 +128,9 @@ class PendingRequest(PendingOperation):
     """The timer of the latest message."""
     tries = 0
     """How often it was sent with its current number."""
+    _refusals = 0
+    overloaded_server: KnownServer | None = None
+    """The server whose latest refusal said that it is overloaded."""
 
     def __init__(
         self,
@@ -119,6 +140,7 @@ class PendingRequest(PendingOperation):
         *,
         stale: bool = False,
         number: int | None = None,
+        window: Window[PendingRequest] | None = None,
     ) -> None:
         self.requests, self.handle, self.submitted_us = submission
         self.kind = kind
@@ -128,7 +150,11 @@ class PendingRequest(PendingOperation):
         requests = self.requests
         self.number = number or next(requests.numbers)
         requests.by_handle[self.handle] = requests.by_number[self.number] = self
-        requests.queue[self] = None
+        self.window = window
+        if window is None:
+            requests.queue[self] = None
+        else:
+            window.add(self, self.submitted_us)
 
     @abstractmethod
     def send(self, now_us: int) -> None:
@@ -166,6 +192,32 @@ class PendingRequest(PendingOperation):
         """Let the next `flush` call `send`."""
         if not self.is_ended:
             self.requests.queue[self] = None
+            if self.window is not None:
+                self.window.cancel_repetition(self)
+
+    def repeat(self) -> None:
+        """The same for a request that was late or refused, when its window allows it."""
+        if self.window is None:
+            self.enqueue()
+        else:
+            self.window.repeat(self)
+
+    def repeat_later(self, now_us: int) -> None:
+        """Repeat a refused request after a pause, unless it is sent before for another reason."""
+
+        def repeat() -> None:
+            if self.tries == tries:
+                self.repeat()
+
+        tries = self.tries
+        self._refusals += 1
+        self.requests.response_timers.later(repeat, now_us, self._refusals)
+
+    def note_refusal(self, server: KnownServer, reason: RefusalReason) -> None:
+        """Record whether a refusal means overload."""
+        self.overloaded_server = server if reason is RefusalReason.OVERLOADED else None
+        if self.overloaded_server is not None and self.window is not None:
+            self.window.shrink()
 
     def renumber(self) -> None:
         """Use a new number, so that late answers to the previous step are ignored."""
@@ -184,20 +236,27 @@ class PendingRequest(PendingOperation):
 
     def why_unanswered(self) -> NoAnswer:
         """Why there is no answer, as far as is known."""
+        window, server = self.window, self.overloaded_server
+        if server is not None and not server.unanswered_count:
+            return overloaded(server)
+        if window is not None and window.holds_back(self) and self.requests.search.serving:
+            return not_sent(window.waiting_count)
         if self.directed_to is None:
             return self.requests.roster.explain(self.submitted_us)
         return self.requests.roster.explain_silence(self.directed_to)
 
     def give_up(self, why: NoAnswer | None = None) -> None:
         """End with an error. Without `why`, the caller's time is over."""
+        if why is None and self.window is not None and self.tries:
+            self.window.shrink()
         self.finish(NoAnswer("", why.reason).because(why) if why else self.why_unanswered())
 
     def finish(self, value: Value | ClientError) -> None:
         """End with this result."""
-        self.drop()
+        self.drop(is_answered=not isinstance(value, ClientError))
         self.requests.complete(self.handle, value)
 
-    def drop(self) -> None:
+    def drop(self, *, is_answered: bool = False) -> None:
         """End without a result."""
         self.is_ended = True
         self.stop_waiting()
@@ -206,3 +265,5 @@ class PendingRequest(PendingOperation):
         requests.by_number.pop(self.number, None)
         requests.queue.pop(self, None)
         requests.leaderless.pop(self, None)
+        if self.window is not None:
+            self.window.remove(self, is_answered=is_answered)

@@ -53,6 +53,10 @@ READ_OVERHEAD_BYTES: Final = 16
 """The fields of a Read beside its gets."""
 GET_OVERHEAD_BYTES: Final = 16
 """The fields of a get beside its key."""
+QUESTIONS_AT_A_TIME: Final = 256
+"""The first size of a window. Each question is a datagram, and Linux's default buffer holds 500."""
+GETS_AT_A_TIME: Final = 1_024
+"""The same for gets, which share datagrams."""
 
 
 class PendingQuestion(PendingRequest):
@@ -60,12 +64,19 @@ class PendingQuestion(PendingRequest):
 
     asked_us = 0
     """When the current server was first asked."""
+    is_pausing = False
+    """Whether the latest message was refused, and the next one waits for the end of a pause."""
     _was_refused_for_epoch = False
 
     def __init__(self, submission: Submission, question: Question) -> None:
         message, server = question
         stale = getattr(message, "stale", False)
-        super().__init__(submission, REQUESTS[type(message)], server, stale=stale)
+        kind, window = REQUESTS[type(message)], None
+        if kind.scope is Scope.STORE and server is None:
+            # Renewals have their own window, so they never wait for other requests.
+            name = (type(message), stale, getattr(message, "is_renewal", False))
+            window = submission.requests.window_for(name, QUESTIONS_AT_A_TIME)
+        super().__init__(submission, kind, server, stale=stale, window=window)
         self._message: Any = message
 
     def _message_for(self, _server: KnownServer, _now_us: int) -> Request:
@@ -84,9 +95,15 @@ class PendingQuestion(PendingRequest):
     def receive(self, source: Source, answer: Answer, now_us: int) -> None:
         """Process the answer, if it is of the kind in the table."""
         if type(answer) in self.kind.answers:
-            if self.is_for_leader:
-                self.requests.search.confirm(self.requests.roster.server_of(source))
+            self._note_answer(source, now_us)
             self._take(source, answer, now_us)
+
+    def _note_answer(self, source: Source, now_us: int) -> None:
+        server, timer = self.requests.roster.server_of(source), self.response_timer
+        if self.is_for_leader:
+            self.requests.search.confirm(server)
+        if self.window is not None and timer is not None and timer.server is server:
+            self.window.round_trips.note_unless_lost(now_us - self.asked_us)
 
     def _take(self, source: Source, answer: Answer, _now_us: int) -> None:
         roster, address = self.requests.roster, self.directed_to
@@ -110,6 +127,7 @@ class PendingQuestion(PendingRequest):
         if timer is None or roster.server_of(source) not in (None, timer.server):
             return  # another server was asked since
         server, is_on_store = timer.server, self.kind.scope is Scope.STORE
+        self.note_refusal(server, reason)
         # The refusal named the new recovery epoch, so the next message names it too.
         is_old_epoch = is_on_store and reason is RefusalReason.OTHER_EPOCH
         if self.is_for_leader and (reason in NOT_THE_LEADER or is_old_epoch):
@@ -119,7 +137,7 @@ class PendingQuestion(PendingRequest):
             self._was_refused_for_epoch = True
             self.enqueue()
         elif is_old_epoch or reason in RETRY_LATER:
-            self.requests.response_timers.later(self.enqueue, now_us)
+            self._pause(now_us)
         elif is_on_store and reason in DATA_LOST:
             self.finish(roster.explain_server(server))
         elif reason is RefusalReason.NO_BACKUP:
@@ -131,7 +149,12 @@ class PendingQuestion(PendingRequest):
             self.finish(NotDone(refusal_text(server, reason)))
         else:
             roster.went_unanswered(server)  # so that another server is chosen
-            self.requests.response_timers.later(self.enqueue, now_us)
+            self._pause(now_us)
+
+    def _pause(self, now_us: int) -> None:
+        """Ask again after a pause, and not when the timer of the refused message ends."""
+        self.is_pausing = True
+        self.repeat_later(now_us)
 
     def epoch_changed(self) -> None:
         """Start a question about the data again."""
@@ -153,17 +176,19 @@ def expect_answers(
 
     def ask_again() -> None:
         for question in questions:
-            if question.response_timer is timer:
-                question.enqueue()
+            if question.response_timer is timer and not question.is_pausing:
+                question.repeat()
 
     tries = max(question.tries for question in questions)
-    timer = questions[0].requests.response_timers.expect(server, delivery, tries, ask_again, now_us)
+    expect, window = questions[0].requests.response_timers.expect, questions[0].window
+    of_kind = None if window is None else window.round_trips
+    timer = expect(server, delivery, tries, ask_again, now_us, of_kind=of_kind)
     timer.unanswered = len(questions)
     for question in questions:
         if question.response_timer is None or question.response_timer.server is not server:
             question.asked_us = now_us
         question.tries += 1
-        question.response_timer = timer
+        question.response_timer, question.is_pausing = timer, False
 
 
 class PendingList(PendingQuestion):
@@ -174,7 +199,12 @@ class PendingList(PendingQuestion):
     """
 
     def __init__(self, submission: Submission, wanted: ListKeys, deadlines: Deadlines) -> None:
-        PendingRequest.__init__(self, submission, REQUESTS[List], wanted.server, stale=wanted.stale)
+        server, stale, window = wanted.server, wanted.stale, None
+        if server is None:
+            window = submission.requests.window_for((List, stale), QUESTIONS_AT_A_TIME)
+        PendingRequest.__init__(
+            self, submission, REQUESTS[List], server, stale=stale, window=window
+        )
         self._wanted = wanted
         self._deadlines = deadlines
         self._timeout_us = deadlines.time_of(self.handle) - self.submitted_us
@@ -215,7 +245,9 @@ class PendingList(PendingQuestion):
             answer = ListPage(*answer, self._asked_after, is_last=True)
         if not isinstance(answer, ListPage):
             return
-        if self.is_for_leader:
+        if not self._items:  # only the first page shows the round-trip time
+            self._note_answer(source, now_us)
+        elif self.is_for_leader:
             self.requests.search.confirm(self.requests.roster.server_of(source))
         # A repeated request can start a second series, with other ends of the pages. So a page is
         # used only if it begins exactly where the list ends so far.
@@ -265,8 +297,11 @@ class PendingGet(PendingQuestion):
     def __init__(
         self, submission: Submission, get: Get, batches: GetBatches, number: int | None = None
     ) -> None:
-        PendingRequest.__init__(self, submission, REQUESTS[Read], stale=get.stale, number=number)
         self.key, self._stale = get
+        window = submission.requests.window_for((Read, get.stale), GETS_AT_A_TIME)
+        PendingRequest.__init__(
+            self, submission, REQUESTS[Read], stale=get.stale, number=number, window=window
+        )
         self._batches = batches
 
     def send(self, _now_us: int) -> None:

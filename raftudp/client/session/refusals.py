@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftudp.client.session.roster import KnownServer
+from raftudp.errors import NoAnswer
 from raftudp.feature_level import VERSIONS_WITHOUT
 from raftudp.wire.client_messages import RefusalReason
 
@@ -105,6 +106,25 @@ TEXTS: Final = {
         " replicas with the same --machine"
     ),
 }
+_SEND_LESS: Final = (
+    "Make fewer calls at a time, or give them a longer timeout. 'why' in raftudp-shell shows what"
+    " slows the cluster down"
+)
+
+
+def not_sent(waiting_count: int) -> NoAnswer:
+    """The error of a call whose time ended before it got a place in its window."""
+    return NoAnswer(
+        "the cluster is overloaded: the request was not sent, because earlier ones of this client"
+        f" were not answered yet ({waiting_count:,} are waiting). {_SEND_LESS}",
+        "slow",
+    )
+
+
+def overloaded(server: KnownServer) -> NoAnswer:
+    """The error of a call that was refused as overload until its time ended."""
+    name = server.name or server.address
+    return NoAnswer(f"{name} is overloaded, and refused the request. {_SEND_LESS}", "slow")
 
 
 def refusal_text(

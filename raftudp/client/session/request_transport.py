@@ -228,9 +228,8 @@ class RequestTransport:
             timer.cancel()
             self._wake_up = None
         if due_us < NEVER:
-            # The timer has no action: the caller takes the outgoing messages after each timer.
             due_us = max(due_us, now_us + 1)
-            self._wake_up = (due_us, self._timers.schedule(due_us, lambda _: None))
+            self._wake_up = (due_us, self._timers.wake_up_at(due_us))
 
     def _forget_ended(self, sender: PartSender) -> None:
         for message in sender.ended:

@@ -127,7 +127,6 @@ class ResponseTimers:
         self.search = search
         self._random = random
         self._round_trips = RoundTrips()
-        self._was_late = False
 
     def expect(
         self,
@@ -138,15 +137,20 @@ class ResponseTimers:
         now_us: int,
         *,
         held_us: int = 0,
+        of_kind: RoundTrips | None = None,
     ) -> ResponseTimer:
         """Call `on_timeout` if no answer comes in time.
 
         `tries`: how many earlier requests got no answer. `held_us`: how long the server may wait
-        before it answers.
+        before it answers. `of_kind`: the round trips of this kind of request, if it may take longer
+        than a write or a get.
 
         The time starts when the last part of the request arrived, as far as is known.
         """
-        wait_us = held_us + retry_us(tries, self._random, minimum_us=self._round_trips.timeout_us)
+        timeout_us = self._round_trips.timeout_us
+        if of_kind is not None:
+            timeout_us = max(timeout_us, of_kind.timeout_us)
+        wait_us = held_us + retry_us(tries, self._random, minimum_us=timeout_us)
         response_timer = ResponseTimer(
             self, server, delivery, wait_us, on_timeout, is_held=held_us > 0
         )
@@ -159,22 +163,15 @@ class ResponseTimers:
         return self._round_trips.timeout_us * 3 // 4
 
     def answered(self, server: KnownServer, asked_us: int) -> None:
-        """Record the round-trip time since the first request, which was sent at `asked_us`. Call
-        this only if no other server was asked.
-
-        The time counts from the first request, also if it was repeated. Otherwise an answer that
-        always takes longer than the timeout would never make the timeout longer. But one late
-        answer alone does not count: a datagram was probably lost, and a longer timeout would only
-        delay the next repetition.
+        """Record the round-trip time of a write or a get, since the first request, which was sent
+        at `asked_us`. Call this only if no other server was asked.
         """
-        if server.answered_us is None:
-            return
-        round_trips, round_trip_us = self._round_trips, server.answered_us - asked_us
-        was_late, self._was_late = self._was_late, round_trip_us > round_trips.timeout_us
-        if was_late or not self._was_late:
-            round_trips.note(round_trip_us)
+        if server.answered_us is not None:
+            self._round_trips.note_unless_lost(server.answered_us - asked_us)
 
-    def later(self, action: Callable[[], None], now_us: int) -> None:
-        """Run an action after a short pause, for example after a refusal that is temporary."""
-        wait_us = retry_us(1, self._random)
+    def later(self, action: Callable[[], None], now_us: int, refusals: int = 1) -> None:
+        """Run an action after a pause, for example after a refusal that is temporary. From the
+        third refusal on, the pause doubles.
+        """
+        wait_us = retry_us(max(1, refusals - 1), self._random)
         self.timers.schedule(now_us + wait_us, lambda _: action())

@@ -11,6 +11,9 @@ from typing import Final, TypeAlias
 RETRY_US_MINIMUM: Final = 100_000
 """The wait before the first repetition of a request. Each later one is twice as long."""
 RETRY_US_MAXIMUM: Final = 1_000_000
+"""A replica drops a request that waits for its turn and is not repeated. It waits twice as long."""
+UNUSED_TIMES_MAXIMUM: Final = 1_024
+"""Deadlines of ended operations that may stay in the heap, besides one for each other deadline."""
 
 Action: TypeAlias = Callable[[int], None]
 """Called with the current time in microseconds."""
@@ -43,9 +46,22 @@ class RoundTrips:
         self._variation_us = 0
         self.timeout_us = RETRY_US_MINIMUM
         """The timeout of a first request."""
+        self._was_late = False
+
+    def note_unless_lost(self, round_trip_us: int) -> None:
+        """Record a time that counts from the first request, also if that was repeated.
+
+        Otherwise an answer that always takes longer than the timeout would never make the timeout
+        longer. But one late answer alone does not count: a datagram was probably lost, and a longer
+        timeout would only delay the next repetition.
+        """
+        was_late, self._was_late = self._was_late, round_trip_us > self.timeout_us
+        if was_late or not self._was_late:
+            self.note(round_trip_us)
 
     def note(self, round_trip_us: int) -> None:
         """Record how long an answer took since its first request."""
+        round_trip_us = min(round_trip_us, RETRY_US_MAXIMUM)  # so an overload is soon forgotten
         if self._smoothed_us is None:
             self._smoothed_us = round_trip_us
             self._variation_us = round_trip_us // 2
@@ -69,7 +85,9 @@ class Deadlines:
     def __init__(self) -> None:
         self._times: list[int] = []
         self._handles: dict[int, dict[int, None]] = {}
-        """For each time in the heap: the waiting operations, in order of submission."""
+        """For each time: the waiting operations, in order of submission. The heap may also have
+        times at which none waits any more.
+        """
         self._time_of: dict[int, int] = {}
 
     def __iter__(self) -> Iterator[int]:
@@ -95,7 +113,13 @@ class Deadlines:
 
     def remove(self, handle: int) -> None:
         """Remove an operation that has ended."""
-        del self._handles[self._time_of.pop(handle)][handle]
+        time_us = self._time_of.pop(handle)
+        handles = self._handles[time_us]
+        del handles[handle]
+        if not handles:
+            del self._handles[time_us]
+            if len(self._times) > 2 * len(self._handles) + UNUSED_TIMES_MAXIMUM:
+                self._times = sorted(self._handles)
 
     def time_of(self, handle: int) -> int:
         """The deadline of an operation that has not ended."""
@@ -104,18 +128,21 @@ class Deadlines:
     def next_us(self) -> int | None:
         """The earliest deadline, or None."""
         times = self._times
-        while times and not self._handles[times[0]]:
-            del self._handles[heapq.heappop(times)]
+        while times and times[0] not in self._handles:
+            heapq.heappop(times)
         return times[0] if times else None
 
     def due(self, now_us: int) -> list[int]:
         """The operations whose deadline has passed, earliest first. They stay until they are
         removed.
         """
-        handles: list[int] = []
-        for time_us in sorted(time_us for time_us in self._times if time_us <= now_us):
-            handles += self._handles[time_us]
-        return handles
+        due: dict[int, None] = {}
+        times, places = self._times, [0]
+        for place in places:  # visits only the top of the heap
+            if place < len(times) and times[place] <= now_us:
+                due[times[place]] = None
+                places += (2 * place + 1, 2 * place + 2)
+        return [handle for time_us in sorted(due) for handle in self._handles.get(time_us, ())]
 
 
 class Timer:
@@ -145,6 +172,10 @@ class Timers:
         timer = Timer(action)
         heapq.heappush(self._heap, (when_us, next(self._numbers), timer))
         return timer
+
+    def wake_up_at(self, when_us: int) -> Timer:
+        """Let the session run at `when_us`. Its caller then takes the outgoing messages."""
+        return self.schedule(when_us, lambda _: None)
 
     def next_us(self) -> int | None:
         """When the next action is due, or None."""

@@ -19,10 +19,11 @@ from typing import Final, assert_never
 from raftudp.client.results import Deleted, Renewed, Replied, Swapped, Transacted, Value, Written
 from raftudp.client.session.feature_gate import FeatureGate, FeatureRequest
 from raftudp.client.session.pending import PendingOperation, PendingRequests
-from raftudp.client.session.refusals import PERMANENT, TEXTS
+from raftudp.client.session.refusals import PERMANENT, TEXTS, not_sent, overloaded
 from raftudp.client.session.request_transport import Delivery
 from raftudp.client.session.response_timer import ResponseTimer, SentRequest
 from raftudp.client.session.roster import KnownServer, Source
+from raftudp.client.session.window import Window
 from raftudp.common.quick import new_tuple
 from raftudp.encoding.records import encode_command, encode_put
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, SessionExpired, StoreFull
@@ -50,7 +51,7 @@ from raftudp.store.commands import (
     UseMachine,
     level_of,
 )
-from raftudp.store.keyspace_commands import is_keyspace_operation
+from raftudp.store.keyspace_commands import KeepLease, is_keyspace_operation
 from raftudp.wire import client_messages as messages
 from raftudp.wire.client_messages import Called, RefusalReason, WriteRefused, WriteResult
 
@@ -67,6 +68,12 @@ UNPACED_ATTEMPTS_MAXIMUM: Final = 128
 """With so many unanswered attempts, small writes are sent in parts too. Single datagrams leave at
 once, so more of them would overflow the queue of a slow link.
 """
+RENEWALS_ALONE_MAXIMUM: Final = 64
+"""A renewal has a Write of its own, because a replica handles a small Write at once. If more than
+this many are sent at the same moment, they share Writes with each other.
+"""
+RENEWALS: Final = (RenewLease, KeepLease)
+"""These writes go before all others. If they are late, a lock or a key is lost."""
 
 RECOVERED: Final = (
     "not done: the cluster was recovered, and the revision may now be that of another write. Read"
@@ -86,7 +93,8 @@ class PendingWrite(PendingOperation):
     def __init__(
         self, writes: Writes, handle: int | None, operation: Operation, submitted_us: int
     ) -> None:
-        self._writes = writes
+        self.writes = writes
+        self.window = writes.renewals if type(operation) in RENEWALS else writes.others
         self.handle = handle
         """None for the command that opens a session, because no caller waits for it."""
         self.operation = operation
@@ -103,6 +111,8 @@ class PendingWrite(PendingOperation):
         self.latest: Attempt | None = None
         self.refusal: RefusalReason | None = None
         """The latest refusal."""
+        self.refusals = 0
+        """How often it was told to try later."""
 
     @property
     def request_id(self) -> str:
@@ -143,15 +153,20 @@ class PendingWrite(PendingOperation):
 
     def give_up(self, why: NoAnswer | None = None) -> None:
         """End as not done or unknown."""
-        self._writes.finish(self, self._writes.error_of(self, why))
+        if why is None and self.latest is not None:
+            self.window.shrink()
+        self.writes.finish(self, self.writes.error_of(self, why))
 
     def leave_session(self) -> None:
-        """Remove the write from its session, as before it got a sequence number."""
+        """Remove the write from its session. It waits for a sequence number again."""
         assert not self.attempts, "a write that may have arrived keeps its sequence number"
         self.session = None
         self.sequence = 0
         self.is_queued = False
         self.latest = None
+        if self.handle is not None:
+            self.window.remove(self, is_answered=False)
+            self.window.add(self, self.submitted_us)
 
 
 class Attempt:
@@ -200,11 +215,11 @@ class WriteSession:
         self._first_incomplete = first
         return first
 
-    def has_room(self) -> bool:
-        """Whether the store accepts one more write. It limits the distance from the lowest
-        incomplete one.
+    def room(self) -> int:
+        """How many more writes the store accepts. It limits the distance from the lowest incomplete
+        one.
         """
-        return self.next_sequence - self.first_incomplete() < SESSION_OUTSTANDING_MAXIMUM
+        return SESSION_OUTSTANDING_MAXIMUM - (self.next_sequence - self.first_incomplete())
 
     def add(self, write: PendingWrite, sequence: int) -> None:
         """Add a write with this sequence number."""
@@ -226,7 +241,7 @@ class WriteSession:
 
 
 class Writes:
-    """All writes of one client. `flush` sends the waiting ones."""
+    """Writes that share a session. `flush` sends the waiting ones."""
 
     def __init__(self, client_id: bytes, requests: PendingRequests, random: Random) -> None:
         self._requests = requests
@@ -241,8 +256,12 @@ class Writes:
         self._current = WriteSession(client_id)
         self._sessions = {client_id: self._current}
         """The current session, and earlier ones that still have pending writes, by client ID."""
-        self._waiting: deque[PendingWrite] = deque()
-        """Writes without a sequence number."""
+        timers, size = self._response_timers.timers, SESSION_OUTSTANDING_MAXIMUM
+        self.renewals: Window[PendingWrite] = Window(timers, size, size)
+        self.others: Window[PendingWrite] = Window(timers, size, size)
+        """A write gets its sequence number when it gets a place in one of these windows."""
+        self._count = 0
+        """How many writes with a handle have not ended."""
         self._ready: deque[PendingWrite] = deque()
         """Writes that must be sent, for the first time or again."""
         self._attempts: dict[int, Attempt] = {}
@@ -253,13 +272,25 @@ class Writes:
         """When the latest result arrived, or a message in parts was repeated for lack of one."""
 
     def _unfinished(self) -> list[PendingWrite]:
-        return [one for one in self._requests.by_handle.values() if isinstance(one, PendingWrite)]
+        pending = self._requests.by_handle.values()
+        return [one for one in pending if isinstance(one, PendingWrite) and one.writes is self]
+
+    @property
+    def is_crowded(self) -> bool:
+        """Whether the session may have no room for a renewal."""
+        waiting_count = self.renewals.waiting_count + self.others.waiting_count
+        return self._current.room() - waiting_count < SESSION_OUTSTANDING_MAXIMUM // 2
+
+    def has_session(self, client_id: bytes) -> bool:
+        """Whether answers for this client ID are for these writes."""
+        return client_id in self._sessions
 
     def submit(self, handle: int, operation: Operation, now_us: int) -> None:
         """Add a write. The next `flush` sends it."""
         write = PendingWrite(self, handle, operation, now_us)
         self._requests.by_handle[handle] = write
-        self._waiting.append(write)
+        self._count += 1
+        write.window.add(write, now_us)
 
     def idle_session(self) -> WriteSession | None:
         """The session of the next write, if nothing is pending."""
@@ -273,6 +304,8 @@ class Writes:
         assert server.process is not None, "it was sent to some process"
         write = PendingWrite(self, handle, operation, submitted_us)
         self._requests.by_handle[handle] = write
+        self._count += 1
+        write.window.take_over(write)
         self._current.add(write, sequence)
         delivery = Delivery(asked_us)
         self._start_timer(
@@ -283,17 +316,37 @@ class Writes:
 
     def flush(self, now_us: int) -> None:
         """Send the waiting writes to the leader, with as many commands in each datagram as fit."""
-        while self._waiting and self._waiting[0].is_ended:
-            self._waiting.popleft()
-        if not self._waiting and not self._ready:
+        while self._ready and self._ready[0].is_ended:
+            self._ready.popleft()
+        if not (self._ready or self.others.has_work or self.renewals.has_work):
             return
         self._search.want(now_us)
         leader = self._search.open_leader
         if leader is None or leader.process is None:
             return
         self._open_session()
-        self._give_sequences()
+        for window in (self.renewals, self.others):
+            if window.has_work:
+                for write in window.take_repetitions(now_us):
+                    self._queue(write)
+                self._give_sequences(window, now_us)
+        if self.renewals.sent:
+            self._send_renewals(leader, now_us)
         self._send_ready(leader, now_us)
+
+    def _send_renewals(self, leader: KnownServer, now_us: int) -> None:
+        """Send the renewals before the other writes, and not in the same message."""
+        ready, window = self._ready, self.renewals
+        renewals = [write for write in ready if write.window is window]
+        if not renewals:
+            return
+        is_alone = len(renewals) <= RENEWALS_ALONE_MAXIMUM
+        others = deque(write for write in ready if write.window is not window)
+        for group in [[write] for write in renewals] if is_alone else [renewals]:
+            self._ready = deque(group)
+            self._send_ready(leader, now_us)
+            others += self._ready
+        self._ready = others
 
     def _send_ready(self, leader: KnownServer, now_us: int) -> None:
         held_back: deque[PendingWrite] = deque()
@@ -334,24 +387,27 @@ class Writes:
     def _open_session(self) -> None:
         """Open a session if writes are waiting for one."""
         session = self._current
-        if self._waiting and session.opened_at == 0 and not session.is_opening:
+        if session.opened_at or session.is_opening:
+            return
+        if self.others.waiting_count or self.renewals.waiting_count:
             session.is_opening = True
             opening = PendingWrite(self, None, OpenSession(), 0)
             session.add(opening, 0)
             self._queue(opening)
 
-    def _give_sequences(self) -> None:
+    def _give_sequences(self, window: Window[PendingWrite], now_us: int) -> None:
         session = self._current
-        while self._waiting and session.opened_at and session.has_room():
-            write = self._waiting.popleft()
-            if write.is_ended:
-                continue
-            if type(write.operation) is not Put:  # the most frequent operation
-                if request := self._gate.request_for(write.operation, write.submitted_us):
-                    self._held[write] = request
-                    continue
-            session.add_next(write)
-            self._queue(write)
+        while session.opened_at and (writes := window.take_new(now_us, session.room())):
+            for write in writes:
+                if type(write.operation) is not Put:  # the most frequent operation
+                    if request := self._gate.request_for(write.operation, write.submitted_us):
+                        self._held[write] = request
+                        window.remove(write, is_answered=False)
+                        continue
+                session.add_next(write)
+                self._queue(write)
+            if not window.has_work:
+                return
 
     def _feature_answered(self, request: FeatureRequest, answer: Value | ClientError) -> None:
         """Send the writes that waited for this request, or end them with its error."""
@@ -360,7 +416,7 @@ class Writes:
             if isinstance(answer, ClientError):
                 self.finish(write, NotDone("").because(answer))
             else:
-                self._waiting.append(write)
+                write.window.add(write, write.submitted_us)
 
     def _queue(self, write: PendingWrite) -> None:
         if not write.is_queued:
@@ -430,7 +486,7 @@ class Writes:
             if self._may_wait_in_line(attempt, checked_us):
                 self._expect(leader, attempt, tries, checked_us)
             else:
-                self._send_anew(attempt)
+                self._send_anew(attempt, is_late=True)
 
         expect = self._response_timers.expect
         attempt.response_timer = expect(leader, attempt.delivery, tries, timed_out, now_us)
@@ -449,21 +505,26 @@ class Writes:
         self._quiet_since_us = now_us
         return False
 
-    def _send_anew(self, attempt: Attempt) -> None:
+    def _send_anew(self, attempt: Attempt, *, is_late: bool = False) -> None:
         """Send the attempt's writes again, except those that are already in a newer attempt."""
         if attempt.response_timer is not None:
             attempt.response_timer.cancel()
-        self._queue_again([write for write in attempt.writes.values() if write.latest is attempt])
+        writes = [write for write in attempt.writes.values() if write.latest is attempt]
+        self._queue_again(writes, is_late=is_late)
 
-    def _queue_again(self, writes: list[PendingWrite]) -> None:
+    def _queue_again(self, writes: list[PendingWrite], *, is_late: bool = False) -> None:
+        """With `is_late` the leader may be busy, so the windows decide when they are sent."""
         for write in writes:
             if write.is_ended or write.session is None:
                 continue
-            if write.handle is None and not self._unfinished():
+            if write.handle is None and not self._count:
                 # No write needs this session any more. The next write opens a new one.
                 write.session.is_opening = False
                 self._end(write)
+            elif is_late and write.handle is not None:
+                write.window.repeat(write)
             else:
+                write.window.cancel_repetition(write)
                 self._queue(write)
 
     def leader_changed(self) -> None:
@@ -564,9 +625,9 @@ class Writes:
             return
         self._forget_attempts_of(write)
         session.pending.pop(write.sequence)
+        if write.is_queued:
+            self._ready = deque(other for other in self._ready if other is not write)
         write.leave_session()
-        self._ready = deque(other for other in self._ready if other is not write)
-        self._waiting.append(write)
         self._forget_if_done(session)
 
     def _start_session(self) -> None:
@@ -579,11 +640,9 @@ class Writes:
         self._current = WriteSession(self._random.randbytes(len(old.client_id)))
         self._sessions[self._current.client_id] = self._current
         unsent = [write for write in old.pending.values() if not write.attempts]
-        for write in reversed(unsent):
+        for write in unsent:
             old.pending.pop(write.sequence)
             write.leave_session()
-            if write.handle is not None:
-                self._waiting.appendleft(write)
         self._ready = deque(write for write in self._ready if write.session is not None)
         self._forget_if_done(old)
 
@@ -627,11 +686,21 @@ class Writes:
         if not is_latest and answer.reason is not RefusalReason.PENDING_LOST:
             return
         if answer.reason in _RETRY_LATER:
-            self._response_timers.later(lambda: self._queue_again(writes), now_us)
+            self._repeat_later(writes, answer.reason, now_us)
             return
         if server is not None:
             self._search.refused(server, answer.reason, answer.leader, now_us)
         self._queue_again(writes)
+
+    def _repeat_later(self, writes: list[PendingWrite], reason: RefusalReason, now_us: int) -> None:
+        for write in writes:
+            write.refusals += 1
+            if reason is RefusalReason.OVERLOADED:
+                write.window.shrink()
+        refusals = max(write.refusals for write in writes)
+        self._response_timers.later(
+            lambda: self._queue_again(writes, is_late=True), now_us, refusals
+        )
 
     def error_of(self, write: PendingWrite, why: NoAnswer | None) -> ClientError:
         """The error for a caller that waits no longer. Without `why`, its time is over."""
@@ -639,7 +708,13 @@ class Writes:
             return self._failed(write, "can't be completed", why)
         if write in self._held:
             return NotDone("not done: ").because(self._held[write].explain())
-        why = self._roster.explain(write.submitted_us)
+        leader = self._search.serving
+        if leader is not None and write.refusal is RefusalReason.OVERLOADED:
+            why = overloaded(leader)
+        elif leader is not None and write.window.holds_back(write):
+            why = not_sent(write.window.waiting_count)
+        else:
+            why = self._roster.explain(write.submitted_us)
         return self._failed(write, "was not answered in time", why)
 
     @staticmethod
@@ -693,14 +768,16 @@ class Writes:
         """End a write with this outcome."""
         handle = write.handle
         assert handle is not None, "no caller waits for the opening of a session"
-        self._end(write)
+        self._end(write, is_answered=not isinstance(value, ClientError))
         self._requests.complete(handle, value)
 
-    def _end(self, write: PendingWrite) -> None:
+    def _end(self, write: PendingWrite, *, is_answered: bool = False) -> None:
         """Remove a write completely."""
         write.is_ended = True
         if write.handle is not None:
             del self._requests.by_handle[write.handle]
+            self._count -= 1
+            write.window.remove(write, is_answered=is_answered)
         if self._held and (request := self._held.pop(write, None)):
             if request not in self._held.values():
                 request.drop()

@@ -1,0 +1,193 @@
+"""Decides when the requests of one kind are sent, so that a client does not overload a replica.
+
+A window limits three things:
+
+- How many requests are unanswered. An answer makes the window larger. A request that is refused as
+  overload, or whose caller gives up, makes it smaller. Late answers only take back what it has
+  grown: with a slow disk all are late, and a smaller window would not make them faster.
+- How many requests are repeated. Each repetition takes a credit. Credits come with answers, and
+  slowly with time. New requests wait while a repetition waits for a credit.
+- Which of the waiting requests is next. Normally it is the oldest one. See `_take_next`.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from typing import Final, Generic, TypeVar
+
+from raftudp.client.session.timers import RoundTrips, Timers
+from raftudp.limits import INTEGER_MAXIMUM
+
+SIZE_MINIMUM: Final = 16
+SIZE_LOST: Final = 8
+"""How much smaller a window gets for each request that the cluster could not serve."""
+SLOW_GROWTH: Final = 1 / 16
+"""How much larger it gets for each answer while callers give up. Otherwise by 1."""
+CREDITS_MAXIMUM: Final = 256
+CREDITS_PER_ANSWER: Final = 2
+"""More than one, so that the repetitions speed up again after an outage."""
+CREDITS_PER_TICK: Final = 8
+TICK_US: Final = 250_000
+BACKLOG_US: Final = 1_000_000
+"""If the oldest request has waited this long, new ones get every second turn."""
+GIVEN_UP_US_MINIMUM: Final = 100_000
+"""A caller that gives up sooner than this is no sign of overload."""
+GIVEN_UP_KEPT_US: Final = 1_000_000
+"""For how long a caller that gave up counts as such a sign."""
+
+T = TypeVar("T")
+
+
+class Window(Generic[T]):
+    """The requests of one kind, from their submission to their end."""
+
+    def __init__(self, timers: Timers, size: int, size_maximum: int) -> None:
+        self._timers = timers
+        self._size: float = size
+        self._first_size = size
+        self._size_maximum = size_maximum
+        self.round_trips = RoundTrips()
+        """How long the answers to this kind of request take."""
+        self.sent: set[T] = set()
+        """The requests that have a place in the window."""
+        self._waiting: OrderedDict[T, int] = OrderedDict()
+        """The others, each with the time of its submission, oldest first."""
+        self._passed_over: OrderedDict[T, int] = OrderedDict()
+        """Those of them whose callers will probably give up before an answer comes."""
+        self._repetitions: OrderedDict[T, None] = OrderedDict()
+        """Requests that wait for a credit."""
+        self._credits = CREDITS_MAXIMUM
+        self._next_tick_us = 0
+        self._wake_up_us = 0
+        self._now_us = 0
+        """The time of the latest `take_new`."""
+        self._given_up_us = -GIVEN_UP_KEPT_US
+        self._wait_us_maximum = 0
+        """Half of the time after which the oldest request was given up."""
+        self._is_turn_of_newest = False
+        self._is_limiting = False
+        """Whether the latest `take_new` has left requests waiting."""
+
+    @property
+    def waiting_count(self) -> int:
+        """How many requests were not sent yet."""
+        return len(self._waiting) + len(self._passed_over)
+
+    @property
+    def has_work(self) -> bool:
+        """Whether a request waits to be sent or repeated."""
+        return bool(self._waiting or self._repetitions or self._passed_over)
+
+    @property
+    def _is_overloaded(self) -> bool:
+        return self._now_us < self._given_up_us + GIVEN_UP_KEPT_US
+
+    def holds_back(self, request: T) -> bool:
+        """Whether this request was not sent because there was no room for it."""
+        return request not in self.sent and self._is_limiting
+
+    def add(self, request: T, submitted_us: int) -> None:
+        """A request waits for its first place in the window, or for another one."""
+        self._waiting[request] = submitted_us
+
+    def take_over(self, request: T) -> None:
+        """A request was sent by the fast path. It has a place from now on."""
+        self._waiting.pop(request, None)
+        self.sent.add(request)
+
+    def repeat(self, request: T) -> None:
+        """A request must be sent again, because its answer is late or it was refused."""
+        if request in self.sent:
+            self._repetitions[request] = None
+            if self._size > self._first_size:
+                self._size -= 1
+
+    def cancel_repetition(self, request: T) -> None:
+        """The request is sent for another reason, for example to a new leader."""
+        if self._repetitions:
+            self._repetitions.pop(request, None)
+
+    def shrink(self) -> None:
+        """The cluster could not serve a request."""
+        self._size = max(self._size - SIZE_LOST, SIZE_MINIMUM)
+
+    def remove(self, request: T, *, is_answered: bool) -> None:
+        """A request has ended, or gives up its place."""
+        if request not in self.sent:
+            self._remove_waiting(request)
+            return
+        self.sent.remove(request)
+        if self._repetitions:
+            self._repetitions.pop(request, None)
+        elif is_answered and self._waiting and self._size < self._size_maximum:
+            self._size += SLOW_GROWTH if self._is_overloaded else 1
+        if is_answered and self._credits < CREDITS_MAXIMUM:
+            self._credits += CREDITS_PER_ANSWER
+
+    def _remove_waiting(self, request: T) -> None:
+        is_oldest = request in self._passed_over or request is next(iter(self._waiting), None)
+        submitted_us = self._passed_over.pop(request, None) or self._waiting.pop(request, None)
+        if submitted_us is not None and is_oldest:
+            waited_us = self._now_us - submitted_us
+            if waited_us >= GIVEN_UP_US_MINIMUM:
+                self._given_up_us, self._wait_us_maximum = self._now_us, waited_us // 2
+
+    def take_repetitions(self, now_us: int) -> list[T]:
+        """The requests to send again now."""
+        repetitions = self._repetitions
+        if not repetitions:
+            return []
+        if now_us >= self._next_tick_us:
+            ticks = 1 + (now_us - self._next_tick_us) // TICK_US
+            self._credits = min(self._credits + ticks * CREDITS_PER_TICK, CREDITS_MAXIMUM)
+            self._next_tick_us = now_us + TICK_US
+        count = min(self._credits, len(repetitions))
+        self._credits -= count
+        taken = [repetitions.popitem(last=False)[0] for _ in range(count)]
+        if repetitions and self._wake_up_us != self._next_tick_us:
+            self._wake_up_us = self._next_tick_us
+            self._timers.wake_up_at(self._wake_up_us)
+        return taken
+
+    def take_new(self, now_us: int, count_maximum: int = INTEGER_MAXIMUM) -> list[T]:
+        """The requests to send now for the first time. They get a place in the window."""
+        self._now_us = now_us
+        waiting = self._waiting
+        count = min(int(self._size) - len(self.sent), count_maximum)
+        if self._repetitions or count <= 0:
+            self._is_limiting = True
+            return []
+        if len(waiting) <= count and not self._passed_over:  # by far the most frequent
+            taken = list(waiting)
+            waiting.clear()
+        else:
+            taken = [self._take_next(now_us) for _ in range(min(count, self.waiting_count))]
+        self.sent.update(taken)
+        self._is_limiting = self.has_work
+        return taken
+
+    def _take_next(self, now_us: int) -> T:
+        """The oldest request, with two exceptions.
+
+        If callers give up while they wait, the oldest request is about to be given up too, and the
+        replica would work for nobody. So such requests are sent only if no other one waits.
+
+        After an overload, new calls would wait until the whole backlog is done. So they take turns
+        with it. They do not get all turns, because then a request could wait for ever.
+        """
+        waiting, passed_over = self._waiting, self._passed_over
+        is_overloaded = self._is_overloaded
+        if is_overloaded:
+            while waiting and now_us - next(iter(waiting.values())) > self._wait_us_maximum:
+                request, submitted_us = waiting.popitem(last=False)
+                passed_over[request] = submitted_us
+            if not waiting:
+                return passed_over.popitem()[0]
+        oldest = passed_over if passed_over and not is_overloaded else waiting
+        waited_us = now_us - next(iter(oldest.values()))
+        if waited_us >= BACKLOG_US and waiting:
+            self._is_turn_of_newest = not self._is_turn_of_newest
+            is_new = now_us - next(reversed(waiting.values())) < waited_us // 2
+            if self._is_turn_of_newest and is_new:
+                return waiting.popitem()[0]
+        return oldest.popitem(last=False)[0]

@@ -1,0 +1,279 @@
+"""A client and replicas that have too much work. Time is simulated, and messages are counted."""
+
+from __future__ import annotations
+
+import gc
+import weakref
+from collections import Counter
+from itertools import pairwise
+
+import pytest
+
+from raftudp.client import calls
+from raftudp.client.requests import Get, ListKeys, Operation, Question, ReadChanges
+from raftudp.client.results import Changes, Renewed, Written
+from raftudp.encoding.records import decode_command
+from raftudp.errors import ClientError, NoAnswer, NotDone
+from raftudp.store.commands import Put, RenewLease
+from raftudp.wire.client_messages import (
+    Hello,
+    LeaseRequest,
+    List,
+    Read,
+    RefusalReason,
+    WatchRequest,
+    Write,
+    renewal_of,
+)
+from tests.client.busy_world import BusyWorld
+from tests.client.world import CLUSTER, MS, SECOND, expect, ignores, opened, refuses
+
+PUT, GET = Put(b"a", b"1"), Get(b"a")
+WATCH = ReadChanges(b"quiet", CLUSTER, 2, 1_000)
+
+
+@pytest.mark.parametrize("patience_s", [0, 2])
+@pytest.mark.parametrize(("operation", "rate"), [(PUT, 30), (PUT, 200), (GET, 30)])
+def test_ten_times_the_load_completes_most_of_the_best_rate(
+    operation: Operation, rate: int, patience_s: float
+) -> None:
+    """Also long after the first timeouts, and if callers cancel their calls before the timeout."""
+    world = BusyWorld(rate)
+    world.offer(operation, 10 * rate, 12, patience_s)
+    since_us = world.now_us
+    world.offer(operation, 10 * rate, 12, patience_s)
+    assert world.done_since(since_us) >= 0.7 * 12 * rate
+
+
+@pytest.mark.parametrize("operation", [PUT, GET])
+def test_new_calls_do_not_wait_for_the_backlog(operation: Operation) -> None:
+    """Two seconds after an overload. The backlog would take until its timeouts."""
+    world = BusyWorld(1_000)
+    world.offer(operation, 5_000, 2)
+    world.offer(operation, 100, 2)
+    later = world.offer(operation, 100, 1)
+    world.run_for(2 * SECOND)
+    assert not any(isinstance(world.completed[handle], ClientError) for handle in later)
+    assert max(world.ended_us[handle] - began_us for handle, began_us in later.items()) < 2 * SECOND
+
+
+def test_callers_that_wait_for_their_answers_all_get_them() -> None:
+    """Those that were just served do not keep the others from their turn."""
+    world = BusyWorld(1_000)
+    world.keep_running(PUT, 4_000, 15)
+    assert not world.errors
+    assert world.done_since(0) >= 14_000
+
+
+def test_a_burst_is_sent_in_its_order() -> None:
+    """Also if it takes seconds."""
+    world = BusyWorld(1_000, delay_us=(300, 300))
+    handles = [world.submit(Put(b"a", b"%d" % number)) for number in range(4_000)]
+    world.run(lambda: len(world.ended_us) == len(handles))
+    assert list(world.completed)[1:] == handles
+
+
+@pytest.mark.parametrize("operation", [PUT, GET, ListKeys(b"a")])
+def test_a_stalled_leader_gets_few_repetitions(operation: Operation) -> None:
+    """It answers Hello. The followers get no requests, and few Hellos."""
+    world = opened()
+    world.change(script=lambda request: None if isinstance(request, Hello) else [])
+    for _ in range(5_000):
+        world.submit(operation)
+    world.run_for(8 * SECOND)
+    asked = sum(len(write.commands) for write in world.received(Write))
+    asked += sum(len(read.gets) for read in world.received(Read)) + len(world.received(List))
+    first = 256 if isinstance(operation, ListKeys) else 1_024
+    assert first < asked < first + 600
+    assert all(isinstance(request, Hello) for request in world["ss-1"].received)
+    assert len(world["ss-1"].received) < 40
+
+
+@pytest.mark.parametrize(("operation", "kind"), [(PUT, NotDone), (GET, NoAnswer)])
+def test_a_call_that_was_never_sent_names_the_overload(operation: Operation, kind: type) -> None:
+    """For a write, the caller knows that it is not done."""
+    world = BusyWorld(10)
+    handles = [world.submit(operation) for _ in range(2_000)]
+    expect(world.outcome(handles[-1]), kind, "the cluster is overloaded", "Make fewer calls")
+
+
+@pytest.mark.parametrize("operation", [PUT, GET, ListKeys(b"a"), WATCH])
+def test_the_pause_after_a_refusal_for_overload_grows(operation: Operation) -> None:
+    """The pauses are random. The error names the overload."""
+    world = BusyWorld(0)
+    world.change(script=refuses(RefusalReason.OVERLOADED, Write, Read, List, WatchRequest))
+    expect(world.ask(operation), ClientError, "is overloaded, and refused the request")
+    times_us = sorted({time_us for time_us, _ in world.sent})
+    pauses_us = [after - before for before, after in pairwise(times_us)]
+    assert len(pauses_us) < 16
+    assert min(pauses_us[-5:]) >= 750 * MS
+    assert len(set(pauses_us[-5:])) == 5
+
+
+@pytest.mark.parametrize("operation", [PUT, GET, ListKeys(b"a"), WATCH])
+def test_a_long_round_trip_causes_few_repetitions(operation: Operation) -> None:
+    """It takes a second."""
+    world = BusyWorld(10_000, delay_us=(500 * MS, 510 * MS))
+    for _ in range(5):
+        world.ask(operation)
+    world.sent.clear()
+    for _ in range(20):
+        world.ask(operation)
+    assert not world.errors
+    assert len(world.sent) <= 20 * 4
+
+
+def test_a_slow_disk_does_not_shrink_the_window() -> None:
+    """Each write takes three seconds, however many there are."""
+    world = BusyWorld(10_000)
+    serve = world._serve
+    world._serve = lambda *write: world._at(world.now_us + 3 * SECOND, lambda: serve(*write))  # type: ignore[method-assign, assignment]  # delays it
+    world.keep_running(PUT, 500, 20)
+    assert not world.errors
+    assert world.done_since(0) >= 500 * 5
+    assert sum(len(write.commands) for write in world.received(Write)) < 4 * world.done_since(0)
+
+
+def test_a_new_leader_gets_all_requests_at_once() -> None:
+    """No repetition waits for a credit then."""
+    world = opened()
+    world["ss-0"].is_up = False
+    handles = [world.submit(operation) for operation in (PUT, GET) for _ in range(1_000)]
+    world.run_for(300 * MS)
+    world.state.leader = "ss-1"
+    world.run_for(200 * MS)
+    assert all(handle in world.completed for handle in handles)
+
+
+class Value(bytes):
+    """Its objects can be found by the garbage collector."""
+
+    def __new__(cls) -> Value:
+        return super().__new__(cls, b"1")
+
+    def __init__(self) -> None:
+        self.marker: set[int] = set()
+
+
+@pytest.mark.parametrize("has_leader", [True, False])
+def test_a_cancelled_call_is_not_sent_and_is_freed(has_leader: bool) -> None:
+    """Also while an older call still waits."""
+    world = BusyWorld(0)
+    if not has_leader:
+        world.stop_all()
+    for _ in range(1_100):
+        world.submit(PUT, 60 * SECOND)
+    world.run_for(SECOND)
+    value = Value()
+    marker = weakref.ref(value.marker)
+    handle = world.submit(Put(b"cancelled", value))
+    del value
+    world.run_for(SECOND)
+    world.session.cancel(handle)
+    gc.collect()
+    assert marker() is None
+    world.rate = 10_000
+    world.change(is_up=True)
+    world.run_for(3 * SECOND)
+    assert world.done_since(0) == 1_100
+    assert world.state.machine.get(b"cancelled") is None
+
+
+@pytest.mark.parametrize("backlog", [100, 1_024, 5_000])
+def test_renewals_go_first_and_alone(backlog: int) -> None:
+    """No other write is answered, so the session gets no room for more."""
+    world = BusyWorld(0)
+    written = expect(world.ask(calls.put("lock", "", ttl=10)), Written)
+    for _ in range(backlog):
+        world.submit(PUT, 60 * SECOND)
+    for _ in range(40):
+        renewal = RenewLease(b"lock", written.revision, 10_000)
+        handles = [world.submit(operation) for operation in [PUT, renewal] * 30][1::2]
+        world.run_for(20 * MS)
+        assert all(expect(world.completed.get(handle), Renewed).done for handle in handles)
+    for write in world.received(Write):
+        kinds = [type(decode_command(data).operation) for data in write.commands]
+        assert RenewLease not in kinds or kinds == [RenewLease]
+
+
+def test_a_lost_renewal_does_not_wait_for_other_repetitions() -> None:
+    """They have used up the credits."""
+    world = BusyWorld(0)
+    written = expect(world.ask(calls.put("lock", "", ttl=10)), Written)
+    for _ in range(400):
+        world.submit(PUT)
+    world.run_for(SECOND)
+    handle = world.submit(RenewLease(b"lock", written.revision, 10_000))
+    world.loss = 1
+    world.run_for(10 * MS)
+    world.loss = 0
+    world.run_for(200 * MS)
+    expect(world.completed.get(handle), Renewed)
+
+
+def test_renewals_of_shared_leases_do_not_wait_for_other_questions() -> None:
+    """Not even for those with the same message."""
+    world = opened()
+    world.change(script=ignores(LeaseRequest))
+    for _ in range(1_000):
+        world.submit(Question(LeaseRequest(0, 7, None)))
+    world.run_for(SECOND)
+    world.submit(Question(renewal_of(bytes(8))))
+    world.run_for(MS)
+    assert world.received(LeaseRequest)[-1].is_renewal
+
+
+def test_thousands_of_watches_are_sent_in_small_bursts_and_seldom() -> None:
+    """They only wait."""
+    world = BusyWorld(20_000)
+    world.keep_running(WATCH, 5_000, 3)
+    assert max(Counter(time_us // (10 * MS) for time_us, _ in world.sent).values()) < 300
+    world.sent.clear()
+    world.keep_running(WATCH, 0, 5)
+    world.keep_running(WATCH, 5_000, 10)
+    assert not world.errors
+    assert len(world.sent) < 10 * 1_800
+
+
+@pytest.mark.parametrize("count", [1, 5_000])
+def test_watches_stay_with_a_replica_that_answers_nothing_but_its_status(count: int) -> None:
+    """They repeat slowly, do not fail at their timeout, and continue when the replica does."""
+    world = BusyWorld(20_000)
+    world.ask(WATCH)
+    (address,) = {address for _, address in world.sent}
+    world.rate = 0
+    world.sent.clear()
+    handles = [world.submit(WATCH) for _ in range(count)]
+    world.run_for(9 * SECOND)
+    assert {address for _, address in world.sent} == {address}
+    assert len(world.received(WatchRequest)) < count + min(12 * count, 600)
+    world.run_for(2 * SECOND)
+    assert {world.completed[handle] for handle in handles} == {Changes((), 2, more=True)}
+    handles = [world.submit(WATCH._replace(prefix=b"first", after=1)) for _ in range(count)]
+    world.run_for(5 * SECOND)
+    world.rate = 20_000
+    world.run_for(2 * SECOND)
+    assert all(expect(world.completed[handle], Changes).changes for handle in handles)
+
+
+@pytest.mark.parametrize(("count", "seconds"), [(1, 1.5), (5_000, 6.5)])
+def test_watches_leave_a_replica_that_has_died(count: int, seconds: float) -> None:
+    """Soon after the time for which they may wait there."""
+    world = BusyWorld(20_000)
+    world.ask(WATCH)
+    world.by_address[world.sent[0][1]].is_up = False
+    handles = [world.submit(WATCH) for _ in range(count)]
+    world.run_for(int(seconds * SECOND))
+    assert not any(expect(world.completed.get(handle), Changes).more for handle in handles)
+
+
+def test_watches_fail_if_no_replica_answers() -> None:
+    """The error does not blame an overload."""
+    world = BusyWorld(20_000)
+    world.ask(WATCH)
+    world.stop_all()
+    world.run_for(MS)
+    handles = [world.submit(WATCH) for _ in range(1_000)]
+    world.run_for(11 * SECOND)
+    for handle in handles:
+        expect(world.completed[handle], NoAnswer, reason="silent")
