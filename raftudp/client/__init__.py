@@ -8,6 +8,7 @@ Reading order:
 - `leadership`: finds the leader
 - `pending`: requests that wait for an answer. Their kinds are in `questions`, `change_requests` and
   `administrative_requests`
+- `window`: when requests are sent and repeated while replicas are busy
 - `writes`: each write runs exactly once; `feature_gate`: writes that older versions do not know
 - `request_transport`: sends requests and receives answers, also those that are too large for one
   datagram

@@ -8,8 +8,8 @@ import pytest
 
 from raftudp.client import calls
 from raftudp.client.requests import AskMachine, ListKeys, Operation, Question, ReadChanges
-from raftudp.client.session.request_table import REQUESTS
 from raftudp.client.results import Changes
+from raftudp.client.session.request_table import REQUESTS
 from raftudp.errors import ClientError, NotDone
 from raftudp.wire import client_messages as wire
 from tests.client.world import CLUSTER, NOBODY, SECOND, World

@@ -179,6 +179,9 @@ def test_replicas_are_killed_while_clients_watch(tmp_path: Path) -> None:
 def test_replicas_of_the_released_version_do_not_know_watches(tmp_path: Path) -> None:
     """The error says to finish the update. As soon as one replica is updated, it serves watches."""
     source = released_source(tmp_path)
+    metadata = source / "raftudp-0.1.0.dist-info" / "METADATA"  # it reads its version there
+    metadata.parent.mkdir()
+    metadata.write_text("Metadata-Version: 2.1\nName: raftudp\nVersion: 0.1.0\n")
     names = ["ss-0", "ss-1", "ss-2"]
     cluster = RealCluster(tmp_path, 3)
     cluster.sources = dict.fromkeys(names, source)
