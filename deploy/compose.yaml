@@ -36,7 +36,7 @@ x-replica-environment: &replica-environment
   RAFTUDP_HTTP: "[::]:8080"
   RAFTUDP_DATA_DIRECTORY: /data
   RAFTUDP_STOP_TIMEOUT: "5"
-  # The replicas share the memory of one machine, and each needs up to twice this and 160 MiB.
+  # The replicas share the memory of one machine, and each needs up to 2.5 times this and 160 MiB.
   RAFTUDP_DATA_BYTES_MAXIMUM: ${RAFTUDP_DATA_BYTES_MAXIMUM:-1GiB}
   RAFTUDP_LOG_FORMAT: json
 

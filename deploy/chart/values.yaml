@@ -43,6 +43,10 @@ resources:
   limits:
     memory: 1Gi
 
+# Memory for the history of changes, such as 200MiB. Default: a quarter of what the data may take,
+# and at least 80 MiB. A larger one needs a higher memory limit.
+historySize: ""
+
 # A Secret with the cluster key in its field `key`. Default: a Job creates NAME-key.
 existingSecret: ""
 

@@ -111,6 +111,12 @@ def _option(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
     " default a part of the memory of the container or machine.",
 )
 @_option(
+    "--history-bytes-maximum",
+    "SIZE",
+    "Memory for the history of changes, from which watches resume and earlier revisions are read;"
+    " by default a quarter of the data limit, and at least 80MiB.",
+)
+@_option(
     "--datagram-bytes",
     "BYTES",
     "Largest UDP payload; by default 60000 if all servers are on loopback, else 1200.",

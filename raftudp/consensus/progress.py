@@ -78,7 +78,7 @@ class Progress:
         self.last_heard_us: int | None = None
         """When the latest round that it answered was *sent*."""
         self.rtt_us: int | None = None
-        """How long it took to answer that round, with its write to disk if there was one."""
+        """How long it took to answer that round, or to give a sign of life."""
         self.delay_us = 0
         """How long its answers take at present, with its disk. The leader waits so much longer."""
         self.caught_up_us: int | None = None

@@ -234,7 +234,7 @@ class Server:
                 identity.name,
                 progress.match_index,
                 last_index - progress.match_index,
-                progress.rtt_us,
+                progress.rtt_us and max(progress.rtt_us, progress.delay_us),
                 None if progress.last_heard_us is None else now_us - progress.last_heard_us,
                 progress.path.rtt_us,
                 progress.path.loss,

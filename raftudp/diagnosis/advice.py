@@ -105,15 +105,30 @@ SLOW_MEMBER = Case(
 )
 LONG_ROUND_TRIP = Case(
     "long-round-trip",
-    "The round trip from {servers} to the other members takes {ms:.0f} ms. That is too long for an"
-    " election timeout of {timeout_ms} ms: elections fail or take long.",
-    "Restart all replicas with --election-timeout-ms {wanted_ms} (RAFTUDP_ELECTION_TIMEOUT_MS).",
+    "The round trip from {servers} to the other members takes {ms:.0f} ms. Each write takes at"
+    " least that long, and an election about ten times as long.",
+    "If the replicas are not far apart, check the network. If the leader changes although it runs,"
+    " restart all replicas with --election-timeout-ms {wanted_ms} (RAFTUDP_ELECTION_TIMEOUT_MS)"
+    " instead of {timeout_ms} ms.",
 )
-SLOW_DISK = Case("slow-disk", "{servers} is slow: its disk took {seconds:.1f} s for a write.")
+_FASTER_DISK = "other programs off that disk, or give the replica a faster one"
+SLOW_DISK = Case(
+    "slow-disk",
+    "{servers} {servers:is|are} slow: {servers:its disk|their disks} took up to {seconds:.1f} s for"
+    " a write.",
+    "Move " + _FASTER_DISK + ".",
+)
+TOO_MANY_REQUESTS = Case(
+    "overloaded",
+    "{servers} is overloaded: requests waited up to {seconds:.1f} s for their turn{dropped}.",
+    "Send fewer or smaller requests, or give the replica more processor time. Its log names the"
+    " clients of slow requests (client_request).",
+)
 OVERLOADED = Case(
     "overloaded",
     "{servers} is overloaded or was suspended: it stood still for {seconds:.1f} s.",
-    "It used the processor for {used:.1f} s of them.",
+    "It used the processor for {used:.1f} s of them. If that is little, remove its CPU limit, or"
+    " move other programs off its machine.",
 )
 
 # -- there is no leader ---------------------------------------------------------------------------
@@ -121,6 +136,7 @@ OVERLOADED = Case(
 ELECTION = Case(
     "election", "There is no leader yet: an election is under way.", "It takes about a second."
 )
+SLOW_ELECTION = Case("", "There is no leader yet, and the election takes long.")
 MEMBERS_APART = Case(
     "members-apart",
     "There is no leader, although {servers} answer this client: they can't hear one another.",
@@ -612,6 +628,11 @@ OWN_REMOVAL = Case(
     " `raftudp-shell -c 'member add {servers}'`",
 )
 OWN_ELECTION = Case("election", "there is no leader yet; an election takes about a second")
+OWN_SLOW_DISK = Case(
+    "slow-disk",
+    "there is no leader yet, and the election takes long because the disk of this replica is slow;"
+    " move " + _FASTER_DISK,
+)
 OWN_NO_LEADER = Case(
     "members-apart",
     "no leader was elected: a majority of the members ({servers}) must run and reach one another;"
@@ -643,6 +664,7 @@ OWN_COPY_LOST = QUORUM_LOST._replace(
 
 SILENT_ADVICE = "start the servers, or check their addresses and the key"
 RESOLVE_ADVICE = "Check the spelling and the name server, or use IP addresses"
+_ASK_WHY = "What to do: run `raftudp why`, which names the server and the cause"
 ERRORS = {
     Condition.SILENT: Case(
         "no-answer",
@@ -682,10 +704,13 @@ ERRORS = {
     Condition.NO_LEADER: Case(
         "election",
         "{servers} answered, but there is no leader now. An election takes about a second.",
-        "What to do: if this lasts, start all servers, and check the network between them",
+        "If this lasts, a disk is slow, a machine is overloaded, or the servers can't reach one"
+        " another. " + _ASK_WHY,
     ),
     Condition.SERVING: Case(
-        "slow-member", "the leader did not answer in time. {servers} answered{also}"
+        "slow-member",
+        "the leader did not answer in time. {servers} answered{also}.",
+        "The usual causes are overload and a slow disk. " + _ASK_WHY,
     ),
 }
 """The usual case for the best answer that a request got."""

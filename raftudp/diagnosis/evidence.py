@@ -52,6 +52,8 @@ class OwnState(NamedTuple):
     """Whether an election would have ended by now."""
     unused_marker: str = ""
     """The path of a marker file beside the key file, which the replica was not given."""
+    disk_write_us: int = 0
+    """How long its latest write to its disk took."""
 
 
 @dataclass(frozen=True)

@@ -29,7 +29,9 @@ from raftudp.wire.client_messages import StatusAnswer
 SAFE_MEMBERS: Final = 3
 """With fewer members, any failure stops the cluster."""
 RECENT_US: Final = 5_000_000
-SLOW_DISK_US: Final = 500_000
+SLOW_DISK_US: Final = 250_000
+LONG_WAIT_US: Final = 500_000
+"""A replica whose requests wait so long for their turn is overloaded."""
 LONG_PAUSE_US: Final = 1_000_000
 """Longer than the longest election timeout."""
 SLOW_US: Final = 200_000
@@ -223,10 +225,10 @@ def _no_majority(evidence: Evidence, voters: Voters) -> Finding:
 
 
 def _no_leader(evidence: Evidence, voters: Voters) -> Finding:
-    if too_long := _long_round_trip(evidence):
-        return too_long
+    if slow := _delay(evidence) or _long_round_trip(evidence):
+        return advice.SLOW_ELECTION.found(servers=slow.servers).then(slow)
     if not evidence.has_waited:
-        return _delay(evidence) or advice.ELECTION.found()
+        return advice.ELECTION.found()
     for address, name in evidence.names.items():
         if (refusals := evidence.refused_votes(address)) and not _reason_for_silence(evidence):
             return advice.VOTES_REFUSED.found(servers=[name], refusal=refusals[-1])
@@ -296,9 +298,16 @@ def differing_machines(evidence: Evidence) -> Finding | None:
 
 
 def _delay(evidence: Evidence) -> Finding | None:
-    for name, write_us in evidence.figure("disk_write_us").items():
-        if write_us > SLOW_DISK_US:
-            return advice.SLOW_DISK.found(servers=[name], seconds=write_us / 1e6)
+    slow = {name: us for name, us in evidence.figure("disk_write_us").items() if us > SLOW_DISK_US}
+    if slow:
+        return advice.SLOW_DISK.found(servers=slow, seconds=max(slow.values()) / 1e6)
+    dropping = evidence.figure("dropped_ago_us")
+    for name, wait_us in evidence.figure("request_wait_us").items():
+        if wait_us > LONG_WAIT_US or name in dropping:
+            dropped = ", and some were dropped or refused" if name in dropping else ""
+            return advice.TOO_MANY_REQUESTS.found(
+                servers=[name], seconds=wait_us / 1e6, dropped=dropped
+            )
     for name, pause_us in evidence.figure("pause_us").items():
         if pause_us > LONG_PAUSE_US:
             used = evidence.figure("pause_cpu_us").get(name, 0) / 1e6
@@ -692,6 +701,8 @@ def _not_ready(own: OwnState) -> Finding:
     silent = [name for name in members or dict(own.site.servers) if name not in heard]
     if own.state == "no-quorum" and not own.has_waited:
         return advice.OWN_ELECTION.found()
+    if own.state == "no-quorum" and own.disk_write_us > SLOW_DISK_US:
+        return advice.OWN_SLOW_DISK.found()
     if own.state == "no-quorum" and members:
         missing = len(silent) - tolerated_failures(len(members))
         if missing <= 0:

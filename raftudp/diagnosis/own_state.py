@@ -34,10 +34,12 @@ class OwnStateJudge:
         clock: Callable[[], int],
         heard_us: Callable[[], Iterable[tuple[str, int]]],
         unused_marker: str = "",
+        *,
+        disk_write_us: Callable[[], int] = lambda: 0,
     ) -> None:
         """`heard_us` returns the names of other servers, and when their latest message arrived."""
         self._site, self._marker, self._clock, self._heard_us = site, marker, clock, heard_us
-        self._unused_marker = unused_marker
+        self._unused_marker, self._disk_write_us = unused_marker, disk_write_us
         self._started_us = self._leader_seen_us = clock()
 
     def __call__(self, state: str, status: ServerStatus) -> Finding:
@@ -56,5 +58,6 @@ class OwnStateJudge:
             is_new=self._started_us > since_us,
             has_waited=self._leader_seen_us <= since_us,
             unused_marker=self._unused_marker,
+            disk_write_us=self._disk_write_us(),
         )
         return judge(own)

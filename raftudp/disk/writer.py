@@ -36,6 +36,8 @@ from raftudp.limits import (
 )
 
 Job: TypeAlias = Callable[[], None]
+RECENT_WRITE_US: Final = 30_000_000
+"""An older write says nothing about the present speed of the disk."""
 
 
 class Worker:
@@ -102,6 +104,8 @@ class LogWorker(Worker):
         """Until this time, the disk is treated as slow."""
         self.latest_write_us = 0
         """How long the latest write to the log took."""
+        self.written_us = 0
+        """When it ended."""
         self.writing_since_us = 0
         """When the write in progress began; 0 if there is none."""
         self.durations = Durations()
@@ -163,7 +167,8 @@ class LogWorker(Worker):
     def _write(self, batch: list[Writing]) -> None:
         began_us = self.writing_since_us = monotonic_us()
         self._log.write(batch)
-        self.latest_write_us, self.writing_since_us = monotonic_us() - began_us, 0
+        self.written_us = monotonic_us()
+        self.latest_write_us, self.writing_since_us = self.written_us - began_us, 0
         self.durations.note(self.latest_write_us)
         self.durable += len(batch)
         self._done += len(batch)
@@ -322,9 +327,13 @@ class DiskWriter:
 
     @property
     def latest_write_us(self) -> int:
-        """How long the latest write to the log took, or the one in progress if that is longer."""
-        since_us = self._writer.writing_since_us
-        return max(self._writer.latest_write_us, monotonic_us() - since_us if since_us else 0)
+        """How long the latest write to the log took, or the one in progress if that is longer. 0 if
+        there was none lately.
+        """
+        writer, now_us = self._writer, monotonic_us()
+        if since_us := writer.writing_since_us:
+            return max(writer.latest_write_us, now_us - since_us)
+        return writer.latest_write_us if now_us - writer.written_us < RECENT_WRITE_US else 0
 
     def write_durations(self) -> Histogram:
         """How long all writes to the log took."""

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from raftudp.common.program import variable
-from raftudp.common.sizes import parse_size
+from raftudp.common.sizes import parse_size, size_text
 from raftudp.common.user_files import read_limited, why_not_new, why_odd
 from raftudp.common.user_text import decode
 from raftudp.errors import ConfigurationError, KeyFileError, TextError
@@ -22,6 +22,7 @@ from raftudp.limits import (
     DATAGRAM_BYTES_MINIMUM,
     ENVELOPE_BYTES_MAXIMUM,
     KEY_FILE_BYTES_MAXIMUM,
+    MIB,
 )
 from raftudp.machines.loading import find_machine
 from raftudp.machines.protocol import StateMachine
@@ -38,6 +39,7 @@ from raftudp.network.addresses import (
 )
 from raftudp.replica.data_limit import UNLIMITED
 from raftudp.runtime.machine_memory import default_data_bytes_maximum, memory_maximum
+from raftudp.store.change_history import default_history_bytes
 from raftudp.store.machine_runner import MachineRunner
 from raftudp.wire.envelope import KeyRing
 from raftudp.wire.keys import COPY_ADVICE
@@ -63,6 +65,8 @@ HEARTBEATS_PER_ELECTION_TIMEOUT: Final = 3
 """The shortest election timeout must be at least this many heartbeats, so that one or two lost
 heartbeats start no election.
 """
+HISTORY_BYTES_MINIMUM: Final = 16 * MIB
+"""The history must have room for the values that the largest command replaces."""
 ELECTION_TIMEOUT_MS_LIMIT: Final = 600_000
 STOP_TIMEOUT_S_LIMIT: Final = 3_600.0
 LAST_COPY_TIMEOUT_S_LIMIT: Final = 7 * 86_400.0
@@ -166,6 +170,12 @@ class Configuration:
 
     With a higher limit, all replicas can run out of memory together, and all data is lost.
     """
+    history_bytes_maximum: int
+    """The memory that the history of changes may take, in bytes; by default a part of the data
+    limit (`change_history.default_history_bytes`).
+
+    With less, watches can resume and reads can go back only a shorter time.
+    """
     datagram_bytes: int
     """The largest UDP payload, in bytes; default 60000 if all hosts are loopback, else 1200.
 
@@ -254,6 +264,7 @@ class _Checker:
         )
         servers = self._with_this_one(servers_shared)
         election_timeout_ms = self._election_timeout()
+        data_bytes = self._size("data_bytes_maximum", default_data_bytes_maximum(memory_maximum()))
         key_file = self._key_file()
         is_local = _is_all_loopback(listen, servers)
         values = Configuration(
@@ -274,7 +285,10 @@ class _Checker:
             own_marker=self._own_marker(),
             data_directory=self._path("data_directory"),
             machine=self._parsed("machine", _usable_machine),
-            data_bytes_maximum=self._data_bytes_maximum(),
+            data_bytes_maximum=data_bytes,
+            history_bytes_maximum=self._size(
+                "history_bytes_maximum", default_history_bytes(data_bytes), HISTORY_BYTES_MINIMUM
+            ),
             datagram_bytes=self._datagram_bytes(is_local),
             log_format=self._choice("log_format", LOG_FORMATS),
             log_level=self._choice("log_level", LOG_LEVELS),
@@ -465,17 +479,17 @@ class _Checker:
             )
         return heartbeat_ms
 
-    def _data_bytes_maximum(self) -> int:
-        text = self._text("data_bytes_maximum")
+    def _size(self, setting: str, default: int, minimum: int = 1) -> int:
+        text = self._text(setting)
         if text is None:
-            return default_data_bytes_maximum(memory_maximum())
+            return default
         try:
             size_bytes = parse_size(text)
         except ValueError as error:
-            self._problem("data_bytes_maximum", str(error))
+            self._problem(setting, str(error))
             return 0
-        if not 0 < size_bytes <= UNLIMITED:
-            self._problem("data_bytes_maximum", f"{text!r} is not between 1 byte and 4096 PiB")
+        if not minimum <= size_bytes <= UNLIMITED:
+            self._problem(setting, f"{text!r} is not between {size_text(minimum)} and 4096 PiB")
         return size_bytes
 
     def _datagram_bytes(self, all_loopback: bool) -> int:

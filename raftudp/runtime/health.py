@@ -21,7 +21,7 @@ class StatusSnapshot(NamedTuple):
     state: str
     what_to_do: str
     """What is wrong and what to do; empty if nothing is wrong."""
-    gauges: Mapping[str, int]
+    gauges: Mapping[str, float]
     """By metric name without prefix."""
     counters: Mapping[str, int]
     durations: Mapping[str, Histogram]
@@ -46,6 +46,10 @@ DESCRIPTIONS: Final = {
     "last_log_index": "last index of the log",
     "pending_writes": "writes proposed and not yet applied",
     "pending_reads": "linearizable reads not yet answered",
+    "requests_waiting": "requests that wait for their turn",
+    "request_wait_longest_seconds": "longest wait for a turn in the last 10 to 20 seconds",
+    "requests_dropped": "requests that were dropped or refused because of overload",
+    "event_loop_iteration_most_keys": "most work of an iteration in the last 10 to 20 seconds",
     "longest_turn_us": "longest event-loop iteration of the last 10 to 20 seconds",
     "longest_turn_processor_us": "most CPU time of an iteration in the last 10 to 20 seconds",
     "receive_buffer_bytes": "size of the receive buffer",

@@ -31,8 +31,14 @@ class MarkerWatch:
     """Reads a marker regularly. A marker that is not a file is read on another thread."""
 
     def __init__(
-        self, marker: Marker | None, clock: Callable[[], int], start: Starter = start_thread
+        self,
+        marker: Marker | None,
+        clock: Callable[[], int],
+        start: Starter = start_thread,
+        read_file: Starter = lambda read: read(),
     ) -> None:
+        """`read_file` runs each read of a file after the first one."""
+        self._read_file = read_file
         self._marker = marker
         self._clock = clock
         self._start = start
@@ -65,8 +71,10 @@ class MarkerWatch:
         marker, now_us = self._marker, self._clock()
         if marker is None:
             return
-        if isinstance(marker, FileMarker):
+        if isinstance(marker, FileMarker) and not self.is_known:
             self._read(marker)
+        elif isinstance(marker, FileMarker):
+            self._read_file(lambda: self._read(marker))
         elif now_us - self._read_us >= INTERVAL_US:
             self._read_us = now_us
             self._start(lambda: self._read(marker))

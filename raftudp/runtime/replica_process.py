@@ -13,8 +13,10 @@ import shlex
 import signal
 import socket
 import traceback
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
+from typing import Final
 
 from raftudp import native
 from raftudp.common.clock import monotonic_us, time_of_day_us
@@ -47,6 +49,7 @@ from raftudp.replica.storage import MemoryStorage
 from raftudp.runtime.configuration import Configuration, read_keys
 from raftudp.runtime.datagram_transport import DatagramTransport
 from raftudp.runtime.disk_storage import DiskStorage, open_disk
+from raftudp.runtime.file_worker import FileWorker
 from raftudp.runtime.health import HealthState
 from raftudp.runtime.loop import Loop, StopSettings
 from raftudp.runtime.marker_keeper import MarkerKeeper
@@ -57,18 +60,36 @@ from raftudp.runtime.status_publisher import StatusPublisher
 from raftudp.runtime.stop_intent import stop_intent
 from raftudp.runtime.stop_watchdog import StopWatchdog, watch_after_sigterm
 from raftudp.runtime.superseded import is_superseded
-from raftudp.runtime.telemetry import Telemetry, configure_logging
+from raftudp.runtime.telemetry import LOG_LINES_WAITING_MAXIMUM, Telemetry, configure_logging
 from raftudp.runtime.waker import Waker
+from raftudp.store.change_history import HistoryLimits
 from raftudp.store.machine_runner import MachineOutOfMemory, MachineRunner
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.version import __version__, reported_version
 from raftudp.wire.envelope import KeyRing
 from raftudp.wire.keys import COPY_ADVICE
 
+LAST_LINES_WAIT_S: Final = 2.0
+"""How long a process that ends waits for a log that is blocked."""
+
 
 def run_replica(configuration: Configuration) -> None:
     """Run a replica until it is told to stop. Raises ConfigurationError and StorageError."""
-    configure_logging(configuration.log_format, configuration.log_level)
+    log_worker = FileWorker("log-output", LOG_LINES_WAITING_MAXIMUM)
+    configure_logging(configuration.log_format, configuration.log_level, log_worker)
+    try:
+        loop = _serve(configuration, log_worker)
+    finally:
+        log_worker.wait(LAST_LINES_WAIT_S)
+        configure_logging(configuration.log_format, configuration.log_level)
+    # In a pod, an administrator's stop starts the program again at once, because Kubernetes waits
+    # longer before each restart.
+    if configuration.on_stop == "auto" and HOST_VARIABLE in os.environ:
+        start_again(lambda: loop.is_told_to_stop)
+
+
+def _serve(configuration: Configuration, log_worker: FileWorker) -> Loop:
+    """Build the replica and run it. Returns its loop, which has ended."""
     now_us = monotonic_us()
     telemetry = _telemetry(configuration)
     udp_socket = _bind(configuration)
@@ -97,14 +118,7 @@ def run_replica(configuration: Configuration) -> None:
         body_bytes=configuration.body_bytes_everywhere,
         data_bytes_maximum=configuration.data_bytes_maximum,
     )
-    marker, keeper = MarkerWatch(configuration.marker, monotonic_us), _marker_keeper(configuration)
-
-    def run_periodic_tasks() -> None:
-        keys.replace_if_changed(transport, telemetry)
-        marker.check(telemetry, replica.latest_status.cluster)
-        keeper.update(telemetry, replica.latest_status, marker.content)
-        replica.expects_cluster = marker.tells_of_cluster
-
+    marker, run_periodic_tasks = _periodic_tasks(configuration, replica, transport, telemetry, keys)
     run_periodic_tasks()
     data.warn_if_new(marker.content)
     publisher = StatusPublisher(
@@ -114,7 +128,7 @@ def run_replica(configuration: Configuration) -> None:
         telemetry=telemetry,
         now_us=now_us,
         health=health,
-        advise=_advice(configuration, marker, addresses),
+        advise=_advice(configuration, marker, addresses, data.disk),
         disk=data.disk,
         report_event=pod_events(configuration.name),
     )
@@ -132,21 +146,33 @@ def run_replica(configuration: Configuration) -> None:
         waker=waker,
         disk=data.disk,
     )
-    _handle_signals(loop, health, telemetry)
+    _handle_signals(loop, health, telemetry, log_worker)
     _run(loop, data, udp_socket)
-    _finish(configuration, telemetry, replica, loop)
-
-
-def _finish(
-    configuration: Configuration, telemetry: Telemetry, replica: Replica, loop: Loop
-) -> None:
-    """Log the stop. In a pod, an administrator's stop starts the program again at once, because
-    Kubernetes waits longer before each restart.
-    """
     message = "This replica has stopped."
     telemetry.log_event(logging.INFO, "stopped", message=message, last_applied=replica.last_applied)
-    if configuration.on_stop == "auto" and HOST_VARIABLE in os.environ:
-        start_again(lambda: loop.is_told_to_stop)
+    return loop
+
+
+def _periodic_tasks(
+    configuration: Configuration,
+    replica: Replica,
+    transport: DatagramTransport,
+    telemetry: Telemetry,
+    keys: _KeyFile,
+) -> tuple[MarkerWatch, Callable[[], None]]:
+    """The function that looks after the key file and the marker file, and what it has read."""
+    files = FileWorker("files", jobs_maximum=2)
+    marker = MarkerWatch(configuration.marker, monotonic_us, read_file=files.run)
+    keeper = _marker_keeper(configuration)
+
+    def run() -> None:
+        files.run(keys.look)
+        keys.replace_if_changed(transport, telemetry)
+        marker.check(telemetry, replica.latest_status.cluster)
+        keeper.update(telemetry, replica.latest_status, marker.content)
+        replica.expects_cluster = marker.tells_of_cluster
+
+    return marker, run
 
 
 def _exclude_from_collection() -> None:
@@ -158,11 +184,21 @@ def _exclude_from_collection() -> None:
 
 
 def _advice(
-    configuration: Configuration, marker: MarkerWatch, addresses: AddressBook
+    configuration: Configuration,
+    marker: MarkerWatch,
+    addresses: AddressBook,
+    disk: DiskStorage | None,
 ) -> OwnStateJudge:
     site = Site(configuration.servers, _places(configuration))
     unused = unused_marker(site.places.marker, configuration.key_file, also_here=False)
-    return OwnStateJudge(site, marker, monotonic_us, addresses.heard_us, unused)
+    return OwnStateJudge(
+        site,
+        marker,
+        monotonic_us,
+        addresses.heard_us,
+        unused,
+        disk_write_us=lambda: 0 if disk is None else disk.latest_write_us,
+    )
 
 
 def _marker_keeper(configuration: Configuration) -> MarkerKeeper:
@@ -195,8 +231,12 @@ def _run(loop: Loop, data: _ReplicaData, udp_socket: UdpSocket) -> None:
     udp_socket.close()
 
 
-def _handle_signals(loop: Loop, health: HealthState, telemetry: Telemetry) -> None:
-    watch_after_sigterm(StopWatchdog(lambda: health.snapshot, lambda: _end_stuck(telemetry)))
+def _handle_signals(
+    loop: Loop, health: HealthState, telemetry: Telemetry, log_worker: FileWorker
+) -> None:
+    watch_after_sigterm(
+        StopWatchdog(lambda: health.snapshot, lambda: _end_stuck(telemetry, log_worker))
+    )
     # A container runtime may send SIGTERM again, so a second one changes nothing. SIGINT is a
     # person's Ctrl-C: a second one stops at once.
     signal.signal(signal.SIGTERM, lambda *_: loop.request_stop(is_urgent=False))
@@ -204,7 +244,7 @@ def _handle_signals(loop: Loop, health: HealthState, telemetry: Telemetry) -> No
     signal.signal(signal.SIGHUP, lambda *_: loop.request_periodic_tasks())
 
 
-def _end_stuck(telemetry: Telemetry) -> None:
+def _end_stuck(telemetry: Telemetry, log_worker: FileWorker) -> None:
     """End the process from another thread, and print what each thread was doing."""
     telemetry.log_event(
         logging.ERROR,
@@ -212,6 +252,7 @@ def _end_stuck(telemetry: Telemetry) -> None:
         message="This process was told to stop and did not react, so it ends itself.",
         what_to_do="nothing; if it happens again, report the traceback on standard error",
     )
+    log_worker.wait(LAST_LINES_WAIT_S)
     faulthandler.dump_traceback()
     os._exit(FAILED)
 
@@ -260,7 +301,8 @@ class _ReplicaData:
         """A store without data, with the user's own state machine if there is one."""
         make = self._configuration.machine
         machine = None if make is None else MachineRunner(make(), self._report_machine)
-        return ReplicatedState(decode_command, machine=machine)
+        history = HistoryLimits(size_bytes=self._configuration.history_bytes_maximum)
+        return ReplicatedState(decode_command, history, machine)
 
     def _report_machine(self, method: str, error: Exception) -> None:
         """The user's own state machine has a bug. The client hears of an exception too."""
@@ -463,6 +505,7 @@ def _log_started(
         election_timeout_ms=f"{configuration.election_timeout_ms_minimum}"
         f"-{configuration.election_timeout_ms_maximum}",
         data_bytes_maximum=configuration.data_bytes_maximum,
+        history_bytes_maximum=configuration.history_bytes_maximum,
         datagram_bytes=configuration.datagram_bytes,
         receive_buffer_bytes=udp_socket.receive_buffer_bytes,
         segmentation_offload=udp_socket.has_gso,
@@ -481,12 +524,17 @@ class _KeyFile:
 
     def __init__(self, path: Path | None) -> None:
         self._path = path
-        self._stamp = None if path is None else stamp_of(path)
+        self._stamp = self._latest_stamp = None if path is None else stamp_of(path)
         self.ring: KeyRing | None = None if path is None else read_keys(path)
+
+    def look(self) -> None:
+        """See whether the file has changed. Any thread may call this."""
+        if self._path is not None:
+            self._latest_stamp = stamp_of(self._path)
 
     def replace_if_changed(self, transport: DatagramTransport, telemetry: Telemetry) -> None:
         """Use the new keys if the file has changed. If it cannot be read, keep the old ones."""
-        stamp = None if self._path is None else stamp_of(self._path)
+        stamp = self._latest_stamp
         if self._path is None or stamp is None or stamp == self._stamp:
             return
         self._stamp = stamp

@@ -30,6 +30,8 @@ REFUSALS_INTERVAL_US: Final = 10_000_000
 """The shortest time between two log lines about refused datagrams, so that a flood of datagrams
 does not fill the log.
 """
+DROPS_TOLD_US: Final = 10_000_000
+"""For so long after a request was dropped, a diagnosis tells of it."""
 
 
 class StatusPublisher:
@@ -59,6 +61,8 @@ class StatusPublisher:
         self._advise = advise
         self._disk = disk
         self._last_backup_s = 0
+        self._dropped, self._dropped_us = 0, now_us - DROPS_TOLD_US
+        """The requests that were dropped so far, and when that number last rose."""
         self._report_event = report_event
         self._refused_logged: Counter[str] = Counter()
         self._refusals_logged_us = now_us - REFUSALS_INTERVAL_US
@@ -98,6 +102,7 @@ class StatusPublisher:
                 "datagrams_received": self.datagrams_received,
                 "leader_changes": self._telemetry.leader_changes,
                 "mails_without_address": self._transport.without_address,
+                "requests_dropped": replica.load.dropped,
                 "kernel_drops": self._socket.kernel_drops,
                 "writes_served": service.writes.served,
                 "reads_served": service.reads.served,
@@ -129,7 +134,14 @@ class StatusPublisher:
         replica, service = self._replica, self._replica.service
         self._longest_delay.note(self.delay_us, now_us)
         self.delay_us = 0
-        stopped = self._stopped_machine()
+        stopped, load = self._stopped_machine(), replica.load
+        if load.dropped > self._dropped:
+            self._dropped_us = now_us
+        self._dropped, dropped_ago_us = load.dropped, now_us - self._dropped_us
+        # An answer has room for few figures, so rare ones are only told if they apply.
+        rare = {"dropped_ago_us": dropped_ago_us} if dropped_ago_us < DROPS_TOLD_US else {}
+        if replica.machine_differs_at:
+            rare["machine_differs_at"] = replica.machine_differs_at
         return {
             "pause_us": max(self.longest_iteration.value, self._longest_delay.value),
             "pause_cpu_us": self.longest_cpu.value,
@@ -141,7 +153,8 @@ class StatusPublisher:
             "data_memory_bytes": replica.data_memory_bytes,
             "data_bytes_maximum": service.writes.data_limit.bytes_maximum,
             "data_full": int(self._telemetry.is_store_full),
-            "machine_differs_at": replica.machine_differs_at,
+            "request_wait_us": load.wait_us,
+            **rare,
             **({} if stopped is None else stopped.figures()),
         }
 
@@ -149,9 +162,9 @@ class StatusPublisher:
         index = self._replica.machine_stopped_at
         return StoppedMachine(self._replica.machine_name, index) if index else None
 
-    def _gauges(self, status: ServerStatus) -> dict[str, int]:
+    def _gauges(self, status: ServerStatus) -> dict[str, float]:
         """The current values of the gauges, by the metric's name."""
-        replica, service = self._replica, self._replica.service
+        replica, service, load = self._replica, self._replica.service, self._replica.load
         return {
             "term": status.term,
             "commit_index": status.commit_index,
@@ -159,6 +172,9 @@ class StatusPublisher:
             "last_log_index": status.last_log_index,
             "pending_writes": len(service.writes),
             "pending_reads": len(service.reads),
+            "requests_waiting": load.waiting,
+            "request_wait_longest_seconds": load.wait_us / 1_000_000,
+            "event_loop_iteration_most_keys": load.work,
             "longest_turn_us": self.longest_iteration.value,
             "longest_turn_processor_us": self.longest_cpu.value,
             "receive_buffer_bytes": self._socket.receive_buffer_bytes,

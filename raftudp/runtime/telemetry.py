@@ -10,6 +10,7 @@ import logging
 import os
 import sys
 from collections.abc import Mapping, MutableMapping
+from functools import partial
 from typing import Any, Final
 
 from raftudp.common.sizes import size_text
@@ -22,6 +23,7 @@ from raftudp.network.udp import GsoRefusal
 from raftudp.replica.data_limit import DataLimit
 from raftudp.replica.received import RequestReport
 from raftudp.runtime.data_warnings import DataWarnings, Fullness
+from raftudp.runtime.file_worker import FileWorker
 from raftudp.runtime.log_messages import STATES, message_of, refusals_message, request_message
 from raftudp.runtime.plain_structlog import structlog
 from raftudp.runtime.silent_members import SILENT_US, SilentMembers
@@ -30,6 +32,8 @@ LINES_PER_SECOND: Final = 20
 """The limit for each event that others can cause. The next line of the event has the number of
 lines that were left out.
 """
+LOG_LINES_WAITING_MAXIMUM: Final = 4_096
+"""Lines that a replica keeps while its log is blocked. Further ones are lost."""
 LAST_COPY_INTERVAL_US: Final = 60_000_000
 """Between two warnings that a replica with the only copy of the data is going to stop."""
 LEVELS: Final[Mapping[Action, int]] = {
@@ -103,12 +107,20 @@ class LogOutput:
     The process that reads the log may end. The replica must continue then.
     """
 
-    def __init__(self, descriptor: int) -> None:
+    def __init__(self, descriptor: int, worker: FileWorker | None = None) -> None:
+        """With a `worker`, a file that blocks does not block the caller."""
         self._descriptor = descriptor
+        self._worker = worker
 
     def write(self, text: str) -> None:
         """Write the text. If that fails, the text is lost."""
         data = text.encode("utf-8", "backslashreplace")
+        if self._worker is None:
+            self._write(data)
+        else:
+            self._worker.run(partial(self._write, data))
+
+    def _write(self, data: bytes) -> None:
         try:
             while data:
                 data = data[os.write(self._descriptor, data) :]
@@ -120,11 +132,11 @@ class LogOutput:
         """Do nothing: there is no buffer."""
 
 
-def configure_logging(log_format: str, log_level: str) -> None:
+def configure_logging(log_format: str, log_level: str, worker: FileWorker | None = None) -> None:
     """Configure structlog. The output is JSON, except with `console`, or with `auto` on a
     terminal.
     """
-    structlog.configure(**_logging_settings(log_format, log_level, None))
+    structlog.configure(**_logging_settings(log_format, log_level, None, worker))
 
 
 def new_logger(
@@ -137,7 +149,9 @@ def new_logger(
     return logger
 
 
-def _logging_settings(log_format: str, log_level: str, descriptor: int | None) -> dict[str, Any]:
+def _logging_settings(
+    log_format: str, log_level: str, descriptor: int | None, worker: FileWorker | None = None
+) -> dict[str, Any]:
     if descriptor is None:
         descriptor = sys.__stdout__.fileno() if sys.__stdout__ else os.dup(2)
     console = log_format == "console" or (log_format == "auto" and os.isatty(descriptor))
@@ -146,7 +160,7 @@ def _logging_settings(log_format: str, log_level: str, descriptor: int | None) -
         colors = os.isatty(descriptor)
         renderer = structlog.dev.ConsoleRenderer(0, colors=colors, sort_keys=False)  # no padding
         processors = [_message_first, renderer]
-    output: Any = LogOutput(descriptor)
+    output: Any = LogOutput(descriptor, worker)
     return {
         "processors": [
             structlog.contextvars.merge_contextvars,
@@ -202,9 +216,10 @@ class RateLimit:
         self._suppressed[event] = self._suppressed.get(event, 0) + 1
         return False
 
-    def take_suppressed(self, event: str) -> int:
-        """How many lines were left out since the last line of this event."""
-        return self._suppressed.pop(event, 0)
+    def take_suppressed(self, event: str) -> dict[str, int]:
+        """The field that says how many lines were left out since the last one of this event."""
+        suppressed = self._suppressed.pop(event, 0)
+        return {"suppressed_before": suppressed} if suppressed else {}
 
 
 class Telemetry:
@@ -359,6 +374,9 @@ class Telemetry:
         if report.audited_key:
             self._audit(report)
             return
+        # Under overload there are thousands in a second, so nothing is formatted before this.
+        if not self._limit.allows("client_request", now_us):
+            return
         client = report.client_id or report.origin.process
         duration_ms = report.duration_us / 1_000
         facts = {
@@ -369,7 +387,8 @@ class Telemetry:
             "outcome": report.outcome,
             "duration_ms": duration_ms,
         }
-        self._log_limited(logging.WARNING, "client_request", facts, now_us)
+        suppressed = self._limit.take_suppressed("client_request")
+        self.log_event(logging.WARNING, "client_request", **facts, **suppressed)
 
     def _audit(self, report: RequestReport) -> None:
         """These lines have no limit. Only clients with the cluster key can cause them."""
@@ -472,12 +491,8 @@ class Telemetry:
         of its own, so that `debug` lines do not suppress others.
         """
         counted_as = f"{event} {level}"
-        if not self._limit.allows(counted_as, now_us):
-            return
-        suppressed = self._limit.take_suppressed(counted_as)
-        if suppressed:
-            facts = {**facts, "suppressed_before": suppressed}
-        self._log.log(level, event, **facts)
+        if self._limit.allows(counted_as, now_us):
+            self._log.log(level, event, **facts, **self._limit.take_suppressed(counted_as))
 
 
 def request_id(report: RequestReport) -> str:

@@ -642,6 +642,8 @@ class DiagnosisAnswer(NamedTuple):
     `machine_differs_at`: the log index at which the user's own state machine differed from that of
     the leader. `machine_stopped_at`: that of a command for which it has not enough memory; then
     there is also `class:` with its name. Receivers ignore other names.
+    `request_wait_us`: the longest wait of a request for its turn in the last 10 to 20 s.
+    `dropped_ago_us`: since a request was dropped or refused for overload, for 10 s after that.
     """
 
 

@@ -68,6 +68,14 @@ def test_all_ways_to_install_give_the_same_objects() -> None:
     assert by_name(volumes) == by_name(kustomized("overlays/volumes"))
 
 
+def test_the_size_of_the_history_is_a_value() -> None:
+    """Without it, the replicas choose the default."""
+    setting = {"name": "RAFTUDP_HISTORY_BYTES_MAXIMUM", "value": "200MiB"}
+    (replicas,) = (one for one in templated("historySize=200MiB") if one["kind"] == "StatefulSet")
+    assert setting in replicas["spec"]["template"]["spec"]["containers"][0]["env"]
+    assert setting["name"] not in str(templated())
+
+
 def test_the_chart_is_valid() -> None:
     """For `helm lint`, and with all options for the schemas of Kubernetes."""
     done = run("helm", "lint", "--strict", str(CHART))

@@ -20,6 +20,7 @@ from tests.shell.fakes import ADDRESSES, CLUSTER, MEMBERSHIP, FakeCluster, FakeP
 NO_IMAGE = "can't start: its image can't be pulled"
 PODS = {"new": (NOT_STARTED, False), "no-image": (NO_IMAGE, False), "outdated": (NO_IMAGE, True)}
 FIGURES = {"unknown_key_ago_us", "disk_write_us", "pause_us", "machine_differs_at", "future"}
+FIGURES |= {"request_wait_us", "dropped_ago_us"}
 FIGURES |= {"round_trip_us", "election_timeout_us"}
 FIGURES |= {"machine_stopped_at", "class:Pad"}
 FIGURES |= {"data_memory_bytes", "data_bytes_maximum", "data_full"}

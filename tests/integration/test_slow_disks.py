@@ -37,6 +37,7 @@ def test_the_leader_stays_and_a_dead_one_is_replaced(
             client.put("a", value)
         assert client.get("a").value == b"2"
         assert events(cluster, "become_leader") == elections
+        assert client.explain().cause == "slow-disk"
         cluster.kill(leader)
         client.put("a", "3")
         assert events(cluster, "become_leader") == elections + 1

@@ -220,6 +220,19 @@ def test_a_marker_that_can_not_be_reached_is_an_error(monkeypatch: pytest.Monkey
     )
 
 
+def test_the_history_follows_the_data_limit_unless_it_is_set() -> None:
+    """It has a minimum."""
+    for settings, history_mib in (
+        ({"data_bytes_maximum": "1MiB"}, 80),
+        ({"data_bytes_maximum": "4GiB"}, 1_024),
+        ({"history_bytes_maximum": "16MiB"}, 16),
+    ):
+        assert configuration_from(LOCAL | settings).history_bytes_maximum == history_mib * MIB
+    for wrong in ("much", str(16 * MIB - 1)):
+        (line,) = problems({**LOCAL, "history_bytes_maximum": wrong})
+        assert line.startswith(f"--history-bytes-maximum: '{wrong}' is not ")
+
+
 def test_the_data_limit_is_a_size() -> None:
     """Without one, it is a part of the memory."""
     assert configuration_from(LOCAL).data_bytes_maximum < memory_maximum()

@@ -8,6 +8,7 @@ import pytest
 
 from raftudp.limits import MIB
 from raftudp.runtime.machine_memory import default_data_bytes_maximum, memory_maximum
+from raftudp.store.change_history import default_history_bytes
 
 
 def tree(root: Path, files: dict[str, str]) -> Path:
@@ -67,6 +68,13 @@ def test_without_a_limit_the_machine_counts(tmp_path: Path) -> None:
     assert machine > 64 * MIB
     files = {"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "max\n"}
     assert memory_maximum(tree(tmp_path, files)) == machine
+
+
+def test_the_history_fits_too_from_768_mib_on() -> None:
+    """Beside program and log, twice the data, and a tenth more for memory that was freed."""
+    for memory_mib in (768, 1_024, 16_384, 1_048_576):
+        data = default_data_bytes_maximum(memory_mib * MIB)
+        assert 150 * MIB + 2.2 * data + default_history_bytes(data) < memory_mib * MIB
 
 
 def test_twice_the_data_fits_beside_everything_else() -> None:

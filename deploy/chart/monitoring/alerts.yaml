@@ -41,7 +41,7 @@ groups:
           severity: warning
         annotations:
           summary: "The leader of {{ $labels.job }} changed more than 8 times in 15 minutes."
-          description: Look for a CPU limit, a slow disk or lost datagrams. On a slow network, raise the election timeout.
+          description: Look for a CPU limit, a slow disk or lost datagrams. If the network stalls, raise the election timeout.
 
       - alert: RaftudpSlowDisk
         expr: histogram_quantile(0.99, rate(raftudp_disk_sync_duration_seconds_bucket{job=~".+"}[5m])) > 0.1
@@ -51,6 +51,19 @@ groups:
         annotations:
           summary: "The disk of {{ or $labels.pod $labels.instance }} takes more than 100 ms for 1 % of its syncs."
           description: Move other programs off this disk, or give the replica a faster one.
+
+      - alert: RaftudpOverloaded
+        expr: |
+          group by (namespace, job, instance, pod) (
+            raftudp_request_wait_longest_seconds{job=~".+"} > 0.5
+            or rate(raftudp_requests_dropped_total{job=~".+"}[3m]) > 0
+          )
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ or $labels.pod $labels.instance }} gets more requests than it can serve."
+          description: Send fewer or smaller requests, or give the replica more processor time. Its log names the clients of slow requests.
 
       # Full, or full within four hours at the speed of the last hour.
       - alert: RaftudpStoreFilling

@@ -62,6 +62,7 @@ spec:
         {{- $defaults := dict "RAFTUDP_ON_STOP" "auto" "RAFTUDP_LOG_FORMAT" "json" }}
         {{- $_ := set $defaults "RAFTUDP_STOP_TIMEOUT" "285" }}
         {{- $_ := set $defaults "RAFTUDP_LAST_COPY_TIMEOUT" "604785" }}
+        {{- with .Values.historySize }}{{ $_ := set $defaults "RAFTUDP_HISTORY_BYTES_MAXIMUM" . }}{{ end }}
         {{- with .Values.machine.class }}{{ $_ := set $defaults "RAFTUDP_MACHINE" . }}{{ end }}
         {{- if .Values.machine.configMap }}{{ $_ := set $defaults "PYTHONPATH" "/etc/raftudp/machine" }}{{ end }}
         {{- include "raftudp.env.settings" (list $defaults .Values.extraEnv) | nindent 8 }}

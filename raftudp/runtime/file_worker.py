@@ -1,0 +1,49 @@
+"""Small file operations of the event loop, such as a line of the log. They usually take
+microseconds, but a busy disk or a full pipe can block them for seconds.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from collections.abc import Callable
+from typing import Final
+
+WAIT_S: Final = 0.02
+
+
+class FileWorker:
+    """Runs jobs in order, in a thread. The caller waits for its job, but only briefly, and not at
+    all behind a job that is blocked.
+    """
+
+    def __init__(self, name: str, jobs_maximum: int) -> None:
+        """`jobs_maximum`: how many jobs may wait or run."""
+        self._jobs_maximum = jobs_maximum
+        self._jobs: deque[Callable[[], None]] = deque()
+        self._changed = threading.Condition()
+        threading.Thread(target=self._work, name=name, daemon=True).start()
+
+    def run(self, job: Callable[[], None]) -> None:
+        """Run a job that raises nothing. It is dropped if too many are blocked."""
+        with self._changed:
+            if len(self._jobs) >= self._jobs_maximum:
+                return
+            self._jobs.append(job)
+            self._changed.notify_all()
+            if len(self._jobs) == 1:
+                self.wait(WAIT_S)
+
+    def wait(self, timeout_s: float) -> None:
+        """Wait until all jobs are done, or the time is over."""
+        with self._changed:
+            self._changed.wait_for(lambda: not self._jobs, timeout_s)
+
+    def _work(self) -> None:
+        while True:
+            with self._changed:
+                self._changed.wait_for(lambda: self._jobs)
+            self._jobs[0]()
+            with self._changed:
+                self._jobs.popleft()
+                self._changed.notify_all()
