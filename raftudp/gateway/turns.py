@@ -21,6 +21,8 @@ ITERATION_WORK: Final = 4_096
 PIECE_WORK: Final = 1_024
 CALL_WORK: Final = 96
 """The start of a request, and again its answer."""
+CREDIT_WORK: Final = 4 * CALL_WORK
+"""With so much, a caller that has been quiet goes before all that are busy."""
 MESSAGE_WORK: Final = 8
 """A message of a stream, or a key in JSON."""
 BYTES_PER_WORK: Final = KIB
@@ -39,7 +41,7 @@ class Turns:
         """A heap: the place, the order of arrival, the work, and who waits."""
         self._arrivals = count()
         self.place = 0
-        """That of the latest piece that had to wait and got its turn."""
+        """The highest one of the pieces that had to wait and got their turn."""
 
     def __len__(self) -> int:
         return len(self._waiting)
@@ -63,7 +65,8 @@ class Turns:
     def _begin_iteration(self) -> None:
         self._left = ITERATION_WORK
         while self._waiting and self._left > 0:
-            self.place, _, work, turn = heappop(self._waiting)
+            place, _, work, turn = heappop(self._waiting)
+            self.place = max(self.place, place)
             if not turn.cancelled():
                 self._left -= work
                 turn.set_result(None)
@@ -84,7 +87,7 @@ class Share:
         """Wait until this much work may be done."""
         turns = self.turns
         if not turns.take_now(work):
-            self._place = max(self._place, turns.place) + work
+            self._place = max(self._place, turns.place - CREDIT_WORK) + work
             await turns.wait(self._place, work)
 
 
