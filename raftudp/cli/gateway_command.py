@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import signal
 import socket
 from collections.abc import Callable
@@ -38,6 +39,9 @@ from raftudp_shell.entry import WrongSettings, client_addresses
 if TYPE_CHECKING:
     from raftudp.gateway.http_server import MoreRoutes, NewConnections
     from raftudp.gateway.shared_state import Gateway
+
+YOUNG_OBJECTS_MAXIMUM: Final = 10_000
+"""The garbage collector runs after so many new objects."""
 
 FILE: Final = click.Path(path_type=Path, dir_okay=False)
 _OPTIONS: Final = (
@@ -141,6 +145,9 @@ def run_gateway(
         from raftudp.gateway.http_server import serve  # noqa: PLC0415  # it needs the extra
     address = parse_host_port(options["listen"])
     log = new_logger(options["log_format"], options["log_level"])
+    # Thousands of waiting requests are no garbage. Scans of them would delay all others.
+    gc.freeze()
+    gc.set_threshold(YOUNG_OBJECTS_MAXIMUM)
     with _listen(address) as listener:
         uvloop.run(
             serve(

@@ -43,6 +43,8 @@ from raftudp.limits import ETCD_SERVER_CALLS_MAXIMUM, ETCD_STREAMS_MAXIMUM, ETCD
 
 HEALTH_TIMEOUT_S: Final = 2.0
 INTERVAL_S: Final = 1.0
+CALLS_WITHOUT_TURNS: Final = 96
+"""So many calls are little work together, and turns would only divide their batches."""
 FEW_CALLS: Final = 4
 """A connection can always have so many, so that other callers can't lock it out."""
 CATCH_UPS_MAXIMUM: Final = 128
@@ -86,33 +88,13 @@ class EtcdApi(Application):
         try:
             method = grpc_method(path)
             call.request_class = method.request
-            if method.stream is None:
-                await self._answer_in_turn(method, call, origin, state)
-            else:
-                await origin.connection.urgent_share.take(CALL_WORK)
-                await self._answer(method, call, origin, state)
+            await self._answer(method, call, origin, state)
         except ClientDisconnect:
             return EtcdError(*failures.TIMED_OUT)
         except Exception as error:
             failure = self._failure(error, state, origin.address)
         self.count(state, "POST", failure.http_status if failure else 200, began_s)
         return failure
-
-    async def _answer_in_turn(
-        self, method: Method, call: GrpcCall, origin: Origin, state: MutableMapping[str, Any]
-    ) -> None:
-        if self._calls >= ETCD_SERVER_CALLS_MAXIMUM and call.earlier_calls >= FEW_CALLS:
-            raise HttpError(
-                429,
-                f"this server has reached its limit of {ETCD_SERVER_CALLS_MAXIMUM:,} calls: try"
-                " again later, or run more servers",
-            )
-        self._calls += 1
-        try:
-            await origin.connection.share.take(CALL_WORK)
-            await self._answer(method, call, origin, state)
-        finally:
-            self._calls -= 1
 
     async def answer_json(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Answer a request to one of the paths below `/v3/`."""
@@ -158,16 +140,30 @@ class EtcdApi(Application):
             state["token_name"] = call.token_name = caller.token.name
         if method.stream is not None:
             with self._streams.use(1, call.token_name):
+                await origin.connection.urgent_share.take(CALL_WORK)
                 await method.stream(caller, call)
             return
         assert method.answer is not None, "a method has one of the two"
         requests = await call.receive()
         if len(requests) != 1:
             raise EtcdError(Code.INVALID_ARGUMENT, "raftudp: this call takes one request")
-        if method.needs_token:
-            await caller.confirm()  # the request may have arrived long after the token
-        response = await method.answer(caller, requests[0])
-        await origin.connection.urgent_share.take(CALL_WORK)
+        if self._calls >= ETCD_SERVER_CALLS_MAXIMUM and origin.earlier_calls >= FEW_CALLS:
+            raise HttpError(
+                429,
+                f"this server has reached its limit of {ETCD_SERVER_CALLS_MAXIMUM:,} calls: try"
+                " again later, or run more servers",
+            )
+        self._calls += 1
+        try:
+            if self._calls > CALLS_WITHOUT_TURNS:
+                await origin.connection.share.take(CALL_WORK)
+            if method.needs_token:
+                await caller.confirm()  # the request may have arrived long after the token
+            response = await method.answer(caller, requests[0])
+            if self._calls > CALLS_WITHOUT_TURNS:
+                await origin.connection.urgent_share.take(CALL_WORK)
+        finally:
+            self._calls -= 1
         await call.send(response)
 
     def _failure(

@@ -42,6 +42,8 @@ class Origin(NamedTuple):
     """Whether a watch must end if the cluster has no leader."""
     connection: Connection
     is_grpc: bool
+    earlier_calls: int = 0
+    """How many calls of the connection were running when this one arrived."""
     large_calls: AbstractAsyncContextManager[object] = nullcontext()
     """Limits the connection's calls with many keys. HTTP/1.1 has only one call at a time."""
 

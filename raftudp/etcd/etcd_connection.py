@@ -105,6 +105,7 @@ class _EtcdConnection(Connection):
             headers.get(b"hasleader") == b"true",
             self,
             is_grpc=True,
+            earlier_calls=call.earlier_calls,
             large_calls=self._large_calls,
         )
         return await self._api.answer_grpc(call, origin)

@@ -26,6 +26,11 @@ class Frames:
         """Take bytes from the socket."""
         self._bytes, self._at = self._bytes[self._at :] + data, 0
 
+    @property
+    def has_bytes(self) -> bool:
+        """Whether anything is left."""
+        return bool(self._bytes)
+
     def take(self) -> list[bytes]:
         """The next whole frames. Go's client sends each renewal in a frame of its own, so those
         that only continue the data of the previous one are joined with it.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import struct
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -73,8 +73,7 @@ class GrpcCall:
         """Another one only for a request that is not gRPC."""
         self.token_name = ""
         self.earlier_calls = len(connection.calls)
-        """How many calls of its connection were running when it arrived."""
-        self.held = ExitStack()
+        self._held_bytes = 0
         """A large request counts for the quota until it is answered, or the next one is read."""
         self._connection = connection
         self._http2 = connection.http2
@@ -101,9 +100,15 @@ class GrpcCall:
             self._unacknowledged = 0
             self._connection.flush_soon()
 
+    def release(self) -> None:
+        """The request that was read last is no longer needed."""
+        if self._held_bytes:
+            self._connection.body_quota.give_back(self._held_bytes, self.token_name)
+            self._held_bytes = 0
+
     async def receive(self) -> list[Proto]:
         """Wait for messages. The list is empty when the caller has sent its last one."""
-        self.held.close()
+        self.release()
         while len(self._received) < _PREFIX.size:
             if self._has_all and not self._received:
                 return []
@@ -136,7 +141,8 @@ class GrpcCall:
 
     async def _wait_for_message(self, end: int) -> None:
         if end > HTTP_SMALL_BYTES:
-            self.held.enter_context(self._connection.body_quota.use(end, self.token_name))
+            self._connection.body_quota.take(end, self.token_name)
+            self._held_bytes = end
             if end > self._window_bytes and not self._has_all:
                 self._http2.increment_flow_control_window(end - self._window_bytes, self._id)
                 self._window_bytes = end
@@ -258,7 +264,7 @@ class GrpcConnection:
     def receive(self, data: bytes) -> None:
         """Take bytes from the socket."""
         self._frames.add(data)
-        while self._parsing is None and (frames := self._next_frames()):
+        while self._parsing is None and self._frames.has_bytes and (frames := self._next_frames()):
             if self._urgent_share.turns.take_now(_work_of_frames(frames)):
                 self._parse(frames)
             else:
@@ -322,7 +328,7 @@ class GrpcConnection:
             with suppress(H2Error):  # the caller has gone
                 call.finish(error)
         finally:
-            call.held.close()
+            call.release()
             self.calls.pop(stream_id, None)
             if self._is_stopping:
                 self.stop()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import nullcontext
 from typing import Final, TypeAlias, assert_never
 
 from raftudp.client.keyspace import (
@@ -31,7 +30,6 @@ from raftudp.limits import ETCD_OPERATIONS_MAXIMUM, KEY_BYTES_MAXIMUM, TRANSACTI
 
 SMALL_TRANSACTION_PARTS: Final = 16
 PART_WORK: Final = 4
-_SMALL: Final = nullcontext()
 
 _Part: TypeAlias = Range | PutKey | DeleteRange | Txn
 _Result: TypeAlias = RangeResult | PutResult | DeleteResult | TxnResult
@@ -49,9 +47,16 @@ async def read_range(caller: EtcdCaller, request: Proto) -> Proto:
     """KV.Range."""
     part = _range(request)
     caller.may_read(part.key, part.end)
-    async with caller.origin.large_calls if part.end and part.limit != 1 else _SMALL:
-        result = await caller.reads.range(part, stale=request.serializable)
-        return await _response(caller, pb.RangeResponse, result)
+    if part.end and part.limit != 1:
+        async with caller.origin.large_calls:
+            result = await caller.reads.range(part, stale=request.serializable)
+            return await _response(caller, pb.RangeResponse, result)
+    result = await caller.reads.range(part, stale=request.serializable)
+    response = caller.response(pb.RangeResponse, result.revision)
+    response.more, response.count = result.more, result.total
+    for item in result.items:  # one at most
+        fill_item(response.kvs.add(), item)
+    return response
 
 
 async def put(caller: EtcdCaller, request: Proto) -> Proto:

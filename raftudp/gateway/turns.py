@@ -16,7 +16,7 @@ from typing import Final, TypeVar
 
 from raftudp.limits import KIB
 
-ITERATION_WORK: Final = 4_096
+ITERATION_WORK: Final = 3_072
 """Each budget. A key takes about 2 µs."""
 PIECE_WORK: Final = 1_024
 CALL_WORK: Final = 96

@@ -13,6 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftudp.client.keyspace import Event, Events, KeyValue, Range
+from raftudp.errors import NoAnswer
 from raftudp.etcd import api, frames
 from raftudp.etcd.change_feed import LATE_BATCHES_MAXIMUM, ChangeFeed
 from raftudp.etcd.frames import Frames
@@ -22,12 +23,13 @@ from raftudp.etcd.lease_rights import LeaseRights
 from raftudp.etcd.messages import pb
 from raftudp.etcd.shared_reads import SharedReads
 from raftudp.gateway.turns import ITERATION_WORK, Share, Turns
+from raftudp.store.keyspace_commands import PlainAssign
 from tests.client.test_renewals import settle
-from tests.etcd_api.test_connections import EMPTY, MEMBERS, Http2, serve
+from tests.etcd_api.test_connections import MEMBERS, Http2, framed, serve
 from tests.etcd_api.test_translation import BOUNDS, KEYS
 from tests.gateway.conftest import world as world  # noqa: PLC0414  # the fixture
 from tests.gateway.test_turns import Iterations
-from tests.gateway.world import World
+from tests.gateway.world import ADMINISTRATOR_TOKEN, World
 
 PREFACE = bytes(frames.PREFACE_BYTES)
 
@@ -222,15 +224,25 @@ def test_a_feed_that_stays_behind_sends_its_readers_away() -> None:
 
 
 def test_calls_beyond_the_limit_are_refused(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    """But not the first ones of another connection."""
+    """But not the first ones of another connection. Cancelled calls make room."""
     monkeypatch.setattr(api, "ETCD_SERVER_CALLS_MAXIMUM", 10)
     server = serve(world)
+
+    async def hold_puts(operation: object) -> None:
+        if isinstance(operation, PlainAssign):
+            await asyncio.Event().wait()
+        raise NoAnswer("no answer", "silent")
+
+    server.client.before = hold_puts
     crowd, other = Http2(world, server), Http2(world, server)
-    calls = [crowd.begin(MEMBERS, b"", ends=False) for _ in range(11)]
+    put, token = framed(pb.PutRequest(key=b"a")), {"token": ADMINISTRATOR_TOKEN}
+    calls = [crowd.begin("KV/Put", put, headers=token) for _ in range(11)]
     assert crowd.status(calls[10]) == (8, "etcdserver: too many requests")
     assert other.urls(other.begin(MEMBERS))
-    crowd.send(calls[9], EMPTY)
-    assert crowd.urls(calls[9])
+    crowd.http2.reset_stream(calls[0])
+    crowd.socket.sendall(crowd.http2.data_to_send())
+    world.until(lambda: len(world.lines("audit")) == 1)
+    assert crowd.urls(crowd.begin(MEMBERS))
 
 
 def test_a_backlog_stays_in_the_client(world: World) -> None:
