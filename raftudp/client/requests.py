@@ -91,6 +91,14 @@ class ConditionalChange(NamedTuple):
     """The key in a backup, if it must also get its create revision, version and lease."""
 
 
+class WatchKey:
+    """Stands for one watch in its requests. The session reads ahead for it, until it is closed or
+    freed.
+    """
+
+    is_closed = False
+
+
 class ListKeys(NamedTuple):
     """Read the keys that begin with `prefix`, in order, with their values, page by page."""
 
@@ -106,6 +114,8 @@ class ListKeys(NamedTuple):
     """Return the first page only: as many keys as one answer has."""
     page_bytes: int = 0
     """With `is_one_page`: add more answers to the page until its keys and values have this size."""
+    watch: WatchKey | None = None
+    """The watch that begins with these keys."""
 
 
 class AskMachine(NamedTuple):
@@ -133,6 +143,7 @@ class ReadChanges(NamedTuple):
     """For a watch of etcd's API: what is asked in place of `prefix` and `after`. The result is the
     answer.
     """
+    watch: WatchKey | None = None
 
 
 class Question(NamedTuple):

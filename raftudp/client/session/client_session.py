@@ -40,6 +40,7 @@ from raftudp.client.session.lock_endings import ENDING_US, LockEndings, wants_lo
 from raftudp.client.session.member_discovery import MemberDiscovery
 from raftudp.client.session.pending import PendingRequests, Submission
 from raftudp.client.session.questions import GetBatches, PendingGet, PendingList, PendingQuestion
+from raftudp.client.session.read_ahead import ReadAhead
 from raftudp.client.session.request_table import SCOPES, Scope
 from raftudp.client.session.request_transport import Outgoing, RequestTransport
 from raftudp.client.session.response_timer import ResponseTimers
@@ -142,6 +143,14 @@ class Session:
         self._gets = GetBatches(self._transport)
         self._watched = WatchedServers(self._requests, random)
         self._endings = LockEndings()
+        self._read_ahead = ReadAhead(self._timers, self.submit, self._drop_own)
+
+    def _drop_own(self, handle: int) -> None:
+        """End a request that reads ahead, without a result."""
+        request = self._requests.by_handle[handle]
+        assert isinstance(request, PendingChanges)
+        request.drop()
+        self._deadlines.remove(handle)
 
     def submit(self, operation: Operation, now_us: int, deadline_us: int) -> int:
         """Start an operation. Returns the handle that its completion will have.
@@ -158,6 +167,10 @@ class Session:
         if type(operation) is Put:  # the most frequent operation
             self._writes.submit(handle, operation, now_us)
             return
+        if isinstance(operation, ListKeys | ReadChanges) and operation.watch is not None:
+            if (changes := self._read_ahead.take(handle, operation)) is not None:
+                self._complete(handle, changes)
+                return
         submission = new_tuple(Submission, (self._requests, handle, now_us))
         match operation:
             case Get():
@@ -332,6 +345,7 @@ class Session:
         if leader is not None:
             self._search.abandon(leader, now_us)
         self._endings.epoch_changed()
+        self._read_ahead.clear()
         for writes in self._all_writes:
             writes.epoch_changed()
         for request in self._requests:
@@ -359,12 +373,14 @@ class Session:
         next_us = self._deadlines.next_us()
         if next_us is not None and next_us <= now_us:
             for handle in self._deadlines.due(now_us):
-                self._expire(handle)
+                if handle in self._deadlines:  # the end of one can end another
+                    self._expire(handle)
 
     def take_outgoing(self, now_us: int) -> list[Outgoing]:
         """The requests to send now. Operations that were submitted since the last call are sent
         together.
         """
+        self._read_ahead.flush(now_us)
         for release in self._endings.take_next():
             handle = next(self._handles)
             self._endings.add(handle, release)
@@ -411,6 +427,8 @@ class Session:
         if handle in self._endings:
             self._endings.take_answer(handle, value)
             return
+        if handle in self._read_ahead.asked and not self._read_ahead.complete(handle, value):
+            return
         self._endings.releases.discard(handle)
         self._completions.append(new_tuple(Completion, (handle, value)))
 
@@ -433,6 +451,7 @@ class Session:
         run while `is_ending_locks`.
         """
         reason = NoAnswer(why, "closed")
+        self._read_ahead.clear()
         if not releases_locks:
             # `_endings` must still know its writes while they end: they have no caller, so they
             # must not become completions.

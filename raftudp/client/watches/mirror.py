@@ -232,6 +232,7 @@ class AsyncMirror(_Contents):
         if task is not None and not self._is_forked:
             task.cancel()
             await asyncio.wait([task])
+            await self._watch.close()
 
     async def _read(self) -> None:
         await self._watch.read()

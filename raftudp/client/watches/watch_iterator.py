@@ -9,6 +9,7 @@ from queue import SimpleQueue
 from raftudp.client import calls
 from raftudp.client.connection.session_thread import ResultQueue, SessionThread
 from raftudp.client.not_copied import NotCopied
+from raftudp.client.requests import WatchKey
 from raftudp.client.results import Change, Changes, Listing, Value
 from raftudp.client.watches.watch_progress import WatchProgress, WatchStep
 from raftudp.errors import ChangesLost, ClientError
@@ -25,7 +26,17 @@ def _answer_of(value: Value | ClientError) -> Listing | Changes:
 class WatchState(NotCopied):
     """What both kinds of watches know without a request."""
 
-    _progress: WatchProgress
+    def __init__(self, progress: WatchProgress, timeout_s: float) -> None:
+        self._progress = progress
+        self._timeout_s = timeout_s
+        self._key = WatchKey()
+
+    @property
+    def _is_closed(self) -> bool:
+        return self._key.is_closed
+
+    def _next_request(self) -> WatchStep:
+        return self._progress.next_request(self._timeout_s)._replace(watch=self._key)
 
     @property
     def position(self) -> str | None:
@@ -66,13 +77,11 @@ class Watch(WatchState):
         self, client: object, thread: SessionThread, progress: WatchProgress, timeout_s: float
     ) -> None:
         """`client` owns the thread. This reference keeps the client, and so the thread, alive."""
+        super().__init__(progress, timeout_s)
         self._client = client
         self._thread = thread
-        self._progress = progress
-        self._timeout_s = timeout_s
         self._outcome: ResultQueue | None = None
         """What `next` waits for."""
-        self._is_closed = False
 
     def __enter__(self) -> Watch:
         return self
@@ -82,7 +91,7 @@ class Watch(WatchState):
 
     def close(self) -> None:
         """End the iteration, also one that waits in another thread."""
-        self._is_closed = True
+        self._key.is_closed = True
         outcome = self._outcome
         if outcome is not None:
             outcome.put(ClientError(calls.CLOSED))
@@ -102,7 +111,7 @@ class Watch(WatchState):
     def read(self) -> None:
         """Ask once for more, and wait for the answer. There may be nothing new."""
         try:
-            answer = self._ask(self._progress.next_request(self._timeout_s))
+            answer = self._ask(self._next_request())
         except ChangesLost as error:
             self._progress.lose(error)
         except ClientError:
@@ -139,12 +148,10 @@ class AsyncWatch(WatchState):
         progress: WatchProgress,
         timeout_s: float,
     ) -> None:
+        super().__init__(progress, timeout_s)
         self._ask = ask
-        self._progress = progress
-        self._timeout_s = timeout_s
         self._asked: asyncio.Future[Value | ClientError] | None = None
         """What the iteration waits for."""
-        self._is_closed = False
 
     async def __aenter__(self) -> AsyncWatch:
         return self
@@ -154,7 +161,7 @@ class AsyncWatch(WatchState):
 
     async def close(self) -> None:
         """End the iteration, also one that waits in another task."""
-        self._is_closed = True
+        self._key.is_closed = True
         if self._asked is not None:
             self._asked.cancel()
 
@@ -171,7 +178,7 @@ class AsyncWatch(WatchState):
 
     async def read(self) -> None:
         """Ask once for more. There may be nothing new."""
-        operation = self._progress.next_request(self._timeout_s)
+        operation = self._next_request()
         asked = self._asked = asyncio.ensure_future(self._ask(operation, self._timeout_s))
         try:
             answer = _answer_of(await asked)

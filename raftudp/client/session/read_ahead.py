@@ -1,0 +1,146 @@
+"""Reads the changes of watches whose consumers do not ask for them at the moment.
+
+Replicas keep only the latest changes. If nobody read on while a consumer is busy, writes to other
+keys could push the watch's own changes out of that history.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+from weakref import ref
+
+from raftudp.client.requests import WAIT_MS, ListKeys, ReadChanges, WatchKey
+from raftudp.client.results import Changes, Listing, Value
+from raftudp.client.session.timers import Timer, Timers
+from raftudp.errors import ClientError, NoAnswer
+from raftudp.limits import KEY_MEMORY_BYTES, KIB, MIB
+from raftudp.store.changes import KeyChange
+
+CHECK_US: Final = 250_000
+"""How often it is checked whether a consumer has stopped asking."""
+TIMEOUT_US: Final = 10_000_000
+BYTES_MAXIMUM: Final = 16 * MIB
+"""If the watches of a session have this much together, only those with little read on."""
+LITTLE_BYTES: Final = 16 * KIB
+
+
+class _Paused:
+    """A watch whose consumer has got an answer, and has not asked again."""
+
+    def __init__(self, request: ReadChanges) -> None:
+        self.request = request
+        """What the consumer will ask for."""
+        self.revision = request.after
+        """`changes` is complete up to here."""
+        self.changes: list[KeyChange] = []
+        self.size_bytes = 0
+        self.handle: int | None = None
+        """Of the request that reads ahead."""
+        self.is_new = True
+        """Whether no check has seen it yet."""
+        self.is_stopped = False
+
+
+class ReadAhead:
+    """The paused watches of one session. It does not keep a watch from being freed."""
+
+    def __init__(
+        self,
+        timers: Timers,
+        start: Callable[[ReadChanges, int, int], int],
+        drop: Callable[[int], None],
+    ) -> None:
+        """`start` gets a request, the time and the deadline, and returns a handle for `drop`."""
+        self._timers = timers
+        self._start = start
+        self._drop = drop
+        self._paused: dict[ref[WatchKey], _Paused] = {}
+        self.asked: dict[int, ListKeys | ReadChanges | _Paused] = {}
+        """By handle: the requests of consumers, and the watches that read ahead."""
+        self._due: list[_Paused] = []
+        self._size_bytes = 0
+        self._timer: Timer | None = None
+
+    def take(self, handle: int, request: ListKeys | ReadChanges) -> Changes | None:
+        """A consumer asks. Returns the answer, if it was read already."""
+        assert request.watch is not None
+        self.asked[handle] = request
+        paused = self._paused.pop(ref(request.watch), None)
+        if paused is None:
+            return None
+        self._stop(paused)
+        if not isinstance(request, ReadChanges) or paused.revision == request.after:
+            return None
+        if (request.cluster, request.after) != (paused.request.cluster, paused.request.after):
+            return None  # the consumer was interrupted, and has not got the latest answer
+        return Changes(tuple(paused.changes), paused.revision, more=True)
+
+    def _stop(self, paused: _Paused) -> None:
+        paused.is_stopped = True
+        if paused.handle is not None:
+            del self.asked[paused.handle]
+            self._drop(paused.handle)
+            paused.handle = None
+
+    def complete(self, handle: int, value: Value | ClientError) -> bool:
+        """A request in `asked` has ended. Returns whether a consumer waits for it."""
+        asked = self.asked.pop(handle)
+        if isinstance(asked, _Paused):
+            self._add(asked, value)
+            return False
+        assert asked.watch is not None
+        if isinstance(value, Listing) and value.cluster is not None:
+            following = ReadChanges(asked.prefix, value.cluster, value.first_applied_index, WAIT_MS)
+        elif isinstance(value, Changes) and isinstance(asked, ReadChanges):
+            following = ReadChanges(asked.prefix, asked.cluster, value.revision, WAIT_MS)
+        else:
+            return True
+        if earlier := self._paused.get(ref(asked.watch)):
+            self._stop(earlier)
+        self._paused[ref(asked.watch)] = _Paused(following)
+        return True
+
+    def _add(self, paused: _Paused, value: Value | ClientError) -> None:
+        paused.handle = None
+        if isinstance(value, Changes):
+            paused.changes += value.changes
+            paused.revision = value.revision
+            for key, content, _ in value.changes:
+                size_bytes = KEY_MEMORY_BYTES + len(key) + len(content or b"")
+                paused.size_bytes += size_bytes
+                self._size_bytes += size_bytes
+            self._due.append(paused)
+        elif not isinstance(value, NoAnswer):
+            paused.is_stopped = True  # the consumer gets the error from its own request
+
+    def flush(self, now_us: int) -> None:
+        """Start the requests that are due."""
+        if self._due:
+            due, self._due = self._due, []
+            for paused in due:
+                has_room = paused.size_bytes < LITTLE_BYTES or self._size_bytes < BYTES_MAXIMUM
+                if has_room and paused.handle is None and not paused.is_stopped:
+                    request = paused.request._replace(after=paused.revision)
+                    paused.handle = self._start(request, now_us, now_us + TIMEOUT_US)
+                    self.asked[paused.handle] = paused
+        if self._paused and self._timer is None:
+            self._timer = self._timers.schedule(now_us + CHECK_US, self._check)
+
+    def _check(self, _now_us: int) -> None:
+        self._timer, self._size_bytes = None, 0
+        for reference, paused in list(self._paused.items()):
+            watch = reference()
+            if watch is None or watch.is_closed:
+                self._stop(self._paused.pop(reference))
+                continue
+            self._size_bytes += paused.size_bytes
+            if not paused.is_new:
+                self._due.append(paused)
+            paused.is_new = False
+
+    def clear(self) -> None:
+        """Forget all that was read, and read no more: the session ends, or its epoch has."""
+        for paused in self._paused.values():
+            self._stop(paused)
+        self._paused.clear()
