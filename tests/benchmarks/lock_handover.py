@@ -17,7 +17,7 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-from raftudp import AsyncClient, LockHeld
+from raftudp import AsyncClient, NotDone
 from raftudp.local.local_cluster import LocalCluster
 from raftudp_shell.signals import ending_by_signals
 from tests.benchmarks.figures import ROOT, table
@@ -50,7 +50,7 @@ async def work(servers: list[str], key_file: str, workers: int, seconds: float) 
             try:
                 async with client.lock("handover", timeout=TIMEOUT_S):
                     got = time.monotonic()
-            except LockHeld:
+            except NotDone:  # also if the time ends during the last attempt
                 gave_up += 1
             else:
                 turns[number] += start <= got < end

@@ -140,7 +140,7 @@ class Session:
         self._writes = Writes(client_id, self._requests, random)
         self._all_writes = [self._writes]
         """If the session of `_writes` is too full for a renewal, a second one comes before it."""
-        self._gets = GetBatches(self._transport)
+        self._gets = GetBatches(self._requests)
         self._watched = WatchedServers(self._requests, random)
         self._endings = LockEndings()
         self._read_ahead = ReadAhead(self._timers, self.submit, self._drop_own)

@@ -82,8 +82,8 @@ class PendingRequests:
         """Send what waits, as far as the windows allow."""
         for window in self._windows.values():
             if window.has_work:
-                self.queue |= dict.fromkeys(window.take_repetitions(now_us))
-                self.queue |= dict.fromkeys(window.take_new(now_us))
+                taken = window.take_repetitions(now_us) + window.take_new(now_us)
+                self.queue |= dict.fromkeys(taken)
         if self.leaderless and self.search.leader is not None:
             self.queue, self.leaderless = self.leaderless | self.queue, {}
         if self.queue:

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from raftudp.client.requests import Get, ListKeys, Question
 from raftudp.client.results import Fetched, Found, Listing, Replied
-from raftudp.client.session.pending import PendingRequest, Submission
+from raftudp.client.session.pending import PendingRequest, PendingRequests, Submission
 from raftudp.client.session.refusals import (
     DATA_LOST,
     NOT_THE_LEADER,
@@ -20,7 +20,7 @@ from raftudp.client.session.refusals import (
     refusal_text,
 )
 from raftudp.client.session.request_table import REQUESTS, Scope
-from raftudp.client.session.request_transport import Delivery, RequestTransport
+from raftudp.client.session.request_transport import Delivery
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.client.session.timers import Deadlines
 from raftudp.errors import BackupGone, NoAnswer, NotDone
@@ -298,7 +298,7 @@ class PendingGet(PendingQuestion):
         self, submission: Submission, get: Get, batches: GetBatches, number: int | None = None
     ) -> None:
         self.key, self._stale = get
-        window = submission.requests.window_for((Read, get.stale), GETS_AT_A_TIME)
+        window = batches.windows[get.stale]
         PendingRequest.__init__(
             self, submission, REQUESTS[Read], stale=get.stale, number=number, window=window
         )
@@ -329,8 +329,10 @@ class PendingGet(PendingQuestion):
 class GetBatches:
     """Sends the gets of one `flush`, as many in each datagram as fit."""
 
-    def __init__(self, transport: RequestTransport) -> None:
-        self._transport = transport
+    def __init__(self, requests: PendingRequests) -> None:
+        self._transport = requests.transport
+        self.windows = [requests.window_for((Read, stale), GETS_AT_A_TIME) for stale in (0, 1)]
+        """By whether the gets are stale."""
         self.gets: dict[tuple[KnownServer, bool], list[PendingGet]] = {}
         """By server, and by whether they are stale."""
 

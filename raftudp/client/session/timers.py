@@ -61,7 +61,8 @@ class RoundTrips:
 
     def note(self, round_trip_us: int) -> None:
         """Record how long an answer took since its first request."""
-        round_trip_us = min(round_trip_us, RETRY_US_MAXIMUM)  # so an overload is soon forgotten
+        if round_trip_us > RETRY_US_MAXIMUM:  # noqa: PLR1730  # faster than `min`
+            round_trip_us = RETRY_US_MAXIMUM  # so an overload is soon forgotten
         if self._smoothed_us is None:
             self._smoothed_us = round_trip_us
             self._variation_us = round_trip_us // 2
@@ -72,7 +73,8 @@ class RoundTrips:
         margin_us = max(4 * self._variation_us, self._smoothed_us // 4)
         # `retry_us` subtracts up to a quarter. Adding a third makes up for that.
         wanted_us = (self._smoothed_us + margin_us) * 4 // 3
-        self.timeout_us = min(max(wanted_us, RETRY_US_MINIMUM), RETRY_US_MAXIMUM)
+        is_short = wanted_us <= RETRY_US_MINIMUM  # the most frequent
+        self.timeout_us = RETRY_US_MINIMUM if is_short else min(wanted_us, RETRY_US_MAXIMUM)
 
 
 class Deadlines:

@@ -56,6 +56,8 @@ class Window(Generic[T]):
         """Those of them whose callers will probably give up before an answer comes."""
         self._repetitions: OrderedDict[T, None] = OrderedDict()
         """Requests that wait for a credit."""
+        self.has_work = False
+        """Whether a request may wait to be sent or repeated. `take_new` brings it up to date."""
         self._credits = CREDITS_MAXIMUM
         self._next_tick_us = 0
         self._wake_up_us = 0
@@ -74,11 +76,6 @@ class Window(Generic[T]):
         return len(self._waiting) + len(self._passed_over)
 
     @property
-    def has_work(self) -> bool:
-        """Whether a request waits to be sent or repeated."""
-        return bool(self._waiting or self._repetitions or self._passed_over)
-
-    @property
     def _is_overloaded(self) -> bool:
         return self._now_us < self._given_up_us + GIVEN_UP_KEPT_US
 
@@ -89,6 +86,7 @@ class Window(Generic[T]):
     def add(self, request: T, submitted_us: int) -> None:
         """A request waits for its first place in the window, or for another one."""
         self._waiting[request] = submitted_us
+        self.has_work = True
 
     def take_over(self, request: T) -> None:
         """A request was sent by the fast path. It has a place from now on."""
@@ -99,6 +97,7 @@ class Window(Generic[T]):
         """A request must be sent again, because its answer is late or it was refused."""
         if request in self.sent:
             self._repetitions[request] = None
+            self.has_work = True
             if self._size > self._first_size:
                 self._size -= 1
 
@@ -155,7 +154,7 @@ class Window(Generic[T]):
         waiting = self._waiting
         count = min(int(self._size) - len(self.sent), count_maximum)
         if self._repetitions or count <= 0:
-            self._is_limiting = True
+            self.has_work = self._is_limiting = bool(self._repetitions or self.waiting_count)
             return []
         if len(waiting) <= count and not self._passed_over:  # by far the most frequent
             taken = list(waiting)
@@ -163,7 +162,7 @@ class Window(Generic[T]):
         else:
             taken = [self._take_next(now_us) for _ in range(min(count, self.waiting_count))]
         self.sent.update(taken)
-        self._is_limiting = self.has_work
+        self.has_work = self._is_limiting = bool(waiting or self._passed_over)
         return taken
 
     def _take_next(self, now_us: int) -> T:

@@ -318,7 +318,8 @@ class Writes:
         """Send the waiting writes to the leader, with as many commands in each datagram as fit."""
         while self._ready and self._ready[0].is_ended:
             self._ready.popleft()
-        if not (self._ready or self.others.has_work or self.renewals.has_work):
+        has_work = self._count and (self.others.has_work or self.renewals.has_work)
+        if not (self._ready or has_work):
             return
         self._search.want(now_us)
         leader = self._search.open_leader
