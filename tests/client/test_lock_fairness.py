@@ -17,9 +17,11 @@ from raftudp.client.results import Changes, Found, Swapped, Value
 from raftudp.encoding.changes import decode_changes
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.feature_level import LEASES
+from raftudp.replica.budget import WorkBudget
 from raftudp.replica.lock_queues import LockQueues
 from raftudp.replica.received import Origin
 from raftudp.replica.response_batcher import ResponseBatcher
+from raftudp.replica.turns import Turns
 from raftudp.replica.watch_requests import Watches
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.store.commands import Command, OpenSession, Outcome, PutLeased, Transaction
@@ -56,8 +58,10 @@ class Leader:
         self.writes = 0
         self._machine = ReplicatedState(decode_command)
         self._responses = ResponseBatcher(944)
-        self._watches = Watches(self._machine, self._responses)
-        self._queues = LockQueues(self._machine, self._responses)
+        self._budget = WorkBudget(0)
+        self._turns = Turns(self._budget, 1_000)
+        self._watches = Watches(self._machine, self._responses, self._turns, self._budget)
+        self._queues = LockQueues(self._machine, self._responses, self._budget)
         self._waiting: dict[int, Looper] = {}
         """Who asked for changes, by the number of the request."""
         self._numbers = count()
@@ -119,7 +123,9 @@ class Leader:
     def _answer(self) -> None:
         """One iteration of the event loop."""
         now_us = self.schedule.now_us
-        self._watches.answer(now_us, None)
+        self._budget.begin_iteration()
+        self._watches.find_due(now_us, None)
+        self._turns.run(self._budget.share, now_us)
         self._queues.answer(now_us)
         for _, answer in self._responses.take_answers(LeaderHint("", "")):
             assert isinstance(answer, WatchAnswer | LockTurn)
