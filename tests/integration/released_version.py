@@ -22,6 +22,8 @@ PREVIOUS_COMMIT = "a15e8c4"
 """Version 0.2.0, with transactions and without leases."""
 BEFORE_KEYSPACE_COMMIT = "085c376"
 """Version 0.4.0."""
+BEFORE_RENEWALS_COMMIT = "52df506"
+"""Version 0.5.0, which renews leases only in the log."""
 
 
 def released_source(directory: Path, commit: str = RELEASED_COMMIT) -> Path:
@@ -29,7 +31,7 @@ def released_source(directory: Path, commit: str = RELEASED_COMMIT) -> Path:
     source = directory / "released"
     source.mkdir()
     archive = ["git", "-C", str(ROOT), "archive", commit, "raftudp"]
-    if commit == BEFORE_KEYSPACE_COMMIT:
+    if commit in (BEFORE_KEYSPACE_COMMIT, BEFORE_RENEWALS_COMMIT):
         archive.append("shell")  # its command imports the shell, which must be as old
     try:
         packed = subprocess.run(archive, capture_output=True, check=True).stdout

@@ -1,4 +1,4 @@
-"""What etcd's clients see after an update from version 0.4.0, and after a restore."""
+"""What etcd's clients see after an update from an earlier version, and after a restore."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from typing import TypeVar
 import pytest
 
 from raftudp import AsyncClient, NotDone
-from raftudp.client.keyspace import Compacted, Keyspace, KeyValue, PutKey, Range
+from raftudp.client.keyspace import Compacted, Keyspace, KeyValue, PutKey, Range, Renewals
 from tests.integration.cluster_status import wait_for_voters
-from tests.integration.released_version import BEFORE_KEYSPACE_COMMIT, released_source
+from tests.integration.released_version import BEFORE_KEYSPACE_COMMIT, BEFORE_RENEWALS_COMMIT, released_source
 from tests.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
 from tests.integration.test_backups import answer, on
 from tests.integration.test_many_keys import shell
@@ -89,6 +89,25 @@ def test_the_way_back_stays_open_until_the_first_use(tmp_path: Path) -> None:
         check=False,
     )
     assert b"has format 2, and this version of raftudp reads formats up to 1" in refused.stderr
+
+
+def test_leases_are_renewed_by_old_and_new_leaders(tmp_path: Path) -> None:
+    """At each step of an update from version 0.5.0, which renews only in the log."""
+
+    async def renew(space: Keyspace) -> list[int]:
+        return [one.granted_s for one in (await Renewals(space).renew([7, 8])).values()]
+
+    source = released_source(tmp_path, BEFORE_RENEWALS_COMMIT)
+    with (
+        cluster_of(source, "disk", tmp_path) as cluster,
+        cluster.client(timeout=TIMEOUT_S) as client,
+    ):
+        wait_for_voters(client, *cluster.names)
+        call(cluster, lambda space: space.grant(600, 7))
+        assert call(cluster, renew) == [600, 0]
+        for name in cluster.names:
+            restart(cluster, client, name, None)
+            assert call(cluster, renew) == [600, 0]
 
 
 def test_a_restore_keeps_leases_and_numbers(tmp_path: Path) -> None:
