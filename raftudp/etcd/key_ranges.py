@@ -6,6 +6,7 @@ from collections import Counter
 from typing import Final, TypeAlias
 
 from raftudp.gateway.access.rights import KeySet
+from raftudp.store import key_intervals
 
 NO_END: Final = b"\0"
 """As the end of a range: all keys from its start on."""
@@ -19,8 +20,7 @@ def in_range(key: bytes, start: bytes, end: bytes) -> bool:
 
 def prefix_end(prefix: bytes) -> bytes:
     """The end of the range of all keys with this prefix."""
-    stem = prefix.rstrip(b"\xff")
-    return stem[:-1] + bytes([stem[-1] + 1]) if stem else NO_END
+    return key_intervals.prefix_end(prefix) if prefix.rstrip(b"\xff") else NO_END
 
 
 def covers(keys: KeySet, start: bytes, end: bytes) -> bool:

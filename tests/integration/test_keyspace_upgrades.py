@@ -15,7 +15,11 @@ import pytest
 from raftudp import AsyncClient, NotDone
 from raftudp.client.keyspace import Compacted, Keyspace, KeyValue, PutKey, Range, Renewals
 from tests.integration.cluster_status import wait_for_voters
-from tests.integration.released_version import BEFORE_KEYSPACE_COMMIT, BEFORE_RENEWALS_COMMIT, released_source
+from tests.integration.released_version import (
+    BEFORE_KEYSPACE_COMMIT,
+    BEFORE_RENEWALS_COMMIT,
+    released_source,
+)
 from tests.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
 from tests.integration.test_backups import answer, on
 from tests.integration.test_many_keys import shell

@@ -21,6 +21,7 @@ _begin = LeaseExpiry._begin
 _receive = LockProgress.receive
 _receive_lifetime = Reads.receive_lifetime
 _renew = SharedLeaseExpiry._renew
+_load = LeaseExpiry._load
 _stop = LeaseExpiry.stop
 
 RENEWING: Final = SHORT._replace(seconds=10, rate=5, faults=(), uses_keyspace=True)
@@ -114,12 +115,11 @@ def _answer_at_once(
     _receive_lifetime(self, origin, request, now_us)
 
 
-def _load_unknown(self: LeaseExpiry, now_us: int) -> None:
-    keys, self._is_loading = self._leases.page(self._loaded)
-    for key in keys:
-        if key not in self._ends:
-            self._begin(key, now_us)
-        self._loaded = key
+def _load_unknown(self: LeaseExpiry, now_us: int) -> int:
+    kept = dict(self._ends)
+    work = _load(self, now_us)
+    self._ends |= kept
+    return work
 
 
 @bug(
@@ -145,11 +145,8 @@ def _keep_ends(self: LeaseExpiry) -> None:
     settings=RENEWING._replace(seconds=20, faults=("transfers",)),
 )
 @replaces(LeaseExpiry, "_load")
-def _load_as_due(self: LeaseExpiry, now_us: int) -> None:
-    """A new leader gives shared leases only half their time, as if the log told when they were
+def _load_as_older(self: LeaseExpiry, now_us: int) -> int:
+    """A new leader gives shared leases only a part of their time, as if the log told when they were
     renewed.
     """
-    keys, self._is_loading = self._leases.page(self._loaded)
-    for key in keys:
-        self._begin(key, now_us - 750_000 * isinstance(self, SharedLeaseExpiry))
-        self._loaded = key
+    return _load(self, now_us - 1_750_000 * isinstance(self, SharedLeaseExpiry))
