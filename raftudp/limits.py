@@ -211,8 +211,10 @@ CBOR_DEPTH_MAXIMUM = 8
 # The work of a replica, in keys (`store.work`). See raftudp/replica/README.md#the-budget.
 ITERATION_SHARE_WORK = 4_096
 """Each kind of work has a share of this size in an event-loop iteration."""
-STEP_WORK_MAXIMUM = 40_960
-"""The largest step that can't be interrupted: to decode and check the largest transaction."""
+STEP_WORK_MAXIMUM = 14_400
+"""The largest step that can't be interrupted: to decode the largest transaction."""
+PROMPT_WORK_MAXIMUM = 106
+"""The largest request that is taken in even if no budget is left: a renewal of 90 leases."""
 SMALL_WORK = 256
 """A request with no more work does not wait behind longer ones."""
 UNAPPLIED_SHARES_MAXIMUM = 4
@@ -226,6 +228,13 @@ REPEATED_WITHIN_US = 2_500_000
 
 # Replicas.
 DATAGRAMS_PER_WAKEUP = 256
+ITERATION_WORK_MAXIMUM = (
+    9 * ITERATION_SHARE_WORK + 6 * STEP_WORK_MAXIMUM + DATAGRAMS_PER_WAKEUP * PROMPT_WORK_MAXIMUM
+)
+"""All work of one iteration, if every share ends with its largest step. The five shares have room
+for nine, because some are divided among several kinds of work. Each of four can end with a large
+step, and to take in a transaction counts as three.
+"""
 IN_FLIGHT_BYTES_MAXIMUM = 16 * MIB
 """What was sent to one receiver and is not acknowledged yet: 1 Gbit/s for 134 ms."""
 REORDER_BYTES_MAXIMUM = IN_FLIGHT_BYTES_MAXIMUM

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final, Protocol
 
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.limits import LEASE_ID_BYTES, WAITING_WORK_MAXIMUM
+from raftudp.limits import LEASE_ID_BYTES, SMALL_WORK, WAITING_WORK_MAXIMUM
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.log_work import LogWork
 from raftudp.replica.received import Origin
@@ -68,7 +68,8 @@ class Intake:
     def admit(self, origin: Origin, request: Request, cluster: Cluster | None, now_us: int) -> None:
         """Handle a new request, or let it wait."""
         budget = self._budget
-        if (budget.requests <= 0 or self._arrived) and _is_large(request, budget):
+        is_busy = budget.requests <= 0 or self._arrived or (self._long_commands and self.has_work)
+        if is_busy and _is_large(request, budget):
             self.postpone(origin, request, cluster, now_us, is_long=False)
         else:
             work = self._handle(origin, request, cluster, now_us, not self._long_commands)
@@ -76,12 +77,15 @@ class Intake:
 
     def take_turns(self, now_us: int) -> None:
         """Handle requests that wait. New small ones have come first, but they can't take all."""
-        budget, done = self._budget, 0
-        allowance = max(budget.requests, budget.share // 2, 1)
-        while self._long_commands and self._log_work.has_room and done < allowance:
-            done += self._long_commands.run(1, now_us)
-        done += self._arrived.run(allowance - done, now_us)
-        budget.requests -= done
+        budget = self._budget
+        end = min(0, budget.requests - max(budget.share // 2, 1))
+        # A handler may subtract from the budget too, so it is checked after each turn.
+        while self.has_work and budget.requests > end:
+            if self._long_commands and self._log_work.has_room:
+                work = self._long_commands.run(1, now_us)
+            else:
+                work = self._arrived.run(min(budget.requests - end, SMALL_WORK), now_us)
+            budget.requests -= work
 
     def postpone(
         self,
@@ -97,16 +101,18 @@ class Intake:
         """
         turns = self._long_commands if is_long else self._arrived
 
-        def steps() -> Steps[None]:
+        def steps() -> Steps[int]:
             yield 0
             may_be_long = is_long or not self._long_commands
-            yield self._handle(origin, request, cluster, turns.now_us, may_be_long)
+            return self._handle(origin, request, cluster, turns.now_us, may_be_long)
 
         name: object = (origin, cluster, type(request), request)
         size = CHANGE_WORK * len(request.gets) if isinstance(request, Read) else COMMAND_WORK
         if isinstance(request, Write):  # a repetition has another `attempt`
             name = (origin, cluster, request.process, request.commands)
             size = work_of(CHANGE_WORK * len(request.commands), sum(map(len, request.commands)))
+        elif isinstance(request, Part):
+            size = intake_work(request)
         turns.add((origin.process, type(request)), name, steps(), now_us, size=size)
 
 
@@ -117,6 +123,8 @@ def _is_large(request: Request, budget: WorkBudget) -> bool:
         # A small command can be a transaction with many parts, so these have a limit too.
         is_small = len(commands) == 1 and len(commands[0]) <= SMALL_COMMAND_BYTES
         return not is_small or budget.requests <= -budget.share
+    if type(request) is Part:  # it may be the last one of a large message
+        return budget.requests <= -budget.share
     return len(request.gets) > SMALL_GETS if type(request) is Read else type(request) is Backup
 
 

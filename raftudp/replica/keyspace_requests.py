@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from itertools import islice
 from typing import Final, TypeAlias, assert_never
 
 from raftudp.consensus.inputs import CommandsProposed
@@ -127,6 +126,7 @@ class KeyspaceRequests:
         before = receipt.before - store.revisions.offset
         is_known = receipt.before > store.revisions.floor
         pages: list[Page | None] = []
+        yield 2 * len(receipt.changes)  # to find the fetches, and to encode the receipt
         for fetch, entries in fetches:
             room -= _PAGE_OVERHEAD_BYTES
             page = None
@@ -138,8 +138,9 @@ class KeyspaceRequests:
                 room -= ITEM_OVERHEAD_BYTES * len(page.keys)
             pages.append(page)
             yield 1
-        yield len(receipt.changes) // 2
-        return encode_result(receipt, pages)
+        result = encode_result(receipt, pages)
+        yield len(receipt.changes) // 2 + len(pages)
+        return result
 
     # ---- reads
 
@@ -156,9 +157,7 @@ class KeyspaceRequests:
                 return (yield from self._transaction(request, failure))
             case LeaseRequest():
                 yield 1 if request.first_key is None else LIST_ITEMS_MAXIMUM
-                answer = self._lease(request, failure, now_us)
-                yield 0 if request.first_key is None else SEEK_WORK + 2 * len(answer.keys)
-                return answer
+                return (yield from self._lease(request, failure, now_us))
             case LeasesRequest(number, after):
                 yield LIST_ITEMS_MAXIMUM
                 names, more = store.shared_leases.times.page(
@@ -206,7 +205,7 @@ class KeyspaceRequests:
                 failure = Failure.COMPACTED
         return RangeAnswer(request.request, failure, current, page)
 
-    def _lease(self, request: LeaseRequest, failure: Failure, now_us: int) -> LeaseAnswer:
+    def _lease(self, request: LeaseRequest, failure: Failure, now_us: int) -> Steps[LeaseAnswer]:
         store = self._state_machine.store
         number, lease, first_key = request
         found = store.shared_leases.get(lease)
@@ -214,10 +213,17 @@ class KeyspaceRequests:
             failure = failure or Failure.LEASE_NOT_FOUND
             return LeaseAnswer(number, failure, store.revision, 0, 0, (), False)
         left_us = max(0, (self.expiry.left_us(lease_name(lease), now_us) or 0) - SHARED_MARGIN_US)
-        all_keys = () if first_key is None else store.shared_leases.keys_of(lease, first_key)
-        keys = tuple(islice(all_keys, LIST_ITEMS_MAXIMUM))
-        more = len(keys) == LIST_ITEMS_MAXIMUM
-        return LeaseAnswer(number, failure, store.revision, found.ttl_ms, left_us, keys, more)
+        keys: list[bytes] = []
+        revision = store.revision
+        while first_key is not None and not keys:  # the index may still have deleted keys
+            keys, first_key = store.shared_leases.keys_of(lease, first_key, LIST_ITEMS_MAXIMUM)
+            revision, visited = (
+                store.revision,
+                len(keys) if first_key is None else LIST_ITEMS_MAXIMUM,
+            )
+            yield work_of(SEEK_WORK + 2 * visited, sum(map(len, keys)))
+        more = first_key is not None
+        return LeaseAnswer(number, failure, revision, found.ttl_ms, left_us, tuple(keys), more)
 
     def left_us(self, key: bytes, now_us: int) -> int | None:
         """How long a key with a shared lease lives at most. None for all other keys."""

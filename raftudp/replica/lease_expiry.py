@@ -28,7 +28,7 @@ from raftudp.store.keyspace_reads import SEEK_WORK
 from raftudp.store.leases import Lease, Leases
 from raftudp.store.shared_leases import lease_id
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import COMMAND_WORK
+from raftudp.store.work import COMMAND_WORK, PASSED_PER_KEY, STEP_WORK
 from raftudp.wire.client_messages import LeaseRequest, RenewalAnswer
 
 PROPOSAL: Final = "expiries"
@@ -74,11 +74,13 @@ class LeaseExpiry:
         self._is_loading = False
         """Whether the keys that had a time to live at the beginning are being read."""
         self._loaded: bytes | None = None
+        self._unused: list[dict[bytes, int] | list[tuple[int, bytes]]] = []
+        """What an earlier leadership has left. It is freed in steps."""
 
     @property
     def next_deadline_us(self) -> int:
         """When `step` must be called at the latest."""
-        if self._is_loading:
+        if self._is_loading or self._unused:
             return 0
         return self._queue[0][0] if self._queue else NEVER_US
 
@@ -92,6 +94,7 @@ class LeaseExpiry:
         """This replica is no longer the leader."""
         self._is_leading = self._is_loading = False
         self._loaded = None
+        self._unused += [one for one in (self._ends, self._queue, self._queued) if one]
         self._ends, self._queue, self._queued, self._proposed = {}, [], {}, {}
         self._leadership += 1
 
@@ -106,6 +109,8 @@ class LeaseExpiry:
         """Let some keys expire: add a proposal for the core to `inputs`. Returns the work, with
         that of applying the commands.
         """
+        if self._unused:
+            return self._free_some()
         if self._is_loading:
             return self._load(now_us)
         expired: list[bytes] = []
@@ -128,6 +133,16 @@ class LeaseExpiry:
         if expired:
             inputs.append(CommandsProposed(PROPOSAL, expired))
         return work
+
+    def _free_some(self) -> int:
+        unused = self._unused[-1]
+        count = min(len(unused), STEP_WORK)
+        remove = unused.popitem if isinstance(unused, dict) else unused.pop
+        for _ in range(count):
+            remove()
+        if not unused:
+            self._unused.pop()
+        return 1 + count // PASSED_PER_KEY
 
     def _propose(self, key: bytes, lease: Lease, expired: list[bytes], now_us: int) -> int:
         expiry = self._expiry_of(key, lease)

@@ -19,6 +19,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from operator import attrgetter
 from typing import Final
 
 from raftudp.limits import WATCHES_MAXIMUM
@@ -27,7 +28,7 @@ from raftudp.replica.received import Origin
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.replica.watch_requests import NEVER_US, TICK_US
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY
+from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY, REFUSAL_WORK, STEP_WORK, Steps
 from raftudp.wire.client_messages import LockTurn, RefusalReason, WatchAnswer, WatchRequest
 
 ATTEMPT_US: Final = 50_000
@@ -127,22 +128,27 @@ class LockQueues:
 
     def expect_releases(self, keys: Sequence[bytes], now_us: int) -> None:
         """These keys are about to be deleted. If one is a lock, tell the next client already: its
-        attempt comes after the release in the log.
+        attempt comes after the release in the log. Without budget, it is told after the release.
         """
+        budget = self._budget
         for key in keys:
             queue = self._queues.get(key)
-            if queue is not None and queue.waiting:
+            if queue is not None and queue.waiting and budget.answers > budget.share // 2:
                 self._tell_first(key, queue, now_us)
 
     def refuse_all(self, reason: RefusalReason) -> None:
         """Refuse all requests, because this replica is not the leader any more."""
-        for queue in self._queues.values():
-            for origin, request in ((each.origin, each.request) for each in queue.waiting.values()):
-                self._responses.add_refused(origin, reason, request.request)
-        self._queues.clear()
+        queues, self._queues = self._queues, {}
+        self._responses.add_later(self._refuse(queues, reason))
         self._due.clear()
         self._ticks.clear()
         self._count, self.next_deadline_us = 0, NEVER_US
+
+    def _refuse(self, queues: dict[bytes, _Queue], reason: RefusalReason) -> Steps[None]:
+        for queue in queues.values():
+            for each in queue.waiting.values():
+                self._responses.add_refused(each.origin, reason, each.request.request)
+                yield REFUSAL_WORK
 
     def answer(self, now_us: int) -> None:
         """Tell clients whose turn it is, and those whose time is up."""
@@ -170,6 +176,7 @@ class LockQueues:
             return []
         keys = history.keys_after(since, self._budget.share * PASSED_PER_KEY // 2)
         if keys is None:  # any of the locks may have been released
+            self._budget.answers -= 2 * len(self._queues) // PASSED_PER_KEY
             return list(self._queues)
         self._budget.answers -= len(keys) // PASSED_PER_KEY
         return [key for key in keys if key in self._queues]
@@ -181,7 +188,8 @@ class LockQueues:
     def _tell_next(self, key: bytes, now_us: int) -> None:
         """If the lock is free, and nobody was told a moment ago, tell the next client."""
         queue = self._queues[key]
-        if queue.waiting and now_us >= queue.next_us and self._state_machine.get(key) is None:
+        is_free = self._state_machine.store.records.get(key) is None
+        if queue.waiting and now_us >= queue.next_us and is_free:
             self._tell_first(key, queue, now_us)
 
     def _tell_first(self, key: bytes, queue: _Queue, now_us: int) -> None:
@@ -190,7 +198,8 @@ class LockQueues:
             queue.pause_us = now_us + PAUSE_INTERVAL_US
             queue.next_us = now_us + PAUSE_US
         else:
-            place = min(queue.waiting, key=lambda place: queue.waiting[place].request.after)
+            first = min(queue.waiting.values(), key=attrgetter("request.after"))
+            place = (first.origin.process, first.request.request)
             self._budget.answers -= len(queue.waiting) // PASSED_PER_KEY
             self._responses.add(queue.waiting.pop(place).origin, LockTurn(place[1]))
             self._count -= 1
@@ -203,7 +212,11 @@ class LockQueues:
         if queue is None:
             return
         self._budget.answers -= len(queue.waiting) // PASSED_PER_KEY
-        for place in [place for place, each in queue.waiting.items() if each.until_us <= now_us]:
+        ended = [place for place, each in queue.waiting.items() if each.until_us <= now_us]
+        if len(ended) > STEP_WORK // CHANGE_WORK:
+            del ended[STEP_WORK // CHANGE_WORK :]
+            self._due[key] = True
+        for place in ended:
             origin, request = queue.waiting[place].origin, queue.waiting[place].request
             del queue.waiting[place]
             self._count -= 1

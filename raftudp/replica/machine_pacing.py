@@ -11,6 +11,7 @@ from raftudp.consensus.server import Server
 from raftudp.consensus.state import NEVER
 from raftudp.consensus.vocabulary import Index
 from raftudp.replica.applier import Applier
+from raftudp.replica.budget import WorkBudget
 from raftudp.replica.skip_requests import SkipRequests
 from raftudp.replica.write_requests import WriteRequests
 from raftudp.store.machine_runner import MachineOutOfMemory
@@ -31,11 +32,13 @@ class MachinePacing:
         state_machine: ReplicatedState,
         writes: WriteRequests,
         applier: Applier,
+        budget: WorkBudget,
     ) -> None:
         self._server = server
         self._state_machine = state_machine
         self._writes = writes
         self._applier = applier
+        self._budget = budget
         self._reported = EntriesApplied(0, has_failed=False)
         self._failed_at: Index = 0
         self._retry_us = self._retry_interval_us = 0
@@ -86,7 +89,7 @@ class MachinePacing:
         if requests is None or requests.index != self.stopped_at:
             self._skip_requests = None
         elif requests.is_checking:
-            requests.advance()
+            requests.advance(self._budget)
             self.next_deadline_us = now_us
 
     def _handle_failure(self, now_us: int) -> list[Input]:

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import Final, TypeAlias, assert_never
 
 from raftudp.common.histogram import Durations
@@ -34,7 +35,7 @@ from raftudp.replica.keyspace_requests import KeyspaceRequests
 from raftudp.replica.large_messages import LargeMessages
 from raftudp.replica.lease_expiry import LeaseExpiry, Renewal
 from raftudp.replica.received import Origin, RequestReport
-from raftudp.replica.response_batcher import ResponseBatcher
+from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
 from raftudp.replica.turns import Turns
 from raftudp.replica.write_requests import RENEWALS_RESERVE, SLOW_US
 from raftudp.store.changes import Place
@@ -44,7 +45,14 @@ from raftudp.store.key_records import head_bytes, index_of
 from raftudp.store.keyspace_commands import Fetch
 from raftudp.store.keyspace_reads import SEEK_WORK, estimate_page
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import BYTES_PER_KEY, CHANGE_WORK, COMMAND_WORK, Steps, work_of
+from raftudp.store.work import (
+    BYTES_PER_KEY,
+    CHANGE_WORK,
+    COMMAND_WORK,
+    REFUSAL_WORK,
+    Steps,
+    work_of,
+)
 from raftudp.wire.client_messages import (
     BACKUP_SAVED_NUMBER,
     Answer,
@@ -234,10 +242,14 @@ class Reads:
             self._next_round_us = now_us
         if grant.refusal is not None:
             del self._batches[grant.token]
-            self._pending -= len(batch.wanted) + len(batch.renewals)
-            for origin, one in (*batch.renewals, *batch.wanted):
-                reason = RefusalReason(grant.refusal)
-                self._refuse(origin, one, reason, now_us - batch.received_us)
+            reason = RefusalReason(grant.refusal)
+            self._responses.add_later(self._refuse_batch(batch, reason, now_us))
+
+    def _refuse_batch(self, batch: _Batch, reason: RefusalReason, now_us: int) -> Steps[None]:
+        for origin, one in chain(batch.renewals, batch.wanted):
+            self._pending -= 1
+            self._refuse(origin, one, reason, now_us - batch.received_us)
+            yield REFUSAL_WORK
 
     def refuse_pending(self, now_us: int) -> None:
         """Answer NOT_LEADER to all reads that wait, also to those that have no round yet."""
@@ -324,22 +336,23 @@ class Reads:
             assert_never(one)
         return COMMAND_WORK
 
-    def _add_turn(self, origin: Origin, one: ReadItem, steps: Steps[None], now_us: int) -> int:
+    def _add_turn(self, origin: Origin, one: ReadItem, steps: Steps[int], now_us: int) -> int:
         """A repeated read joins its earlier copy. That one has had a read index too."""
-        size = work_of(1, len(one.transaction)) if isinstance(one, TxnRequest) else 1
+        size = work_of(1, len(one[-1])) if isinstance(one, TxnRequest | Ask) else 1
         caller = (origin.process, type(one))
         if not self._turns.add(caller, (origin, type(one), one), steps, now_us, size=size):
             self._refuse(origin, one, RefusalReason.OVERLOADED, 0)
-        return CHANGE_WORK
+        return CHANGE_WORK + size - 1  # its bytes were hashed
 
-    def _large_get(self, origin: Origin, one: GetRequest) -> Steps[None]:
+    def _large_get(self, origin: Origin, one: GetRequest) -> Steps[int]:
         machine = self._state_machine
         yield work_of(1, len(machine.store.records.get(one.key) or b""))
         if self._large_messages.accepts(origin, one.request, self._turns.now_us):
             record = machine.store.records.get(one.key)
-            yield self._answer_get(origin, one.request, record, machine.last_applied)
+            return self._answer_get(origin, one.request, record, machine.last_applied)
+        return 0
 
-    def _read(self, origin: Origin, one: KeyspaceRead | List | Ask, now_us: int) -> Steps[None]:
+    def _read(self, origin: Origin, one: KeyspaceRead | List | Ask, now_us: int) -> Steps[int]:
         if isinstance(one, KeyspaceRead):
             steps = self._keyspace.answer(one, now_us)
         else:
@@ -350,14 +363,16 @@ class Reads:
             if is_long and not self._large_messages.accepts(
                 origin, one.request, self._turns.now_us
             ):
-                return
+                return 0
             answer = yield from steps
         except DecodeError:
             self.malformed += 1
-            return
-        if answer is not None:
-            self.served += 1
-            self._responses.add(origin, answer)
+            return 0
+        if answer is None:
+            return 0
+        self.served += 1
+        self._responses.add(origin, answer)
+        return encoding_work(answer)
 
     def _list(self, origin: Origin, one: List) -> Steps[Answer | None]:
         machine = self._state_machine

@@ -220,7 +220,7 @@ class Replica:
         self._pacing: MachinePacing | None = None
         """Only with a user's state machine. It decides which committed entries are applied."""
         if instance.state_machine.own_machine.latest is not None:
-            self._pacing = MachinePacing(*instance, self.service.writes, self._applier)
+            self._pacing = MachinePacing(*instance, self.service.writes, self._applier, self.budget)
             self.service.administration.skip_refusal = self._pacing.skip_refusal
         self._transport.take_identity(self.latest_status.identity)
         self._observer.handle_instance(self.latest_status.identity, self._now_us)

@@ -2,19 +2,29 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import Final, TypeVar
 
 from raftudp.common.quick import new_tuple
 from raftudp.limits import COMMANDS_PER_REQUEST_MAXIMUM
 from raftudp.replica.received import AnswerTo, Origin
+from raftudp.store.work import Steps, work_of
 from raftudp.wire.client_messages import (
     Answer,
+    AskAnswer,
+    Called,
+    EventsAnswer,
     GetResult,
     LeaderHint,
+    LeaseAnswer,
+    ListAnswer,
+    RangeAnswer,
     ReadAnswer,
     RefusalReason,
     RequestRefused,
+    TxnAnswer,
+    WatchAnswer,
     WriteAnswer,
     WriteRefused,
     WriteResult,
@@ -44,6 +54,8 @@ class ResponseBatcher:
         self._write_refused: dict[tuple[Origin, bytes, int, RefusalReason], list[int]] = {}
         self._read_results: dict[tuple[Origin, int], list[GetResult]] = {}
         self._refused: dict[tuple[Origin, RefusalReason], list[int]] = {}
+        self.later: Final[deque[Steps[None]]] = deque()
+        """See `add_later`."""
         self.has_large = False
         """Whether an answer may be too large for a datagram."""
         self.is_empty = True
@@ -82,9 +94,26 @@ class ResponseBatcher:
         self.is_empty = False
         self._refused.setdefault((origin, reason), []).append(request)
 
+    def add_later(self, steps: Steps[None]) -> None:
+        """These steps add answers, perhaps too many for one iteration. To a client, a late one is
+        like a datagram that the network has delayed.
+        """
+        self.is_empty = False
+        self.later.append(steps)
+
+    def add_some(self, allowance: int) -> int:
+        """Do such steps until their work reaches `allowance`. Returns it."""
+        work = 0
+        while self.later and work < allowance:
+            try:
+                work += next(self.later[0])
+            except StopIteration:
+                self.later.popleft()
+        return work
+
     def take_answers(self, leader: LeaderHint) -> list[AnswerTo]:
         """Returns all answers, each small enough for a datagram. Refusals name `leader`."""
-        self.is_empty = True
+        self.is_empty = not self.later
         taken, self._answers = self._answers, []
         room = self._body_bytes - ANSWER_OVERHEAD_BYTES
         for (origin, client_id), written in self._write_results.items():
@@ -121,6 +150,31 @@ class ResponseBatcher:
         ):
             gathered.clear()
         return taken
+
+
+def encoding_work(answer: Answer) -> int:
+    """The work to encode the answer of a read. It counts in the iteration that adds the answer,
+    because many reads may end in the same one.
+    """
+    if type(answer) is RangeAnswer:
+        _, keys, records = answer.page
+        return work_of(len(keys) // 2, sum(map(len, keys + records)))
+    match answer:
+        case (
+            WatchAnswer(changes=data)
+            | TxnAnswer(result=data)
+            | AskAnswer(data=data)
+            | Called(data=data)
+        ):
+            return work_of(0, len(data))
+        case ListAnswer(items=items):
+            return work_of(len(items) // 2, sum([len(key) + len(value) for key, value, _ in items]))
+        case EventsAnswer(events=events):
+            return work_of(len(events) // 2, sum([sum(map(len, event[1:])) for event in events]))
+        case LeaseAnswer(keys=keys):
+            return work_of(len(keys) // 2, sum(map(len, keys)))
+        case _:
+            return 0
 
 
 def _cut(

@@ -214,7 +214,7 @@ class ClientService:
     @property
     def next_deadline_us(self) -> int:
         """When the next iteration must begin at the latest."""
-        if self._reading or self.reads.has_due or self.intake.has_work:
+        if self._reading or self.reads.has_due or self.intake.has_work or self._responses.later:
             return 0
         return min(
             self.reads.next_deadline_us,
@@ -252,9 +252,11 @@ class ClientService:
         """
         writes = self.writes
         writes.data_limit.begin_iteration(leads=self._status.role is Role.LEADER)
+        have_waited = self.intake.has_work
         for origin, request, cluster in requests:
             self.intake.admit(origin, request, cluster, now_us)
-        if self.intake.has_work:
+        # If none had waited, a large request may have been handled already. One is enough.
+        if self.intake.has_work and (have_waited or self._budget.requests > 0):
             self.intake.take_turns(now_us)
         inputs, self._inputs = self._inputs, []
         inputs += writes.core_inputs()
@@ -375,6 +377,7 @@ class ClientService:
         request = decode_request(body)
         if isinstance(request, Part | PartsArrived | PartsReceived):
             raise DecodeError("a message in parts can't contain other parts")
+        self._budget.requests -= intake_work(request)  # to decode it
         self.intake.admit(origin, request, cluster, now_us)
 
     def _refusal_of(
@@ -489,6 +492,8 @@ class ClientService:
         """Returns all small answers, and then the parts of large ones that may be sent now."""
         large_messages = self.large_messages
         large_messages.acknowledge(now_us)
+        if self._responses.later:
+            self._budget.answers -= self._responses.add_some(max(self._budget.share // 2, 1))
         taken = self._responses.take_answers(self._leader)
         if self._responses.has_large:
             self._responses.has_large = False

@@ -5,15 +5,14 @@ in steps. See raftudp/machines/README.md#sessions.
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import Final
 
 from raftudp.consensus.server import Server
 from raftudp.consensus.vocabulary import EntryKind, Role
+from raftudp.replica.budget import WorkBudget
 from raftudp.store.skip_check import SkipCheck
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import COMMAND_WORK
 from raftudp.wire.client_messages import RefusalReason
-
-ENTRIES_PER_STEP: Final = 500
 
 
 class SkipRequests:
@@ -43,23 +42,26 @@ class SkipRequests:
         is_complete = self._check.last_applied == status.last_log_index
         return None if is_complete else RefusalReason.NOT_READY
 
-    def advance(self) -> None:
-        """Check the next entries."""
+    def advance(self, budget: WorkBudget) -> None:
+        """Check the next entries. No commands are applied meanwhile, so this uses their share."""
         check, self._check = self._check, None
         assert check is not None, "only called while `is_checking`"
         with suppress(MemoryError):
-            self._apply_next(check)
+            self._apply_next(check, budget)
             self._check = check if check.is_safe else None
 
-    def _apply_next(self, check: SkipCheck) -> None:
-        count = min(self._goal - check.last_applied, ENTRIES_PER_STEP)
+    def _apply_next(self, check: SkipCheck, budget: WorkBudget) -> None:
+        count = min(self._goal - check.last_applied, max(budget.commands, 1))
         first, entries = self._server.latest_entries(check.last_applied + count, count)
         for index, (term, kind, data) in enumerate(entries, first):
             if kind is EntryKind.COMMAND:
                 assert isinstance(data, bytes)
-                check.apply_command(index, term, data)
+                budget.commands -= COMMAND_WORK + sum(check.command_steps(index, term, data))
             elif kind is EntryKind.COMMAND_PART:
                 assert isinstance(data, bytes)
                 check.apply_part(index, term, data)
             else:
                 check.apply_other(index, term)
+            budget.commands -= 1
+            if budget.commands <= 0:
+                return

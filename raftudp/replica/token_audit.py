@@ -5,7 +5,7 @@ from __future__ import annotations
 from raftudp.limits import TOKEN_RECORD_PREFIX
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.store import commands
-from raftudp.store.commands import Command, CommandKey, Operation
+from raftudp.store.commands import CommandKey, Operation
 from raftudp.store.key_intervals import deletable_intervals, prefix_end
 from raftudp.store.keyspace_commands import DeletePrefix, PlainAssign, RestoreKey
 from raftudp.store.state_machine import ReplicatedState
@@ -20,16 +20,15 @@ class TokenAudit:
         self.pending: dict[CommandKey, list[RequestReport]] = {}
         """Reports that wait for the outcome of their command."""
 
-    def begin(self, origin: Origin, command: Command) -> None:
+    def begin(self, origin: Origin, command: CommandKey, operation: Operation) -> None:
         """A command is proposed."""
-        for key, is_deleted in self._changes(command.operation):
+        client_id, _, sequence = command
+        for key, is_deleted in self._changes(operation):
             if key.startswith(TOKEN_RECORD_PREFIX):
-                exists = self._state_machine.get(key) is not None
+                exists = self._state_machine.store.records.get(key) is not None
                 kind = "remove-token" if is_deleted else "change-token" if exists else "add-token"
-                report = RequestReport(
-                    kind, origin, command.client_id, command.sequence, "", 0, key
-                )
-                self.pending.setdefault(command[:3], []).append(report)
+                report = RequestReport(kind, origin, client_id, sequence, "", 0, key)
+                self.pending.setdefault(command, []).append(report)
 
     def end(self, key: CommandKey, outcome: str) -> None:
         """A command is `done` or `not done`, or its outcome is `unknown`."""

@@ -17,6 +17,7 @@ from itertools import count
 
 from raftudp.limits import REPEATED_WITHIN_US, SMALL_WORK, WAITING_PER_CALLER_DIVISOR
 from raftudp.replica.budget import WorkBudget
+from raftudp.store.keyspace_reads import SEEK_WORK
 from raftudp.store.work import COMMAND_WORK, Steps
 
 
@@ -28,7 +29,7 @@ class _Job:
     def __init__(
         self,
         name: Hashable,
-        steps: Steps[None],
+        steps: Steps[int],
         size: int,
         on_drop: Callable[[], None] | None,
         now_us: int,
@@ -49,7 +50,9 @@ class _Queue:
 
 
 class Turns:
-    """Work that waits. The first step of a job only yields an estimate of its work."""
+    """Work that waits. The first step of a job only yields an estimate of its work. The job returns
+    the work of its last step, with that of encoding its answer.
+    """
 
     def __init__(self, budget: WorkBudget, size_maximum: int) -> None:
         """`size_maximum` limits the sum of the sizes of all jobs."""
@@ -81,7 +84,7 @@ class Turns:
         self,
         caller: Hashable,
         name: Hashable,
-        steps: Steps[None],
+        steps: Steps[int],
         now_us: int,
         *,
         size: int = 1,
@@ -149,11 +152,12 @@ class Turns:
                 if (estimate := next(job.steps)) > SMALL_WORK:
                     queue.size -= queue.jobs.popleft().size
                     self._enqueue((key[0], True), job, estimate)
-                    return 2 * work  # an estimate may count keys
+                    return work + 2 * SEEK_WORK  # an estimate may count the keys of two blocks
                 work += next(job.steps)
             while work < allowance:
                 work += next(job.steps)
-        except StopIteration:
+        except StopIteration as end:
+            work += end.value
             self._end(queue, now_us)
         return max(work, 1)
 

@@ -27,7 +27,7 @@ from raftudp.limits import (
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.keyspace_requests import next_events
 from raftudp.replica.received import Origin
-from raftudp.replica.response_batcher import ANSWER_OVERHEAD_BYTES, ResponseBatcher
+from raftudp.replica.response_batcher import ANSWER_OVERHEAD_BYTES, ResponseBatcher, encoding_work
 from raftudp.replica.turns import Turns
 from raftudp.store.change_log import ChangesMissing
 from raftudp.store.changes import Place
@@ -148,6 +148,7 @@ class Watches:
 
     def refuse_all(self, reason: RefusalReason) -> None:
         """Refuse all watches: what they wait for will not come from this replica."""
+        self._budget.answers -= len(self._watches)
         for watch in list(self._watches.values()):
             self._refuse(watch, reason)
 
@@ -249,7 +250,7 @@ class Watches:
         if not self._turns.add(caller, watch, self._settle(watch), now_us, on_drop=drop):
             self._refuse(watch, RefusalReason.OVERLOADED)
 
-    def _settle(self, watch: _Watch) -> Steps[None]:
+    def _settle(self, watch: _Watch) -> Steps[int]:
         """Answer a watch, or let it wait."""
         machine, request = self._state_machine, watch.request
         yield min(machine.store.changed_at - watch.after, LIST_ITEMS_MAXIMUM)
@@ -260,12 +261,12 @@ class Watches:
             else:
                 answer, is_quiet = yield from self._events(watch, request)
             if watch.is_answered:
-                return
+                break
             if is_quiet and self._now_us < watch.until_us:
                 if watch.after < machine.store.changed_at:
                     continue  # the store has changed between the steps
                 self._let_wait(watch)
-                return
+                break
             refusal = self._refusal
             if isinstance(request, WatchRequest) and watch.after > machine.last_applied:
                 refusal = refusal or RefusalReason.NOT_READY
@@ -274,6 +275,8 @@ class Watches:
             else:
                 self._end(watch)
                 self._responses.add(watch.origin, answer)
+                return encoding_work(answer)
+        return 0
 
     def _events(self, watch: _Watch, request: EventsRequest) -> Steps[tuple[EventsAnswer, bool]]:
         """The answer to a watch of etcd's API, and whether it has no news."""
@@ -303,7 +306,6 @@ class Watches:
                 self._shared[wanted] = found
         revision, changes = found
         watch.after = after if changes else revision
-        yield work_of(0, len(changes))
         # The client takes a later beginning for a loss. But none of its changes were dropped.
         begins_after = min(machine.history.begins_after, request.after)
         more = revision < machine.last_applied

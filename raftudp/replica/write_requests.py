@@ -28,7 +28,7 @@ from raftudp.replica.keyspace_requests import KeyspaceRequests
 from raftudp.replica.lock_queues import LockQueues
 from raftudp.replica.log_work import LogWork
 from raftudp.replica.received import Origin, RequestReport
-from raftudp.replica.response_batcher import ResponseBatcher
+from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
 from raftudp.replica.token_audit import TokenAudit
 from raftudp.replica.turns import Turns
 from raftudp.store.commands import (
@@ -56,7 +56,7 @@ from raftudp.store.keyspace_commands import (
 )
 from raftudp.store.revisions import revision_at
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, STEP_WORK, Steps
+from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, REFUSAL_WORK, STEP_WORK, Steps, work_of
 from raftudp.wire.client_messages import (
     LEVEL_SEQUENCE,
     MACHINE_SEQUENCE,
@@ -192,7 +192,7 @@ class WriteRequests:
                 if all_pending[key].proposal == self._proposal:
                     keys.append(key)
             elif (result := state_machine.result_of(*key)) is not None:
-                self._answer(origin, key, result, now_us, operation)
+                work += self._answer(origin, key, result, now_us, operation)
             elif write.process != self._process:
                 # The earlier process may have refused this write, so that its client reported "not
                 # done". A late copy of the datagram must not execute it now.
@@ -207,7 +207,7 @@ class WriteRequests:
                     is_plain = type(operation) is PlainAssign
                     all_pending[key] = ProposedWrite(*pending[:3], True) if is_plain else pending
                     keys.append(key)
-                    work += self._gather(origin, data, operation, applying, now_us)
+                    work += self._gather(origin, key, data, operation, applying, now_us=now_us)
         if keys:
             self._proposed.append(new_tuple(_Proposed, (origin, write.attempt, keys)))
         return work
@@ -231,14 +231,21 @@ class WriteRequests:
         return commands, work + CHANGE_WORK * len(commands) * origin.is_application
 
     def _gather(
-        self, origin: Origin, data: bytes, operation: Operation | None, applying: int, now_us: int
+        self,
+        origin: Origin,
+        key: CommandKey,
+        data: bytes,
+        operation: Operation | None,
+        applying: int,
+        *,
+        now_us: int,
     ) -> int:
         """Add a command to the proposal. A short one counts with the work to apply it, so that the
         log does not grow faster than it is applied. Returns that work.
         """
         # Searching is cheaper than decoding each command.
         if data.find(TOKEN_RECORD_PREFIX) >= 0 or type(operation) is DeletePrefix:
-            self._audit.begin(origin, decode_command(data))
+            self._audit.begin(origin, key, operation or decode_command(data)[4])
         self._gathered.append(data if operation is None else self._prepare(data, operation, now_us))
         if applying <= SMALL_WORK:
             return applying
@@ -339,7 +346,8 @@ class WriteRequests:
             self.data_limit.forget(key)
         if self._audit.pending:
             self._audit.end(key, "done" if result.outcome is Outcome.DONE else "not done")
-        self._answer(pending.origin, key, result, now_us, command.operation)
+        work = self._answer(pending.origin, key, result, now_us, command.operation)
+        self._budget.commands -= work
         duration_us = now_us - pending.received_us
         self.durations.note(duration_us)
         if duration_us > SLOW_US or result.outcome in FAILURES:
@@ -374,12 +382,17 @@ class WriteRequests:
 
     def refuse_pending(self, now_us: int) -> None:
         """Leadership is lost, so the outcome of pending writes is unknown: refuse them."""
-        for key, pending in self._pending.items():
+        lost, self._pending = self._pending, {}
+        self._responses.add_later(self._refuse_lost(lost, now_us))
+        for key in [*self._audit.pending]:
+            self._audit.end(key, "unknown")
+        self.data_limit.forget_all()
+
+    def _refuse_lost(self, lost: dict[CommandKey, ProposedWrite], now_us: int) -> Steps[None]:
+        for key, pending in lost.items():
             duration_us = now_us - pending.received_us
             self._refuse(pending.origin, key, 0, RefusalReason.PENDING_LOST, duration_us)
-            self._audit.end(key, "unknown")
-        self._pending.clear()
-        self.data_limit.forget_all()
+            yield REFUSAL_WORK
 
     def _answer(
         self,
@@ -388,13 +401,13 @@ class WriteRequests:
         result: Result,
         now_us: int,
         operation: Operation | None = None,
-    ) -> None:
+    ) -> int:
+        """Returns the work for the bytes of the answer."""
         self.served += 1
         client_id, _, sequence = key
         outcome, revision = result
         if outcome is Outcome.ANSWERED:
-            self._answer_call(origin, key, revision)
-            return
+            return self._answer_call(origin, key, revision)
         if outcome is Outcome.DONE and is_keyspace_operation(operation):
             revisions = self._state_machine.store.revisions
             # The offset of a write from before the latest advance is not known any more.
@@ -406,7 +419,7 @@ class WriteRequests:
                 else:  # if there is no room for it, the client repeats the command
                     steps = self._answer_later(origin, called, data)
                     self._turns.add((origin.process, Called), (origin, key), steps, now_us)
-                return
+                return 0
             revision += revisions.offset
         written = new_tuple(WriteResult, (sequence, outcome, revision))
         self._responses.add_written(origin, client_id, written)
@@ -418,16 +431,20 @@ class WriteRequests:
             if own.in_use is not None and own.in_use == own.latest:
                 told = WriteResult(MACHINE_SEQUENCE, Outcome.DONE, own.in_use.version)
                 self._responses.add_written(origin, client_id, told)
+        return 0
 
-    def _answer_later(self, origin: Origin, called: Called, steps: Steps[bytes]) -> Steps[None]:
-        self._responses.add(origin, called._replace(data=(yield from steps)))
+    def _answer_later(self, origin: Origin, called: Called, steps: Steps[bytes]) -> Steps[int]:
+        called = called._replace(data=(yield from steps))
+        self._responses.add(origin, called)
+        return encoding_work(called)
 
-    def _answer_call(self, origin: Origin, key: CommandKey, revision: int) -> None:
-        """Send what a user's own state machine answered."""
+    def _answer_call(self, origin: Origin, key: CommandKey, revision: int) -> int:
+        """Send what a user's own state machine answered. Returns the work."""
         client_id, _, sequence = key
         answer = self._state_machine.call_answer(revision)
         assert answer is not None, "it is kept as long as the result"
         self._responses.add(origin, Called(client_id, sequence, revision, *answer))
+        return work_of(0, len(answer.data))
 
     def _refuse(
         self, origin: Origin, key: CommandKey, attempt: int, reason: RefusalReason, duration_us: int

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right, insort
 from collections.abc import Sequence
+from itertools import islice
 from operator import itemgetter
 
-from raftudp.store.key_intervals import ALL, Interval
+from raftudp.store.key_intervals import Interval
 from raftudp.store.ordered_records import BLOCK_KEYS_MAXIMUM, OrderedRecords
 from raftudp.store.slices import RecordsSlice
 
 _ABSENT = b""
 """Saved for a key that did not exist at the freeze. A real record is never empty."""
+_START, _END = itemgetter(0), itemgetter(1)
 
 
 class FrozenKeys:
@@ -25,8 +28,12 @@ class FrozenKeys:
         self._saved = OrderedRecords()
         """Old records of changed keys above `_read_up_to`. `_ABSENT` for keys that did not exist.
         """
-        self._deleted: list[tuple[Interval, OrderedRecords]] = []
-        """Ranges that were cut out of the live records since the freeze."""
+        self._deleted: list[tuple[bytes, bytes, OrderedRecords]] = []
+        """Intervals that were cut out of the live records since the freeze, with their records.
+        They are in order and don't overlap, because there may be thousands.
+        """
+        self._covered: list[Interval] = []
+        """The same intervals, joined where they touch."""
         self._read_up_to: bytes | None = None
         self._is_read = False
 
@@ -41,16 +48,30 @@ class FrozenKeys:
             return
         if self._saved.get(key) is None:
             record = self._live.get(key)
-            # A key that was not saved is in one place at most: to be in two, it must be written.
-            for (start, end), deleted in self._deleted:
-                if record is None and start <= key < end:
-                    record = deleted.get(key)
+            if record is None and (at := bisect_right(self._deleted, key, key=_START)):
+                _, end, deleted = self._deleted[at - 1]
+                record = deleted.get(key) if key < end else None
             self._saved.put(key, record or _ABSENT)
 
     def save_range(self, interval: Interval, deleted: OrderedRecords) -> None:
-        """Save records that were cut out. They must not change until the freeze ends."""
-        if not self._is_read:
-            self._deleted.append((interval, deleted))
+        """Save records that were cut out. They must not change until the freeze ends.
+
+        Where an earlier range was, they are not needed: such keys were written since, and so saved.
+        """
+        if self._is_read:
+            return
+        start, end = interval
+        first = bisect_left(self._covered, start, key=_END)
+        last = bisect_right(self._covered, end, key=_START)
+        earlier = self._covered[first:last]
+        for low, high in zip(
+            [start, *map(_END, earlier)], [*map(_START, earlier), end], strict=True
+        ):
+            if low < high:
+                insort(self._deleted, (low, high, deleted), key=_START)
+        if earlier:
+            start, end = min(start, earlier[0][0]), max(end, earlier[-1][1])
+        self._covered[first:last] = [(start, end)]
 
     def read(self, bytes_maximum: int) -> RecordsSlice | None:
         """Return the next keys, or None after the last one.
@@ -82,17 +103,21 @@ class FrozenKeys:
         """
         merged = dict(zip(keys, records, strict=True))
         end = keys[-1] if has_more else None
-        after = self._read_up_to or b""
-        self._deleted = [each for each in self._deleted if each[0][1] > after]
-        # A range that begins after `end` can wait. There may be thousands.
-        for (start, _), saved in (*sorted(self._deleted, key=itemgetter(0)), (ALL, self._saved)):
+        saved_keys, saved_records, has_more_saved = self._saved.page(self._read_up_to)
+        if has_more_saved:
+            end = saved_keys[-1] if end is None else min(end, saved_keys[-1])
+        first = b"" if self._read_up_to is None else self._read_up_to + b"\0"
+        del self._deleted[: bisect_right(self._deleted, first, key=_END)]
+        room = BLOCK_KEYS_MAXIMUM // 2
+        for start, stop, deleted in self._deleted:
             if end is not None and start > end:
-                continue
-            saved_keys, saved_records, has_more_saved = saved.page(self._read_up_to)
-            if saved_keys and (end is None or saved_keys[0] <= end):
-                merged.update(zip(saved_keys, saved_records, strict=True))
-                if has_more_saved or len(merged) > 2 * BLOCK_KEYS_MAXIMUM:
-                    end = saved_keys[-1] if end is None else min(end, saved_keys[-1])
+                break
+            items = [*islice(deleted.items_between(max(start, first), stop), room)]
+            merged.update(items)
+            if not (room := room - len(items)):
+                end = items[-1][0] if end is None else min(end, items[-1][0])
+                break
+        merged.update(zip(saved_keys, saved_records, strict=True))
         known = sorted(merged if end is None else [key for key in merged if key <= end])
         return known, [merged[key] for key in known], end is not None
 

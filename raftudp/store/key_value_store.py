@@ -89,6 +89,16 @@ class KeyValueStore:
         record = self.records.get(key)
         return None if record is None else _item(key, record)
 
+    def has_value(self, key: bytes, value: bytes | None) -> bool:
+        """Whether `key` has this value. None means that it is absent.
+
+        The value is not copied: small commands can name thousands of large ones.
+        """
+        record = self.records.get(key)
+        if record is None or value is None:
+            return record is None and value is None
+        return len(record) - head_bytes(record) == len(value) and record.endswith(value)
+
     def put(self, key: bytes, value: bytes, index: int, lease: int = 0) -> None:
         """Set the value of `key`. `index` is the log index of the change."""
         if self.counts_versions:

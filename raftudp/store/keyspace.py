@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Iterator
-from itertools import islice
 from typing import Any, Final, assert_never
 
 from raftudp.limits import (
@@ -53,11 +52,15 @@ from raftudp.store.work import BYTES_PER_KEY, CHANGE_WORK, STEP_WORK, Steps, fin
 
 _RELATIONS: Final[tuple[Any, ...]] = (operator.eq, operator.gt, operator.lt, operator.ne)
 """In the order of `Relation`."""
+COMPARISON_WORK: Final = 3
+"""For a comparison, besides its keys."""
 CUT_WORK: Final = 4 * SEEK_WORK
 """To delete a range, besides the keys that are deleted one by one."""
 LEASED_KEY_WORK: Final = 2 * CHANGE_WORK
 """To delete a key, and to take it off its lease."""
 DELETED_PER_STEP: Final = STEP_WORK // LEASED_KEY_WORK
+FORESEEN_PARTS_MAXIMUM: Final = 512
+"""For the data limit, the leader makes the comparisons of a transaction up to this size."""
 
 
 class _Comparisons:
@@ -102,6 +105,7 @@ class _Comparisons:
         relates, field, is_empty = _RELATIONS[relation], FIELDS[target], True
         # One byte more than the operand has decides each relation. The rest is not copied.
         value_bytes = len(operand) + 1 if isinstance(operand, bytes) else 0
+        yield COMPARISON_WORK
         for first, last in visible_intervals(key, end):
             start = first
             while start < last:
@@ -159,7 +163,7 @@ class KeyspaceExecutor:
             case PlainAssign(key, value) | RestoreKey(key=key, value=value):
                 return self.store.growth_of_put(key, value)
             case Branches():
-                return self._growth_of_branches(operation)
+                return self._growth_of_branches(operation, operation.size <= FORESEEN_PARTS_MAXIMUM)
             case GrantLease():
                 return KEY_MEMORY_BYTES
             case _:
@@ -188,16 +192,19 @@ class KeyspaceExecutor:
                 work += min(count, COMPARED_KEYS_MAXIMUM)
             elif isinstance(element, Erase) and element.end:
                 work += self._work_of_erase(visible_intervals(*element))
-            work += CHANGE_WORK
+            if (work := work + CHANGE_WORK) > COMPARED_KEYS_MAXIMUM:
+                break  # that is long enough for all decisions
         return work
 
     def _work_of_erase(self, intervals: list[Interval]) -> int:
         count = sum(self.store.records.count_roughly(*interval) for interval in intervals)
         return CUT_WORK + CHANGE_WORK * min(count, SINGLY_DELETED_KEYS_MAXIMUM)
 
-    def _growth_of_branches(self, branches: Branches) -> int:
-        """Comparisons of ranges take too long here. Either branch may follow them."""
-        single = [each for each in branches.compares if not each.end]
+    def _growth_of_branches(self, branches: Branches, may_compare: bool) -> int:
+        """Comparisons of ranges take too long here, and so do those of a very large transaction.
+        Either branch may follow them.
+        """
+        single = [each for each in branches.compares if may_compare and not each.end]
         place = Place(self.store.changed_at)
         if not all(finish(_Comparisons(self.store, place).holds(each)) for each in single):
             possible = [branches.failure]
@@ -205,11 +212,13 @@ class KeyspaceExecutor:
             possible = [branches.success]
         else:
             possible = [branches.success, branches.failure]
-        return max(sum(map(self._growth_of_step, steps)) for steps in possible)
+        return max(
+            sum([self._growth_of_step(one, may_compare) for one in steps]) for steps in possible
+        )
 
-    def _growth_of_step(self, step: Step | Branches) -> int:
+    def _growth_of_step(self, step: Step | Branches, may_compare: bool) -> int:
         if isinstance(step, Branches):
-            return self._growth_of_branches(step)
+            return self._growth_of_branches(step, may_compare)
         if isinstance(step, Assign) and not step.keeps_value:
             return self.store.growth_of_put(step.key, step.value)
         return 0
@@ -333,11 +342,11 @@ class KeyspaceExecutor:
         if isinstance(operation, KeepLease):
             leases.times.begin(name, index, lease.ttl_ms)
         elif isinstance(operation, RevokeLease) or operation.renewed_at == lease.renewed_at:
-            first = b""
-            while keys := [*islice(leases.keys_of(operation.lease, first), DELETED_PER_STEP)]:
+            first: bytes | None = b""
+            while first is not None:
+                keys, first = leases.keys_of(operation.lease, first, DELETED_PER_STEP)
                 for key in keys:
                     self.store.delete(key, index)
-                first = keys[-1]
                 yield 2 * SEEK_WORK + LEASED_KEY_WORK * len(keys)
             leases.times.end(name)
         return Failure.NONE, lease.ttl_ms
@@ -354,8 +363,7 @@ class KeyspaceExecutor:
     def _restore(self, operation: RestoreKey, index: int) -> Failure:
         store = self.store
         key, expected, value, create_revision, version, lease = operation
-        present = store.get(key)
-        if (None if present is None else present.value) != expected:
+        if not store.has_value(key, expected):
             return Failure.DIFFERENT
         if lease and store.shared_leases.get(lease) is None:
             store.delete(key, index)  # the lease has expired during the restore

@@ -6,7 +6,7 @@ All decisions depend only on the log, so all replicas keep and drop the same ses
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from raftudp.limits import (
     CALL_RESULT_OVERHEAD_BYTES,
@@ -199,7 +199,10 @@ class Sessions:
         # All results are within the window, so a large jump of `first_incomplete` costs no extra
         # work.
         window_end = session.first_incomplete + SESSION_OUTSTANDING_MAXIMUM
-        for sequence in range(session.first_incomplete, min(first_incomplete, window_end)):
+        dropped: Sequence[int] = range(session.first_incomplete, min(first_incomplete, window_end))
+        if len(dropped) > len(session.results):
+            dropped = [sequence for sequence in session.results if sequence < first_incomplete]
+        for sequence in dropped:
             packed = session.results.pop(sequence, None)
             if packed is not None:
                 self.results_count -= 1

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from itertools import islice
 from typing import Final
 
 from raftudp.limits import LEASE_ID_BYTES
@@ -50,12 +50,15 @@ class SharedLeases:
         if not self._has(key, lease):
             self.index.delete(lease_name(lease) + key)
 
-    def keys_of(self, lease: int, first: bytes = b"") -> Iterator[bytes]:
-        """The keys of a lease from `first` on, in order."""
+    def keys_of(self, lease: int, first: bytes, count: int) -> tuple[list[bytes], bytes | None]:
+        """The keys of a lease among `count` entries of the index, from `first` on and in order.
+        Also returns where to continue, or None. There may be no keys, although more follow.
+        """
         name = lease_name(lease)
-        for entry in self.index.keys_between(name + first, name + ABOVE_ALL_KEYS):
-            if self._has(key := entry[LEASE_ID_BYTES:], lease):
-                yield key
+        entries = self.index.keys_between(name + first, name + ABOVE_ALL_KEYS)
+        keys = [entry[LEASE_ID_BYTES:] for entry in islice(entries, count + 1)]
+        following = keys.pop() if len(keys) > count else None
+        return [key for key in keys if self._has(key, lease)], following
 
     def count_keys(self, lease: int) -> int:
         """At most how many keys a lease has. They are not visited."""

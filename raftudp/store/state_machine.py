@@ -8,8 +8,9 @@ first entry of another term or kind.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from itertools import chain
 from typing import Any, Final, assert_never
 
 from raftudp import native
@@ -52,7 +53,7 @@ from raftudp.store.commands import (
     decoding_work,
     level_of,
 )
-from raftudp.store.key_records import head_bytes, index_of
+from raftudp.store.key_records import index_of
 from raftudp.store.key_value_store import KeyValueStore
 from raftudp.store.keyspace import KeyspaceExecutor
 from raftudp.store.keyspace_commands import AdvanceEpoch, ExpireSharedLease, is_keyspace_operation
@@ -264,8 +265,7 @@ class ReplicatedState:
             case Delete(key) | ExpireLease(key):
                 return -self._store.memory_of(key)
             case CompareAndSet(key, before, value):
-                item = self._store.get(key)
-                is_met = (None if item is None else item.value) == before
+                is_met = self._store.has_value(key, before)
                 return self._store.growth_of_put(key, value) if is_met else 0
             case Transaction(expected, puts, deletes):
                 if not all(self._is_met(key, content) for key, content in expected):
@@ -369,12 +369,10 @@ class ReplicatedState:
             level=self._level,
         )
 
-    def _machine_slices(self) -> Sequence[MachineSlice | CallResultsSlice]:
-        """The user's own state machine, and the results of its commands."""
-        return [
-            *self.own_machine.slices(),
-            *_call_results_slices(self._sessions.call_results),
-        ]
+    def _machine_slices(self) -> Iterator[MachineSlice | CallResultsSlice]:
+        """The user's own state machine, and the results of its commands, as they are now."""
+        results = self._sessions.call_results.copy()
+        return chain(self.own_machine.slices(), _call_results_slices(results))
 
     def _parts_slice(self) -> PartsSlice:
         return PartsSlice(self._parts_term, self._parts_bytes, b"".join(self._parts))
@@ -535,8 +533,7 @@ class ReplicatedState:
                 if not store.delete(operation.key, index):
                     return Outcome.ABSENT
             case CompareAndSet():
-                item = store.get(operation.key)
-                if (None if item is None else item.value) != operation.expected:
+                if not store.has_value(operation.key, operation.expected):
                     return Outcome.DIFFERENT
                 store.put(operation.key, operation.value, index)
             case Call() | RestoreMachine():
@@ -578,12 +575,10 @@ class ReplicatedState:
 
     def _is_met(self, key: bytes, expected: bytes | int) -> bool:
         """Whether a key has the expected value or revision."""
+        if not isinstance(expected, int):
+            return self._store.has_value(key, expected)
         record = self._store.records.get(key)
-        if isinstance(expected, int):
-            return expected == (0 if record is None else index_of(record))
-        # The value is not copied: a small command can name thousands of large ones.
-        is_as_long = record is not None and len(record) - head_bytes(record) == len(expected)
-        return record is not None and is_as_long and record.endswith(expected)
+        return expected == (0 if record is None else index_of(record))
 
 
 def _call_results_slices(results: dict[int, bytes]) -> Iterator[CallResultsSlice]:
@@ -610,7 +605,7 @@ class FrozenState:
         self,
         store: KeyValueStore,
         sessions: Sessions,
-        extra: Sequence[MachineSlice | CallResultsSlice],
+        extra: Iterator[MachineSlice | CallResultsSlice],
         parts: PartsSlice,
         *,
         index: int,
@@ -626,7 +621,7 @@ class FrozenState:
         self._frozen_leases = store.leases.freeze() if level >= LEASES else None
         self._frozen_shared = store.shared_leases.times.freeze() if level >= KEYSPACE else None
         self._frozen_sessions = sessions.freeze()
-        self._extra = deque(extra)
+        self._extra = extra
         self._last: deque[Slice] = deque([parts])
         if level >= KEYSPACE:
             self._last.appendleft(RevisionsSlice(store.revisions, store.changed_at))
@@ -643,8 +638,8 @@ class FrozenState:
         sessions = self._frozen_sessions.read(SNAPSHOT_SLICE_RESULTS)
         if sessions is not None:
             return sessions
-        if self._extra:
-            return self._extra.popleft()
+        if (extra := next(self._extra, None)) is not None:
+            return extra
         records = self._frozen_keys.read(SNAPSHOT_SLICE_BYTES)
         if records is not None:
             return records

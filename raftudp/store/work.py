@@ -25,6 +25,8 @@ CHANGE_WORK: Final = 4
 """To write or delete a key."""
 COMMAND_WORK: Final = 16
 """To decode and execute a command, or to handle a request, without its keys."""
+REFUSAL_WORK: Final = 2
+"""To refuse a request, and to report that."""
 STEP_WORK: Final = 1_024
 """Work that can be cut anywhere is cut into steps of about this size."""
 

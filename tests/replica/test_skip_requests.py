@@ -6,7 +6,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftudp.replica import skip_requests
 from raftudp.store import sessions
 from raftudp.store.commands import Call, Outcome, Put
 from raftudp.wire import client_messages as w
@@ -33,8 +32,9 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> InMemoryCluster:
     """Sessions keep three results of the largest size. A check takes several steps."""
     monkeypatch.setattr(Once, "has_memory", True)
     monkeypatch.setattr(sessions, "CALL_RESULTS_BYTES_MAXIMUM", 200_000)
-    monkeypatch.setattr(skip_requests, "ENTRIES_PER_STEP", 2)
     cluster = InMemoryCluster(3, machine=Once).create_cluster()
+    for node in cluster.nodes.values():
+        node.replica.budget.share = 64
     InMemoryClient(cluster).command(cluster.leader(), w.StartMachine())
     return cluster
 
