@@ -90,10 +90,11 @@ class Node:
         compaction: Compaction = NO_COMPACTION,
         data_bytes_maximum: int = UNLIMITED,
         machine: type | None = None,
+        body_bytes: int = BODY_BYTES,
     ) -> None:
         """`pod` counts the pods that ran under this name."""
         self.name, self.peers, self.pod = name, peers, pod
-        self._machine = machine
+        self._machine, self._body_bytes = machine, body_bytes
         self.identity = ServerId("", bytes(16))
         self.process = name.encode().ljust(16, b"p")
         self.watcher = Watcher()
@@ -109,7 +110,7 @@ class Node:
             identity=Identity(self.process, "0.0", now_us),
             random_bytes=lambda size: next(numbers).to_bytes(size),
             time_of_day_us=lambda: TIME_OF_DAY_US,
-            body_bytes=BODY_BYTES,
+            body_bytes=body_bytes,
             compaction=compaction,
             data_bytes_maximum=data_bytes_maximum,
         )
@@ -119,7 +120,7 @@ class Node:
         configuration = ServerConfiguration(
             ServerId(self.name, life.encode().ljust(16, b".")),
             self.peers,
-            BODY_BYTES,
+            self._body_bytes,
             machine=int(self._machine is not None),
         )
         server = Server(configuration, random.Random(life), now_us)
@@ -148,6 +149,7 @@ class InMemoryCluster:
         compaction: Compaction = NO_COMPACTION,
         data_bytes_maximum: int = UNLIMITED,
         machine: type | None = None,
+        body_bytes: int = BODY_BYTES,
     ) -> None:
         self.now_us = 0
         self._compaction = compaction
@@ -159,6 +161,7 @@ class InMemoryCluster:
                 compaction=compaction,
                 data_bytes_maximum=data_bytes_maximum,
                 machine=machine,
+                body_bytes=body_bytes,
             )
             for name, _ in peers
         }

@@ -1,0 +1,430 @@
+"""What clients see while a replica's work takes many iterations. The shares are small here."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import pytest
+
+from raftudp.consensus.vocabulary import Role
+from raftudp.encoding.changes import decode_changes
+from raftudp.encoding.keyspace import decode_result, encode_operation
+from raftudp.encoding.records import decode_command
+from raftudp.encoding.snapshots import SnapshotDecoder
+from raftudp.feature_level import KEYSPACE
+from raftudp.limits import REPEATED_WITHIN_US, UNAPPLIED_SHARES_MAXIMUM
+from raftudp.replica import intake, write_requests
+from raftudp.replica.budget import WorkBudget
+from raftudp.replica.compaction import Compaction
+from raftudp.replica.received import ReceivedRequest
+from raftudp.store import keyspace_commands as k
+from raftudp.store.changes import Place
+from raftudp.store.commands import Operation, Put, Transaction
+from raftudp.store.shared_leases import lease_name
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.wire import client_messages as w
+from tests.replica.in_memory_cluster import (
+    CLUSTER,
+    ELECTION_US,
+    InMemoryClient,
+    InMemoryCluster,
+    Node,
+    only,
+)
+
+SHARE = 32
+KEYS = [b"key-%03d" % number for number in range(200)]
+ALL_KEYS = k.Fetch(b"key", b"kez", None, False)
+
+
+def small_shares(size: int = 1, compaction: Compaction = Compaction()) -> InMemoryCluster:  # noqa: B008  # immutable
+    cluster = InMemoryCluster(size, compaction, body_bytes=60_000).create_cluster()
+    InMemoryClient(cluster).command(cluster.leader(), w.RaiseLevel(KEYSPACE))
+    for node in cluster.nodes.values():
+        node.replica.budget.share = SHARE
+        node.replica.service.log_work._work_maximum = UNAPPLIED_SHARES_MAXIMUM * SHARE
+    return cluster
+
+
+def set_all(value: bytes) -> Transaction:
+    """A long command."""
+    return Transaction((), tuple((key, value) for key in KEYS), ())
+
+
+def state_of(node: Node) -> ReplicatedState:
+    return node.replica._state_machine
+
+
+def iterate_until(cluster: InMemoryCluster, is_done: Callable[[], object]) -> None:
+    """One iteration after the other, with 0.1 ms for each."""
+    for _ in range(20_000):
+        if is_done():
+            return
+        cluster.now_us += 100
+        for node in cluster.nodes.values():
+            node.replica.handle([], [], cluster.now_us)
+        cluster.deliver()
+    raise AssertionError("it does not happen")
+
+
+def begin(client: InMemoryClient, operation: Operation) -> int:
+    """Let the leader make some of the changes of a command. Returns its index."""
+    state = state_of(client.replicas.leader())
+    client.execute(operation)
+    iterate_until(client.replicas, lambda: state.is_half_applied)
+    return state.last_applied + 1
+
+
+def with_old_keys(cluster: InMemoryCluster) -> InMemoryClient:
+    client = cluster.connect()
+    client.execute(set_all(b"old"))
+    cluster.run(ELECTION_US // 10)
+    client.take(cluster.leader())
+    return client
+
+
+def results_of(answers: Sequence[w.Answer]) -> list[w.WriteResult]:
+    return [
+        one for answer in answers if isinstance(answer, w.WriteAnswer) for one in answer.results
+    ]
+
+
+# ---- the shares
+
+
+def test_background_work_grows_with_the_other_work() -> None:
+    """It is small beside a single write, and a full share under load."""
+    granted = []
+    for foreground in (0, 1_000, 50_000):
+        budget = WorkBudget(0)
+        budget.requests -= foreground
+        budget.grant_background(is_idle=False)
+        granted.append((budget.reads, budget.upkeep))
+        assert budget.work == foreground
+    assert granted == [(256, 128), (1_000, 500), (4_096, 2_048)]
+
+
+def test_a_large_step_of_background_work_is_paid_back() -> None:
+    """But no more than one share of it. The debt does not count as work again."""
+    budget = WorkBudget(0)
+    budget.reads -= 100_000
+    assert budget.work == 100_000
+    iterations = 0
+    while budget.reads <= 0:
+        budget.begin_iteration()
+        budget.grant_background(is_idle=False)
+        iterations += 1
+        assert budget.work == 0
+    assert iterations == budget.share // 256 + 1
+
+
+# ---- long commands
+
+
+def test_small_writes_come_between_long_commands() -> None:
+    """The long ones enter the log a few at a time, and all are executed."""
+    cluster = small_shares(3)
+    busy, other, leader = cluster.connect(), cluster.connect(), cluster.leader()
+    for number in range(10):
+        busy.execute(set_all(b"%d" % number))
+    assert leader.replica.load.waiting >= 8
+    work = state_of(leader).work_of(set_all(b""))
+    assert leader.replica.service.log_work.work < UNAPPLIED_SHARES_MAXIMUM * SHARE + work
+    other.execute(Put(b"small", b""))
+    cluster.run(ELECTION_US // 10)
+    (small,), long = results_of(other.take(leader)), results_of(busy.take(leader))
+    assert [one.sequence for one in long] == [*range(1, 11)]
+    assert sum(one.revision < small.revision for one in long) <= 2
+
+
+READERS: dict[str, tuple[w.Request, Callable[[Any], Sequence[bytes]]]] = {
+    "gets": (
+        w.Read(True, (w.GetRequest(1, KEYS[0]), w.GetRequest(2, KEYS[-1]))),
+        lambda answer: [one.value for one in answer.results],
+    ),
+    "list": (
+        w.List(1, True, b"key", None, 1_000),
+        lambda answer: [item.value for item in answer.items],
+    ),
+    "range": (w.RangeRequest(1, True, ALL_KEYS, 0, None), lambda answer: answer.page.records),
+    "transaction": (
+        w.TxnRequest(1, True, encode_operation(k.Branches((), (ALL_KEYS,), ()))),
+        lambda answer: decode_result(answer.result)[1][0].records,
+    ),
+}
+
+
+@pytest.mark.parametrize("name", READERS)
+def test_no_read_sees_half_a_command(name: str) -> None:
+    """Whenever it arrives, and also if the command begins between its steps."""
+    cluster, (request, values_of) = small_shares(), READERS[name]
+    client, leader = with_old_keys(cluster), cluster.leader()
+    readers, answers = [InMemoryClient(cluster) for _ in range(120)], []
+    for number, reader in enumerate(readers):
+        answers += reader.send(leader, request)
+        if number == 30:
+            client.execute(set_all(b"new"))
+    cluster.run(ELECTION_US // 10)
+    answers += [answer for reader in readers for answer in reader.take(leader)]
+    seen = [{value[-3:] for value in values_of(answer)} for answer in answers]
+    assert len(seen) >= len(readers) and seen[-1] == {b"new"}
+    assert all(len(values) == 1 for values in seen)
+
+
+def test_no_page_of_a_list_has_half_a_command() -> None:
+    """Pages are read outside the turns."""
+    cluster = small_shares()
+    client, leader = with_old_keys(cluster), cluster.leader()
+    pages = leader.replica.service.large_messages
+    begin(client, set_all(b"new"))
+    reads = leader.replica.service.reads._pages(
+        client.origin, w.ListPages(1, True, b"key", None, 1_000, 100_000)
+    )
+    pages.send_pages(client.origin, 1, reads, cluster.now_us)
+    cluster.run(10_000)
+    part = next(one for one in client.take(leader) if isinstance(one, w.Part))
+    assert (part.data.count(b"new"), part.data.count(b"old")) == (len(KEYS), 0)
+
+
+@pytest.mark.parametrize("is_waiting", [True, False], ids=["waiting", "new"])
+def test_watches_get_a_long_command_as_a_whole(is_waiting: bool) -> None:
+    """Both kinds."""
+    cluster = small_shares()
+    client, leader, watcher = with_old_keys(cluster), cluster.leader(), InMemoryClient(cluster)
+    after = leader.replica.last_applied
+    watches = (
+        w.WatchRequest(1, b"key", after, 5_000),
+        w.EventsRequest(2, b"key", b"kez", Place(after), False, True, 5_000),
+    )
+    if is_waiting:
+        watcher.send(leader, *watches)
+        cluster.run(1_000)
+    index = begin(client, set_all(b"new"))
+    assert not watcher.send(leader, *([] if is_waiting else watches))
+    cluster.run(1_000)
+    changes, events = sorted(watcher.take(leader), key=lambda answer: answer.request)
+    assert len(decode_changes(changes.changes, after, index)) == len(KEYS)
+    assert (len(events.events), events.place) == (len(KEYS), Place(index))
+
+
+def test_a_lock_that_is_free_only_inside_a_command_is_not_offered() -> None:
+    """The command deletes the key first, and writes it again last."""
+    cluster = small_shares()
+    client, leader, waiter = with_old_keys(cluster), cluster.leader(), InMemoryClient(cluster)
+    assigns = [k.Assign(key, b"new", 0, False, False) for key in reversed(KEYS)]
+    begin(client, k.Branches((), (k.Erase(KEYS[0], b""), *assigns), ()))
+    assert state_of(leader).get(KEYS[0]) is None
+    assert not waiter.send(leader, w.WatchRequest(w.WAITS_FOR_LOCK, KEYS[0], 0, 5_000))
+    cluster.run(ELECTION_US // 10)
+    assert not waiter.take(leader)
+
+
+def test_a_backup_and_a_digest_begin_between_commands() -> None:
+    """Both are requested in the middle of one, and another long one follows at once."""
+    cluster = small_shares()
+    client, leader = with_old_keys(cluster), cluster.leader()
+    administrator = InMemoryClient(cluster)
+    index = begin(client, set_all(b"new"))
+    client.execute(set_all(b"2nd"))
+    early, late = w.DigestRequest(1, index - 1), w.DigestRequest(2, index)
+    administrator.send(leader, early, late)
+    iterate_until(cluster, lambda: leader.replica.last_applied == index)
+    digest = state_of(leader).digest()
+    cluster.run(1_000)
+    assert not administrator.ask(leader, early, w.DigestAnswer).is_expected
+    assert administrator.ask(leader, late, w.DigestAnswer).digest == digest
+    begin(client, set_all(b"3rd"))
+    client.execute(set_all(b"4th"))
+    administrator.send(leader, w.Backup(3, bytes(16), 0))
+    cluster.run(ELECTION_US // 10)
+    client.execute(Put(b"other", b""))
+    cluster.run(ELECTION_US // 10)
+    block = administrator.send(leader, w.Backup(4, bytes(16), 0))[-1]
+    restored = ReplicatedState(decode_command)
+    for content in SnapshotDecoder().feed(block.data):
+        restored.load(content)
+    assert {restored.get(key).value for key in KEYS} in ({b"3rd"}, {b"4th"})
+
+
+# ---- snapshots
+
+
+def fall_behind(client: InMemoryClient, follower: Node) -> None:
+    """Write until the leader's log no longer has what the follower needs."""
+    client.replicas.cut_off.add(follower.name)
+    for number in range(100):
+        client.execute(Put(b"later", b"%d" % number))
+        iterate_until(client.replicas, lambda: not client.replicas.leader().replica.service.writes)
+    assert client.replicas.leader().replica.log_entries < 20
+
+
+def test_a_snapshot_begins_between_commands() -> None:
+    """A follower needs one while the leader applies one long command after the other."""
+    cluster = small_shares(3, Compaction(entries=4))
+    client, follower, leader = with_old_keys(cluster), cluster.follower(), cluster.leader()
+    fall_behind(client, follower)
+    cluster.cut_off.clear()
+    state, applied, seen = state_of(follower), follower.replica.last_applied, set()
+    for number in range(5_000):
+        if not leader.replica.service.waiting:
+            client.execute(set_all(b"%d" % number))
+        iterate_until(cluster, iter((False, True)).__next__)
+        if follower.replica.last_applied > applied and not state.is_half_applied:
+            seen = {state.get(key).value for key in KEYS}
+            break
+    assert len(seen) == 1
+
+
+@pytest.mark.parametrize("activity", ["command", "read"])
+def test_a_snapshot_replaces_the_store_in_the_middle_of_work(activity: str) -> None:
+    """Neither the rest of a command nor the rest of a read is done on the new store."""
+    cluster = small_shares(3, Compaction(entries=4))
+    client, follower, leader = with_old_keys(cluster), cluster.follower(), cluster.leader()
+    state, reader = state_of(follower), InMemoryClient(cluster)
+    if activity == "command":
+        client.execute(set_all(b"new"))
+        iterate_until(cluster, lambda: state.is_half_applied)
+    else:
+        reading = encode_operation(k.Branches((), (ALL_KEYS._replace(limit=0),) * 2_000, ()))
+        reader.send(follower, w.TxnRequest(1, True, reading))
+    del cluster.nodes[follower.name]  # its process stands still
+    fall_behind(client, follower)
+    cluster.cut_off.clear()
+    follower.replica.budget.share = 1
+    old_store, waiting = state.store, 0
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(follower.replica._applier, "apply", lambda *_: None)
+        for _ in range(10_000):
+            cluster.now_us += 100
+            leader.replica.handle([], [], cluster.now_us)
+            messages = [
+                one for one in leader.addressed_messages if one.receiver == follower.identity
+            ]
+            cluster.deliver()
+            waiting, was_applying = follower.replica.load.waiting, state.is_half_applied
+            follower.replica.handle(messages, [], cluster.now_us)
+            answers, follower.addressed_messages = follower.addressed_messages, []
+            leader.replica.handle(answers, [], cluster.now_us)
+            if state.store is not old_store:
+                break
+    assert state.store is not old_store and (was_applying if activity == "command" else waiting)
+    assert not follower.replica.load.waiting
+    cluster.nodes[follower.name], follower.replica.budget.share = follower, SHARE
+    client.execute(Put(b"last", b""))
+    cluster.run(ELECTION_US // 10)
+    assert state.digest() == state_of(leader).digest()
+    assert not reader.take(follower)
+
+
+# ---- requests that wait
+
+
+def send_together(node: Node, now_us: int, *requests: tuple[InMemoryClient, w.Request]) -> None:
+    received = [ReceivedRequest(client.origin, request, CLUSTER) for client, request in requests]
+    node.replica.handle([], received, now_us)
+
+
+def test_small_requests_and_renewals_do_not_wait_behind_a_crowd() -> None:
+    """They are answered in the iteration in which they arrive."""
+    cluster = small_shares()
+    busy, other, leader = cluster.connect(), cluster.connect(), cluster.leader()
+    other.execute(k.GrantLease(7, 10_000))
+    gets = w.Read(False, tuple(w.GetRequest(number, b"a") for number in range(1_000)))
+    busy.send(leader, gets, gets._replace(stale=True))
+    assert leader.replica.service.reads.has_due
+    answers = other.send(leader, w.renewal_of(lease_name(7)), w.Hello(1))
+    assert {type(one) for one in answers} == {w.RenewalAnswer, w.HelloAnswer}
+    writes = [
+        busy.write(leader, {n: Put(b"a", b""), n + 1: Put(b"b", b"")}) for n in range(1, 99, 2)
+    ]
+    busy.send(leader, *writes)
+    other.execute(Put(b"small", b""))
+    iterate_until(cluster, lambda: state_of(leader).get(b"small"))
+    assert len(leader.replica.service.intake) > 40
+
+
+def crowded() -> tuple[InMemoryCluster, InMemoryClient, w.Write]:
+    """A long command of the client waits outside the log, behind that of another."""
+    cluster = small_shares(3)
+    other, client, leader = cluster.connect(), cluster.connect(), cluster.leader()
+    write = client.write(leader, {1: Put(b"short", b""), 2: set_all(b"mine")})
+    send_together(leader, cluster.now_us, (other, other.write(leader, {1: set_all(b"other")})))
+    send_together(leader, cluster.now_us, (client, write))
+    assert len(leader.replica.service.intake) == 1
+    return cluster, client, write
+
+
+def test_a_write_that_waits_is_executed_once() -> None:
+    """Its repetitions join it, and none of them is refused."""
+    cluster, client, write = crowded()
+    leader = cluster.leader()
+    for attempt in range(10, 15):
+        send_together(leader, cluster.now_us, (client, write._replace(attempt=attempt)))
+    assert len(leader.replica.service.intake) <= 2
+    cluster.run(ELECTION_US // 10)
+    answers = client.take(leader)
+    assert {type(one) for one in answers} == {w.WriteAnswer}
+    assert len(set(results_of(answers))) == 2
+    assert state_of(leader).get(KEYS[0]).revision == leader.replica.last_applied
+
+
+def test_a_write_that_waits_is_dropped_if_it_is_not_repeated() -> None:
+    """Its client hears nothing, as if the datagram was lost."""
+    cluster, client, _ = crowded()
+    leader = cluster.leader()
+    leader.replica.note_pause(REPEATED_WITHIN_US)
+    cluster.now_us += REPEATED_WITHIN_US + 1
+    leader.replica.handle([], [], cluster.now_us)
+    cluster.run(ELECTION_US // 10)
+    assert [one.sequence for one in results_of(client.take(leader))] == [1]
+    assert (state_of(leader).get(KEYS[0]).value, leader.replica.load.dropped) == (b"other", 1)
+
+
+def test_a_write_that_was_refused_after_waiting_is_never_executed() -> None:
+    """The leader steps down meanwhile, and is elected again. What it had proposed is unknown."""
+    cluster, client, write = crowded()
+    leader, administrator = cluster.leader(), InMemoryClient(cluster)
+    cluster.cut_off.add(leader.name)
+    while leader.replica.latest_status.role is Role.LEADER:
+        cluster.run(ELECTION_US // 10)
+    cluster.run(1_000)
+    refusals = {one.sequences: (one.reason, one.attempt) for one in client.take(leader)}
+    assert refusals == {
+        (1,): (w.RefusalReason.PENDING_LOST, 0),
+        (2,): (w.RefusalReason.NOT_LEADER, write.attempt),
+    }
+    cluster.cut_off.clear()
+    cluster.run(ELECTION_US)
+    administrator.command(cluster.leader(), w.Transfer(leader.name))
+    cluster.run(ELECTION_US)
+    assert cluster.leader() is leader and not leader.replica.load.waiting
+    assert getattr(state_of(leader).get(KEYS[0]), "value", None) != b"mine"
+
+
+def test_a_full_queue_drops_a_write_without_a_refusal(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It may be the repetition of a write that is in the log."""
+    monkeypatch.setattr(intake, "WAITING_WORK_MAXIMUM", 32)
+    cluster = small_shares(3)
+    client, leader = cluster.connect(), cluster.leader()
+    writes = [
+        client.write(leader, {n: Put(b"a", b""), n + 1: Put(b"b", b"")}) for n in range(1, 41, 2)
+    ]
+    send_together(leader, cluster.now_us, (client, writes[0]))
+    send_together(leader, cluster.now_us, *[(client, one) for one in reversed(writes)])
+    cluster.run(ELECTION_US // 10)
+    answers = client.take(leader)
+    assert {type(one) for one in answers} == {w.WriteAnswer}
+    executed = {one.sequence for one in results_of(answers)}
+    assert {1, 2} <= executed and leader.replica.load.dropped == 20 - len(executed) // 2 + 1 > 1
+
+
+def test_renewals_have_a_reserve_in_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Other writes are refused when too many are pending."""
+    monkeypatch.setattr(write_requests, "PENDING_WRITES_MAXIMUM", 1)
+    cluster = InMemoryCluster(3).create_cluster()
+    client = cluster.connect()
+    client.command(cluster.leader(), w.RaiseLevel(KEYSPACE))
+    answers = client.execute(Put(b"a", b""), Put(b"b", b""), k.KeepLease(7))
+    assert only(answers[:1], w.WriteRefused).sequences == (2,)
+    assert {type(one) for one in answers[1:]} == {w.WriteAnswer, w.Called}

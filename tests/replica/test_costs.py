@@ -1,0 +1,803 @@
+"""The most expensive inputs within the limits, on a store of a million keys.
+
+Each test is a row. It names the requests, actions and operations that it covers, and checks their
+answers. `MeteredCluster` checks the work of every iteration. Where one request is already more than
+an iteration takes in, a few callers stand for the crowd: more would only make the test longer.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, TypeVar, get_args
+
+import pytest
+
+from raftudp import limits
+from raftudp.consensus.vocabulary import Role
+from raftudp.encoding.changes import decode_changes
+from raftudp.encoding.keyspace import decode_result, encode_operation
+from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.limits import (
+    COMMANDS_PER_REQUEST_MAXIMUM,
+    DATAGRAMS_PER_WAKEUP,
+    KEY_BYTES_MAXIMUM,
+    LIST_ITEMS_MAXIMUM,
+    TRANSACTION_KEYS_MAXIMUM,
+    VALUE_BYTES_MAXIMUM,
+    WATCHES_MAXIMUM,
+)
+from raftudp.replica.compaction import Compaction
+from raftudp.replica.intake import SMALL_COMMAND_BYTES
+from raftudp.store import commands as c
+from raftudp.store import keyspace_commands as k
+from raftudp.store.changes import Place
+from raftudp.store.commands import Operation, Outcome
+from raftudp.store.shared_leases import lease_name
+from raftudp.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
+from raftudp.wire import client_messages as w
+from raftudp.wire.parts import parts_received
+from tests.replica.in_memory_cluster import BODY_BYTES, CLUSTER, Node
+from tests.replica.metered_cluster import KEYS, VALUE, Events, MeteredCluster, key, million_keys
+
+pytestmark = pytest.mark.thorough
+
+CROWD = DATAGRAMS_PER_WAKEUP
+FEW = 3
+MANY = 100_000
+"""Keys that are visited one by one. A million would show nothing else, and take ten seconds."""
+PARTS = TRANSACTION_KEYS_MAXIMUM - 1
+"""The transaction itself is a part too."""
+LARGEST = bytes(VALUE_BYTES_MAXIMUM)
+LARGE_KEYS = [b"large/%04d" % number for number in range(COMMANDS_PER_REQUEST_MAXIMUM)]
+LONG_KEYS = [(b"long/%07d" % number).rjust(KEY_BYTES_MAXIMUM, b"m") for number in range(3_000)]
+EVERYTHING = (b"\0", b"\0")
+SECOND = 1_000_000
+HOUR_MS = 3_600_000
+TOKEN = b"a backup's token"
+ROWS: dict[str, tuple[type, ...]] = {}
+F = TypeVar("F", bound=Callable[..., None])
+Start = Callable[..., MeteredCluster]
+
+
+def row(*types: type) -> Callable[[F], F]:
+    """The test covers these types. It fails if no replica gets one of them."""
+
+    def register(test: F) -> F:
+        ROWS[test.__name__] = types
+        return test
+
+    return register
+
+
+def test_every_request_action_and_operation_has_a_row() -> None:
+    """A new type needs a row with its most expensive input."""
+    types = {*get_args(w.Request), *get_args(w.Action), *get_args(Operation)}
+    assert types == {one for covered in ROWS.values() for one in covered}
+
+
+@pytest.fixture
+def start(request: pytest.FixtureRequest) -> Iterator[Start]:
+    """Starts the cluster of a row. At the end, it finishes the work that is left."""
+    started: list[MeteredCluster] = []
+
+    def start_cluster(*arguments: Any, **settings: Any) -> MeteredCluster:
+        started.append(cluster := MeteredCluster(*arguments, **settings))
+        if len(cluster.stores) == 1:  # they would make a snapshot of a gigabyte
+            cluster.add_keys(LARGE_KEYS, LARGEST)
+        return cluster
+
+    million_keys()
+    with Events.counting():
+        yield start_cluster
+        (cluster,) = started
+        cluster.leader.replica._snapshots.backups.drop()
+        cluster.settle()
+    assert cluster.seen >= set(ROWS[request.function.__name__])
+
+
+@pytest.fixture(params=["one caller", "crowd", "crowd in trouble"])
+def cluster(request: pytest.FixtureRequest, start: Start) -> MeteredCluster:
+    """The last crowd has the application key, on a store near its limit, during a backup."""
+    if request.param != "crowd in trouble":
+        return start(1 if request.param == "one caller" else CROWD)
+    return in_trouble(start, CROWD)
+
+
+def in_trouble(start: Start, callers: int) -> MeteredCluster:
+    cluster = start(callers, are_applications=True, data_bytes_maximum=1_310 * limits.MIB)
+    cluster.add_keys(LONG_KEYS)
+    cluster.ask([w.Backup(0, TOKEN, 0)], [cluster.administrator])
+    cluster.execute([c.Put(b"a", b"")])
+    assert cluster.store.is_frozen and cluster.leader.replica.service.writes.data_limit.is_near
+    return cluster
+
+
+def each(cluster: MeteredCluster, request: w.Request, most: int = CROWD) -> list[Any]:
+    """Each caller sends this request."""
+    return cluster.ask([request] * min(most, len(cluster.callers)))
+
+
+def outcomes(results: Sequence[w.WriteResult]) -> set[Outcome]:
+    return {result.outcome for result in results}
+
+
+def receipts(results: Sequence[w.Called]) -> list[k.Receipt]:
+    return [decode_result(result.data)[0] for result in results]
+
+
+def assign(name: bytes, *, keeps_value: bool = False) -> k.Assign:
+    return k.Assign(name, b"", 0, keeps_value, False)
+
+
+def steps(*all_steps: k.Step | k.Branches) -> k.Branches:
+    return k.Branches((), all_steps, ())
+
+
+def exists(name: bytes, end: bytes = b"") -> k.Compare:
+    return k.Compare(name, end, k.Target.VERSION, k.Relation.GREATER, 0)
+
+
+def names(prefix: bytes, count: int) -> list[bytes]:
+    return [b"%b/%07d" % (prefix, number) for number in range(count)]
+
+
+# ---- questions about the replica
+
+
+@row(w.Hello, w.Status, w.HistoryRequest, w.ChallengeRequest, w.LifetimeRequest)
+def test_small_questions(start: Start) -> None:
+    """A full batch of each kind, for the largest cluster."""
+    cluster = start(CROWD, size=limits.VOTERS_MAXIMUM)
+    cluster.execute([c.PutLeased(b"a", b"", HOUR_MS, None, None)] * CROWD)
+    assert all(one.is_open for one in each(cluster, w.Hello(0)))
+    assert {len(one.followers) for one in each(cluster, w.Status(0))} == {6}
+    history = w.HistoryRequest(0, limits.INTEGER_MAXIMUM, limits.LOG_ENTRIES_MAXIMUM)
+    assert {len(one.entries) for one in each(cluster, history)} == {limits.LOG_ENTRIES_MAXIMUM}
+    assert len({one.challenge for one in each(cluster, w.ChallengeRequest(0))}) == CROWD
+    assert all(one.left_us for one in each(cluster, w.LifetimeRequest(0, b"a")))
+
+
+@row(w.AddressRequest, w.DiagnosisRequest)
+def test_requests_for_the_transport(start: Start) -> None:
+    """They reach a replica only in parts, and are then malformed."""
+    cluster = start(CROWD)
+    cluster.send([w.AddressRequest(0, "ss-0:6000"), w.DiagnosisRequest(0)] * (CROWD // 2))
+    cluster.settle()
+    assert cluster.leader.replica.service.refusals["malformed"] == CROWD
+
+
+@row(w.Admin, w.Stop, w.CreateCluster, w.OpenCluster, w.RecoverEpoch, w.RaiseLevel, w.AddMember)
+def test_administration(start: Start) -> None:
+    """No action depends on the size of the store."""
+    cluster = start(CROWD, size=3)
+    expected: dict[w.Action, object] = {
+        w.CreateCluster(
+            CLUSTER._replace(cluster_id=b"another cluster!"), cluster.cluster.membership
+        ): (w.RefusalReason.ALREADY_BOUND),
+        w.OpenCluster(CLUSTER): None,
+        w.RaiseLevel(LEVEL_SUPPORTED): None,
+        w.AddMember("ss-0"): w.RefusalReason.ALREADY_MEMBER,
+        w.Stop(): None,
+    }
+    for action, refusal in expected.items():
+        assert set(map(refusal_in, cluster.administer(action))) == {refusal}, action
+    cluster.cluster.cut_off.add(cluster.leader.name)
+    cluster.run(5 * SECOND)
+    recovery = w.RecoverEpoch(CLUSTER._replace(epoch=2, epoch_id=b"the second epoch"))
+    assert None in map(refusal_in, cluster.administer(recovery))
+
+
+def refusal_in(answer: object) -> object:
+    return None if isinstance(answer, w.AdminAnswer) else answer
+
+
+@row(w.RemoveMember)
+def test_removal_of_a_member(start: Start) -> None:
+    """One request of the crowd removes it."""
+    cluster = start(CROWD, size=3)
+    assert None in map(refusal_in, cluster.administer(w.RemoveMember(follower(cluster).name)))
+    assert len(cluster.leader.replica.latest_status.membership.members) == 2
+
+
+def follower(cluster: MeteredCluster) -> Node:
+    return cluster.cluster.follower()
+
+
+# ---- reads
+
+
+@row(w.Read)
+@pytest.mark.parametrize("stale", [True, False])
+def test_most_gets(cluster: MeteredCluster, stale: bool) -> None:
+    """Keys all over the store."""
+    gets = tuple(w.GetRequest(0, key(977 * n)) for n in range(COMMANDS_PER_REQUEST_MAXIMUM))
+    assert {one.value for one in each(cluster, w.Read(stale, gets), 20)} == {VALUE}
+    assert {one.value for one in each(cluster, w.Read(stale, gets[:8]))} == {VALUE}
+
+
+@row(w.Read, w.PartsArrived)
+def test_gets_of_the_largest_values(cluster: MeteredCluster) -> None:
+    """Together they are more than the memory for answers."""
+    gets = tuple(w.GetRequest(0, one) for one in LARGE_KEYS[: 40 // len(cluster.callers) + 1])
+    assert all(one.value == LARGEST for one in each(cluster, w.Read(False, gets), 160))
+
+
+@row(w.PartsArrived, w.PartsReceived)
+def test_answers_in_the_smallest_datagrams(start: Start) -> None:
+    """Also with the acknowledgements of old clients."""
+    cluster = start(CROWD, body_bytes=BODY_BYTES)
+    cluster.add_keys([b"medium"], bytes(32_000))
+    results = cluster.send([w.Read(False, (w.GetRequest(0, b"medium"),))] * CROWD)
+    cluster.run(100)
+    senders = cluster.leader.replica.service.large_messages._clients
+    cluster.post(
+        [
+            (one.origin, parts_received(transfer, 0b101))
+            for one in senders.values()
+            for transfer in one.request_of
+        ]
+    )
+    assert {len(one.value) for one in results()} == {32_000}
+
+
+@row(w.List)
+def test_lists(cluster: MeteredCluster) -> None:
+    """The most keys, and the most bytes."""
+    pages = each(cluster, w.List(0, False, b"", key(500_000), LIST_ITEMS_MAXIMUM), 64)
+    assert {(len(one.items), one.items[0].key) for one in pages} == {(1_000, key(500_001))}
+    assert {len(one.items) for one in each(cluster, w.List(0, True, b"k", None, 1))} == {1}
+    pages = each(cluster, w.List(0, True, b"large", None, 2), 64)
+    assert all(one.items[0].value == LARGEST for one in pages)
+
+
+@row(w.ListPages)
+def test_lists_of_many_pages(cluster: MeteredCluster) -> None:
+    """Each page is read when the link has room for it."""
+    count = min(len(cluster.callers), 32)
+    most = limits.LIST_PAGES_BYTES_MAXIMUM
+    last = each(cluster, w.ListPages(0, False, b"k", None, 64_000 // count, most), count)
+    cluster.run_until(lambda: len(cluster.pages) + count == 64)
+    assert {one.items[-1].key for one in last} == {key(64_000 // count - 1)}
+
+
+def range_of(start: bytes, end: bytes, revision: int = 0, limit: int | None = None) -> w.Request:
+    return w.RangeRequest(0, False, k.Fetch(start, end, limit, False), revision, None)
+
+
+@row(w.RangeRequest)
+def test_ranges(cluster: MeteredCluster) -> None:
+    """All keys are counted."""
+    total = len(cluster.store)
+    assert {one.page.total for one in each(cluster, range_of(*EVERYTHING, limit=0))} == {total}
+    assert {len(one.page.keys) for one in each(cluster, range_of(*EVERYTHING), 64)} == {1_000}
+    answers = each(cluster, range_of(LARGE_KEYS[0], b""), 64)
+    assert all(one.page.records[0].endswith(LARGEST) for one in answers)
+
+
+@row(w.RangeRequest)
+def test_ranges_at_an_old_revision(cluster: MeteredCluster) -> None:
+    """Before many changes in the range, and before the deletion of half the store."""
+    revision = cluster.add_history(map(key, range(MANY)))
+    cluster.execute([steps(k.Erase(key(MANY), key(MANY + 100_000)))])
+    answers = each(cluster, range_of(key(7), b"", revision))
+    assert {one.page.records[0][-len(VALUE) :] for one in answers} == {VALUE}
+    answers = each(cluster, range_of(b"k", b"l", revision), FEW)
+    assert {(one.page.total, one.page.keys[-1]) for one in answers} == {(KEYS, key(999))}
+
+
+READING = {
+    "counts": steps(*[k.Fetch(*EVERYTHING, 0, False)] * PARTS),
+    "pages": steps(*[k.Fetch(b"k", b"l", None, True)] * PARTS),
+    "large values": steps(*[k.Fetch(LARGE_KEYS[0], b"", None, False)] * PARTS),
+    "comparisons": k.Branches(tuple(exists(key(211 * n)) for n in range(PARTS)), (), ()),
+    "compared keys": k.Branches((exists(key(0), key(limits.COMPARED_KEYS_MAXIMUM)),), (), ()),
+    "compared values": k.Branches(
+        (k.Compare(b"large", b"large/1", k.Target.VALUE, k.Relation.EQUAL, LARGEST),), (), ()
+    ),
+}
+
+
+@row(w.TxnRequest)
+@pytest.mark.parametrize("name", READING)
+def test_transactions_that_read(start: Start, name: str) -> None:
+    """They succeed, so nothing has ended early."""
+    cluster = start()
+    answers = each(cluster, w.TxnRequest(0, False, encode_operation(READING[name])))
+    assert {decode_result(one.result)[0].succeeded for one in answers} == {(True,)}
+
+
+@row(w.TxnRequest)
+def test_small_transactions_that_read(cluster: MeteredCluster) -> None:
+    """They are decoded for their estimate."""
+    transaction = encode_operation(steps(*[k.Fetch(b"a", b"", 0, False)] * 30))
+    answers = each(cluster, w.TxnRequest(0, True, transaction))
+    assert {len(decode_result(one.result)[1]) for one in answers} == {30}
+
+
+@row(w.LeaseRequest, w.LeasesRequest)
+def test_questions_about_leases(start: Start) -> None:
+    """The longest pages, and the largest renewals."""
+    cluster = start(CROWD)
+    leases = [lease_name(number) for number in range(1, 5_000)]
+    cluster.add_times(leases, HOUR_MS, are_shared=True)
+    cluster.add_keys(LONG_KEYS, lease=1)
+    assert {len(one.keys) for one in each(cluster, w.LeaseRequest(0, 1, b""), 64)} == {1_000}
+    assert all(one.more for one in each(cluster, w.LeasesRequest(0, None)))
+    renewal = w.renewal_of(b"".join(leases[: w.RENEWALS_MAXIMUM]))
+    assert {ttl_ms for one in each(cluster, renewal) for ttl_ms in one.ttls_ms} == {HOUR_MS}
+
+
+@row(w.Backup)
+def test_backup(start: Start) -> None:
+    """With as many sessions and results as a store keeps. The crowd asks for blocks."""
+    cluster = start(CROWD, size=2)
+    add_sessions(cluster)
+    cluster.ask([w.Backup(0, TOKEN, 0)])
+    cluster.run_until(lambda: cluster.store.is_frozen)
+    cluster.settle()
+    assert {len(one.data) for one in each(cluster, w.Backup(0, TOKEN, 0))} == {256 * limits.KIB}
+
+
+def add_sessions(cluster: MeteredCluster) -> None:
+    results = tuple(number for n in range(1, 1_025) for number in (n, 0, 1))
+    full = [FrozenSession(b"full %11d" % n, 1, 1, results) for n in range(50)]
+    empty = [FrozenSession(b"none %11d" % n, 1, 1, ()) for n in range(9_000)]
+    for node in cluster.cluster.nodes.values():
+        node.replica._state_machine._sessions.load(SessionsSlice((*full, *empty)))
+
+
+@row(w.DigestRequest)
+def test_digest(start: Start) -> None:
+    """The crowd asks while it is computed."""
+    cluster = start(CROWD)
+    cluster.execute([k.DeletePrefix(b"large/0")])
+    request = w.DigestRequest(0, cluster.leader.replica.last_applied + 1)
+    assert all(one.is_expected for one in each(cluster, request))
+    cluster.execute([c.Put(key(0), b"")])
+    cluster.settle()
+    assert {one.keys_count for one in each(cluster, request)} == {KEYS + 24}
+
+
+# ---- watches and locks
+
+
+def events_after(revision: int, start: bytes, end: bytes, wait_ms: int = 0) -> w.Request:
+    return w.EventsRequest(0, start, end, Place(revision), True, True, wait_ms)
+
+
+@row(w.WatchRequest, w.EventsRequest)
+def test_watches_that_resume(cluster: MeteredCluster) -> None:
+    """Far back, for quiet keys and for keys with many changes."""
+    after = cluster.add_history(map(key, range(MANY)))
+    quiet = [w.WatchRequest(0, b"quiet/%d" % n, after, 0) for n in range(1_000)]
+    assert {one.changes for one in cluster.ask(quiet)} == {b""}
+    answers = each(cluster, events_after(after, b"k", b"l"), 32)
+    assert {len(one.events) for one in answers} == {LIST_ITEMS_MAXIMUM}
+    answers = each(cluster, w.WatchRequest(0, b"k", after, 0), FEW)
+    assert all(one.begins_after > after for one in answers)  # too many for one answer
+
+
+@row(w.EventsRequest)
+def test_a_watch_from_before_the_history(start: Start) -> None:
+    """The records of its keys prove that nothing was missed."""
+    cluster = start()
+    after = cluster.add_history(())
+    cluster.execute([c.Put(b"z", b"")])
+    cluster.store.history.changes.begins_after = after + 1
+    (answer,) = each(cluster, events_after(after, key(0), key(2 * MANY)))
+    assert (answer.failure, answer.events) == (k.Failure.NONE, ())
+
+
+def watches(cluster: MeteredCluster, prefixes: Sequence[bytes], number: int = 0) -> Any:
+    """They wait for the longest time."""
+    after, wait_ms = cluster.leader.replica.last_applied, limits.WATCH_WAIT_MS_MAXIMUM
+    results = cluster.send([w.WatchRequest(number, one, after, wait_ms) for one in prefixes])
+    cluster.settle()
+    return results
+
+
+@row(w.WatchRequest)
+@pytest.mark.parametrize("prefixes", [1, 4_000])
+def test_all_watches_wake_at_once(start: Start, prefixes: int) -> None:
+    """One transaction changes the keys of all."""
+    cluster = start(CROWD)
+    results = watches(cluster, [key(n % prefixes) for n in range(WATCHES_MAXIMUM)])
+    cluster.execute([c.Transaction((), tuple((key(n), b"") for n in range(prefixes)), ())])
+    assert {len(decode_changes(one.changes, 0, one.revision)) for one in results()} == {1}
+
+
+@row(w.WatchRequest)
+def test_watches_of_a_large_change(start: Start) -> None:
+    """Prefixes of each length. All get the largest value."""
+    cluster = start(CROWD)
+    results = watches(cluster, [LONG_KEYS[0][: 4 * n] for n in range(CROWD)])
+    cluster.execute([c.Put(LONG_KEYS[0], LARGEST)])
+    assert all(len(one.changes) > VALUE_BYTES_MAXIMUM for one in results())
+
+
+@row(w.WatchRequest)
+@pytest.mark.parametrize("number", [0, w.WAITS_FOR_LOCK], ids=["watches", "one lock"])
+def test_all_watches_end_at_once(start: Start, number: int) -> None:
+    """Their time is up."""
+    cluster = start(CROWD)
+    results = watches(cluster, [key(0)] * WATCHES_MAXIMUM, number)
+    cluster.run(11 * SECOND)
+    assert {one.changes for one in results()} == {b""}
+
+
+@row(w.WatchRequest)
+def test_the_longest_queue_of_a_lock(start: Start) -> None:
+    """The crowd releases it."""
+    cluster = start(CROWD)
+    watches(cluster, [key(0)] * WATCHES_MAXIMUM, w.WAITS_FOR_LOCK)
+    cluster.execute([c.Transaction((), (), (key(0),))] * CROWD)
+    assert any(isinstance(one, w.LockTurn) for one in cluster.results.values())
+
+
+@row(w.WatchRequest)
+def test_all_locks_are_released_at_once(start: Start) -> None:
+    """Some have the largest values."""
+    cluster = start(CROWD)
+    locks = [*LARGE_KEYS, *map(key, range(WATCHES_MAXIMUM - len(LARGE_KEYS)))]
+    results = watches(cluster, locks, w.WAITS_FOR_LOCK)
+    cluster.execute([k.DeletePrefix(b"")])
+    assert set(map(type, results())) == {w.LockTurn}
+
+
+# ---- writes
+
+
+@row(w.Write, c.Put, k.PlainAssign, c.Delete)
+def test_most_commands(cluster: MeteredCluster) -> None:
+    """Full Writes, and a full batch of small ones."""
+    keys = [key(977 * number) for number in range(COMMANDS_PER_REQUEST_MAXIMUM)]
+    for make in (lambda one: c.Put(one, b""), lambda one: k.PlainAssign(one, b""), c.Delete):
+        operations = [*map(make, keys)]
+        writes = [cluster.write(one, operations) for one in cluster.callers[:6]]
+        assert Outcome.DONE in outcomes(cluster.ask(writes)) <= {Outcome.DONE, Outcome.ABSENT}
+    assert outcomes(cluster.execute([c.Put(one, bytes(400)) for one in LONG_KEYS])) == {
+        Outcome.DONE
+    }
+
+
+@row(w.Part, c.CompareAndSet)
+def test_the_largest_commands(start: Start) -> None:
+    """The last parts of many arrive together."""
+    cluster = start(24)
+    swaps = [c.CompareAndSet(one, LARGEST, LARGEST) for one in LARGE_KEYS]
+    assert outcomes(cluster.execute(swaps)) == {Outcome.DONE}
+
+
+@row(w.Part, c.Put)
+def test_large_commands_with_followers(start: Start) -> None:
+    """In the smallest datagrams."""
+    cluster = start(4, size=3, body_bytes=BODY_BYTES)
+    assert outcomes(cluster.execute([c.Put(one, LARGEST) for one in LONG_KEYS])) == {Outcome.DONE}
+
+
+@row(c.CompareAndSet, c.PutLeased, c.RenewLease, c.Delete)
+def test_small_commands_for_large_values(cluster: MeteredCluster) -> None:
+    """The values are not copied to compare them."""
+    for make in (
+        lambda one: c.CompareAndSet(one, b"", b""),
+        lambda one: c.PutLeased(one, b"", HOUR_MS, b"", 1),
+        lambda one: c.RenewLease(one, b"", HOUR_MS),
+    ):
+        assert outcomes(cluster.execute([*map(make, LARGE_KEYS)])) == {Outcome.DIFFERENT}
+    assert outcomes(cluster.execute([*map(c.Delete, LARGE_KEYS)])) == {Outcome.DONE}
+
+
+@row(c.PutLeased, c.RenewLease)
+def test_most_times_to_live(start: Start) -> None:
+    """With fencing tokens, for which the leader encodes each command again."""
+    cluster = start(FEW)
+    keys = LONG_KEYS[:COMMANDS_PER_REQUEST_MAXIMUM]
+    puts = [c.PutLeased(one, b"", HOUR_MS, None, 1) for one in keys]
+    assert outcomes(cluster.ask(cluster.writes(puts))) == {Outcome.DONE}
+    renewals = [c.RenewLease(one, cluster.store.get(one).revision, HOUR_MS) for one in keys]
+    assert outcomes(cluster.ask(cluster.writes(renewals))) == {Outcome.DONE}
+
+
+@row(c.OpenSession)
+def test_sessions_that_push_out_full_ones(start: Start) -> None:
+    """Each new session frees the results of an old one."""
+    cluster = start()
+    add_sessions(cluster)
+    assert all(one.opened_at for one in cluster.connect(1_200, are_applications=True))
+    assert cluster.leader.replica._state_machine._sessions.results_count == 0
+
+
+@row(c.Put, c.Delete)
+def test_commands_that_skip_sequence_numbers(start: Start) -> None:
+    """Each one says that the client has the results of a whole window."""
+    cluster = start(CROWD)
+    for operation in (c.Put(b"a", b""), c.Delete(b"b")):
+        for caller in cluster.callers:
+            caller.sequence += limits.SESSION_OUTSTANDING_MAXIMUM
+        assert outcomes(cluster.execute([operation] * CROWD)) <= {Outcome.DONE, Outcome.ABSENT}
+
+
+@row(c.Transaction)
+def test_transactions(cluster: MeteredCluster) -> None:
+    """The most changes, the most expectations, and the most that never wait for their turn."""
+    keys = [key(211 * number) for number in range(TRANSACTION_KEYS_MAXIMUM)]
+    for transaction in (
+        c.Transaction(tuple((one, VALUE) for one in keys), (), ()),
+        c.Transaction((), tuple((one, bytes(480)) for one in keys), ()),
+        c.Transaction((), (), tuple(keys)),
+    ):
+        assert outcomes(cluster.execute([transaction] * 2)) == {Outcome.DONE}
+    small = c.Transaction(((b"", 0),) * (SMALL_COMMAND_BYTES // 2 - 32), (), ())
+    assert outcomes(cluster.execute([small] * 32)) == {Outcome.DONE}
+
+
+def nested(depth: int) -> k.Branches:
+    own = [
+        part for n in range(60) for part in (assign(key(60 * depth + n)), READING["counts"][1][0])
+    ]
+    return steps(*own, *([nested(depth - 1)] if depth > 1 else []))
+
+
+WRITING = {
+    "puts": steps(*[k.Assign(key(211 * n), bytes(480), 0, False, False) for n in range(PARTS)]),
+    "kept values": steps(*[assign(one, keeps_value=True) for one in LARGE_KEYS[:15]]),
+    "deleted ranges": steps(*[k.Erase(key(200 * n), key(200 * n + 20)) for n in range(PARTS)]),
+    "nested puts and counts": nested(limits.TRANSACTION_DEPTH_MAXIMUM),
+    **{name: READING[name] for name in ("comparisons", "compared keys", "compared values")},
+}
+
+
+@row(k.Branches)
+@pytest.mark.parametrize("name", WRITING)
+def test_transactions_of_etcd(start: Start, name: str) -> None:
+    """With the application key, on a store near its limit, during a backup."""
+    cluster = in_trouble(start, 2)
+    results = cluster.execute([WRITING[name]] * (2 if name == "puts" else 1))
+    assert {(one.failure, one.succeeded[0]) for one in receipts(results)} == {(0, True)}
+
+
+@row(k.Branches)
+def test_small_transactions_of_etcd(cluster: MeteredCluster) -> None:
+    """Each has as many parts as a command can have that never waits for its turn."""
+    transaction = steps(*[steps()] * (SMALL_COMMAND_BYTES // 5 - 16))
+    assert {one.failure for one in receipts(cluster.execute([transaction] * 32))} == {0}
+    transaction = k.Branches((exists(key(0)),), (assign(key(0)),), ())
+    assert {one.failure for one in receipts(cluster.execute([transaction] * CROWD))} == {0}
+
+
+@row(k.Branches, c.Put)
+def test_writes_after_many_deleted_ranges_during_a_backup(start: Start) -> None:
+    """The backup still needs these ranges."""
+    cluster = in_trouble(start, CROWD)
+    ranges = [k.Erase(key(KEYS - 20 * n - 20), key(KEYS)) for n in range(PARTS)]
+    assert sum(receipts(cluster.execute([steps(*ranges)]))[0].numbers) == 20 * PARTS
+    assert cluster.store.is_frozen
+    assert outcomes(cluster.execute([c.Put(one, b"") for one in names(b"n", CROWD)])) == {0}
+
+
+@row(k.DeletePrefix)
+def test_deletions_of_prefixes(cluster: MeteredCluster) -> None:
+    """The most keys that are deleted one by one, and then all others. The clean-up follows."""
+    results = cluster.execute([k.DeletePrefix(key(1_000 * n)[:-3]) for n in range(24)])
+    assert {one.numbers for one in receipts(results)} == {(1_000,)}
+    count = len(cluster.store)
+    results = cluster.execute([k.DeletePrefix(b"")] * CROWD)
+    assert sum(one.numbers[0] for one in receipts(results)) == count
+
+
+@row(k.GrantLease, k.KeepLease, k.RevokeLease, k.Compact, k.AdvanceRevision, k.RestoreKey)
+def test_short_commands_of_etcd(start: Start) -> None:
+    """Full Writes of each kind."""
+    cluster, numbers = start(), range(1, COMMANDS_PER_REQUEST_MAXIMUM + 1)
+    for operations, failure in (
+        ([k.GrantLease(number, HOUR_MS) for number in numbers], k.Failure.NONE),
+        ([*map(k.KeepLease, numbers)], k.Failure.NONE),
+        ([k.RestoreKey(one, b"", b"", 1, 1, 1) for one in LARGE_KEYS], k.Failure.DIFFERENT),
+        ([*map(k.RevokeLease, numbers)], k.Failure.NONE),
+        ([k.AdvanceRevision(number << 40) for number in numbers], k.Failure.NONE),
+        ([k.Compact(1 << 52)] * len(numbers), k.Failure.FUTURE_REVISION),
+    ):
+        results = cluster.ask(cluster.writes(operations))
+        assert {one.failure for one in receipts(results)} == {failure}, operations[0]
+
+
+@row(k.AdvanceEpoch)
+def test_the_first_reads_after_a_recovery(start: Start) -> None:
+    """They wait until the revisions have advanced."""
+    cluster = start(CROWD)
+    cluster.leader.replica.service._keyspace.epoch += 1
+    before = cluster.store.revision
+    assert set(each(cluster, range_of(key(0), b""))) == {w.RefusalReason.NOT_READY}
+    cluster.execute([c.Put(b"a", b"")])
+    assert all(one.revision > before + 9 for one in each(cluster, range_of(key(0), b"")))
+
+
+# ---- the replica's own work
+
+
+def with_huge_lease(start: Start, ttl_ms: int) -> MeteredCluster:
+    cluster = start(2)
+    cluster.add_keys(names(b"n", MANY), lease=1)
+    cluster.add_times([lease_name(1)], ttl_ms, are_shared=True)
+    return cluster
+
+
+@row(k.ExpireSharedLease)
+def test_a_huge_lease_expires(start: Start) -> None:
+    """All its keys are deleted by one command."""
+    cluster = with_huge_lease(start, 1_000)
+    cluster.run_until(lambda: cluster.store.shared_leases.get(1) is None)
+    assert len(cluster.store) == KEYS + len(LARGE_KEYS)
+
+
+@row(k.RevokeLease, w.LeaseRequest)
+def test_a_huge_lease_whose_keys_were_just_deleted(start: Start) -> None:
+    """Its index still has them."""
+    cluster = with_huge_lease(start, HOUR_MS)
+    cluster.execute([steps(k.Erase(b"n", b"n/%07d" % (MANY - 1)))])
+    assert each(cluster, w.LeaseRequest(0, 1, b""), 1)[0].keys == (b"n/%07d" % (MANY - 1),)
+    assert receipts(cluster.execute([k.RevokeLease(1)]))[0].failure is k.Failure.NONE
+    assert len(cluster.store) == KEYS + len(LARGE_KEYS)
+
+
+@row(c.ExpireLease, k.ExpireSharedLease)
+def test_many_times_to_live_end_at_once(start: Start) -> None:
+    """Of keys and of shared leases."""
+    cluster = start()
+    cluster.add_times([*map(key, range(MANY // 20))], 1_000, are_shared=False)
+    cluster.add_times([*map(lease_name, range(1, MANY // 20))], 1_000, are_shared=True)
+    cluster.run_until(lambda: not (cluster.store.leases or cluster.store.shared_leases.times))
+    assert cluster.store.get(key(0)) is None
+
+
+@row(w.Transfer)
+def test_a_new_leader_takes_over(start: Start) -> None:
+    """It reads all times to live, and the old one forgets them."""
+    cluster = start(size=2)
+    cluster.add_times([*map(key, range(MANY))], HOUR_MS, are_shared=False)
+    cluster.settle()
+    successor = follower(cluster)
+    cluster.administer(w.Transfer(successor.name))
+    cluster.run_until(lambda: successor.replica.latest_status.role is Role.LEADER)
+    cluster.settle()
+    assert len(successor.replica.service.lease_expiry._ends) == MANY
+
+
+@row(w.Write, w.Read, w.WatchRequest)
+def test_a_leader_with_full_queues_steps_down(start: Start) -> None:
+    """It refuses all that wait."""
+    cluster = start(64, size=2)
+    locks = watches(cluster, [*map(key, range(WATCHES_MAXIMUM))], w.WAITS_FOR_LOCK)
+    cluster.cluster.cut_off.add(follower(cluster).name)
+    cluster.is_time_stopped = True
+    gets = w.Read(False, (w.GetRequest(0, b"a"),) * COMMANDS_PER_REQUEST_MAXIMUM)
+    puts = [c.Put(b"a", b"")] * COMMANDS_PER_REQUEST_MAXIMUM
+    waiting = []
+    for caller in cluster.callers:
+        waiting.append(cluster.send([gets, cluster.write(caller, puts)], [caller]))
+        cluster.settle()
+    service = cluster.leader.replica.service
+    assert len(service.writes) == len(service.reads) == limits.PENDING_WRITES_MAXIMUM
+    cluster.is_time_stopped = False
+    cluster.run_until(lambda: cluster.leader.replica.latest_status.role is not Role.LEADER)
+    cluster.settle()
+    refusals = {one for results in (locks, *waiting) for one in results()}
+    assert refusals == {w.RefusalReason.NOT_LEADER, w.RefusalReason.PENDING_LOST}
+
+
+@row(c.Put)
+def test_a_snapshot_is_made_loaded_and_freed(start: Start) -> None:
+    """The follower replaces a store of the same size."""
+    cluster = start(CROWD, size=3, compaction=Compaction(entries=16))
+    cluster.add_keys(LARGE_KEYS[:8], LARGEST)
+    cluster.add_keys(names(b"n", MANY // 5), lease=1)
+    cluster.add_times([lease_name(1)], HOUR_MS, are_shared=True)
+    behind = follower(cluster).replica
+    old_store = behind._state_machine.store
+    cluster.cluster.cut_off.add(behind.latest_status.identity.name)
+    cluster.execute([c.Put(one, b"") for one in names(b"o", CROWD)])
+    cluster.run(SECOND)
+    cluster.cluster.cut_off.clear()
+    cluster.run_until(lambda: not old_store.records.blocks)
+    assert behind.keys_count == len(cluster.store)
+
+
+@row(k.Branches, w.TxnRequest, w.LeaseRequest)
+def test_the_largest_steps_together(start: Start) -> None:
+    """Transactions are taken in, applied and read, with a full batch of renewals."""
+    cluster = in_trouble(start, 4)
+    leases = [lease_name(number + 1) for number in range(w.RENEWALS_MAXIMUM)]
+    cluster.add_times(leases, HOUR_MS, are_shared=True)
+    reading = w.TxnRequest(0, True, encode_operation(steps(*[k.Fetch(b"", b"", 0, True)] * PARTS)))
+    writing = [cluster.write(one, [READING["comparisons"]]) for one in cluster.callers]
+    results = cluster.ask([*writing, *[reading] * 4, *[w.renewal_of(b"".join(leases))] * 248])
+    assert [*map(type, results)] == [w.Called] * 4 + [w.TxnAnswer] * 4 + [w.RenewalAnswer] * 248
+
+
+# ---- a user's state machine
+
+
+class Talkative:
+    """Its own code takes no time, and its results have the largest size."""
+
+    version = 1
+    has_memory = False
+    """For one more command that needs too much."""
+
+    def apply(self, command: bytes) -> bytes:
+        if command == b"too much":
+            had_memory, Talkative.has_memory = Talkative.has_memory, False
+            if not had_memory:
+                raise MemoryError
+        return bytes(limits.CALL_RESULT_BYTES_MAXIMUM)
+
+    def read(self, query: bytes) -> bytes:
+        return LARGEST
+
+    def save(self) -> bytes:
+        return b""
+
+    def load(self, data: bytes) -> None:
+        pass
+
+
+def with_machine(start: Start, callers: int) -> MeteredCluster:
+    cluster = start(callers, machine=Talkative)
+    assert set(map(refusal_in, cluster.administer(w.StartMachine()))) == {None}
+    return cluster
+
+
+@row(w.StartMachine, c.UseMachine, c.Call, c.CompareMachines, w.Ask, c.RestoreMachine)
+def test_calls_and_queries(start: Start) -> None:
+    """The largest commands and results. Repeated calls get their results again."""
+    cluster = with_machine(start, CROWD)
+    write = cluster.write(cluster.callers[0], [c.Call(b"")] * 400)
+    for _ in range(2):
+        assert {len(one.data) for one in cluster.ask([write])} == {64 * limits.KIB}
+        cluster.run(6 * SECOND)
+    assert {one.status for one in cluster.execute([c.Call(LARGEST)] * FEW)} == {c.CallStatus.DONE}
+    assert all(one.data == LARGEST for one in each(cluster, w.Ask(0, False, LARGEST), 100))
+    state = LARGEST[: -limits.DIGEST_BYTES]
+    restore = c.RestoreMachine("Talkative", 0, 1, b"", state + hashlib.sha256(state).digest())
+    assert {one.data for one in cluster.execute([restore] * FEW)} == {c.RESTORED}
+
+
+@row(w.Backup)
+def test_a_backup_of_many_results_of_calls(start: Start) -> None:
+    """They are cut into slices when they are read."""
+    cluster = with_machine(start, 1)
+    results = CallResultsSlice(range(-6 * MANY, 0), [b"\0"] * (6 * MANY))
+    cluster.leader.replica._state_machine._sessions.load_call_results(results)
+    cluster.ask([w.Backup(0, TOKEN, 0)])
+    cluster.execute([c.Put(b"a", b"")])
+    assert cluster.store.is_frozen
+
+
+def skip_a_command(start: Start, action: Callable[[int], w.Action]) -> None:
+    """Only the leader had the memory for it. The commands after it are checked in steps. But they
+    are applied at once, so they are few here.
+    """
+    cluster = start(size=3, machine=Talkative)
+    cluster.administer(w.StartMachine())
+    add_sessions(cluster)
+    Talkative.has_memory = True
+    index = cluster.execute([c.Call(b"too much")])[0].revision
+    cluster.ask(cluster.writes([c.Put(b"a", b"")] * COMMANDS_PER_REQUEST_MAXIMUM))
+    cluster.cluster.cut_off.add(cluster.leader.name)
+    cluster.run(2 * SECOND)
+    cluster.leader = cluster.cluster.leader()
+    assert refusal_in(*cluster.administer(action(index))) is None
+    cluster.run_until(lambda: cluster.store.get(b"a"))
+
+
+@row(w.SkipCommand)
+def test_a_skip(start: Start) -> None:
+    """It copies all sessions to check the log."""
+    skip_a_command(start, w.SkipCommand)
+
+
+@row(w.ForceSkip)
+def test_a_forced_skip(start: Start) -> None:
+    """It checks nothing."""
+    skip_a_command(start, w.ForceSkip)
