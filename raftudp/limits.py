@@ -229,10 +229,10 @@ REPEATED_WITHIN_US = 2_500_000
 # Replicas.
 DATAGRAMS_PER_WAKEUP = 256
 ITERATION_WORK_MAXIMUM = (
-    9 * ITERATION_SHARE_WORK + 6 * STEP_WORK_MAXIMUM + DATAGRAMS_PER_WAKEUP * PROMPT_WORK_MAXIMUM
+    10 * ITERATION_SHARE_WORK + 6 * STEP_WORK_MAXIMUM + DATAGRAMS_PER_WAKEUP * PROMPT_WORK_MAXIMUM
 )
 """All work of one iteration, if every share ends with its largest step. The five shares have room
-for nine, because some are divided among several kinds of work. Each of four can end with a large
+for ten, because some are divided among several kinds of work. Each of four can end with a large
 step, and to take in a transaction counts as three.
 """
 IN_FLIGHT_BYTES_MAXIMUM = 16 * MIB

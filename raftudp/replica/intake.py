@@ -67,12 +67,12 @@ class Intake:
 
     def admit(self, origin: Origin, request: Request, cluster: Cluster | None, now_us: int) -> None:
         """Handle a new request, or let it wait."""
-        budget = self._budget
-        is_busy = budget.requests <= 0 or self._arrived or (self._long_commands and self.has_work)
+        budget, has_long = self._budget, bool(self._long_commands)
+        is_busy = budget.requests <= 0 or self._arrived or (has_long and self._log_work.has_room)
         if is_busy and _is_large(request, budget):
             self.postpone(origin, request, cluster, now_us, is_long=False)
         else:
-            work = self._handle(origin, request, cluster, now_us, not self._long_commands)
+            work = self._handle(origin, request, cluster, now_us, not has_long)
             budget.requests -= work
 
     def take_turns(self, now_us: int) -> None:

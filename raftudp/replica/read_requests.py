@@ -131,6 +131,8 @@ class Reads:
         """When the next round may start: when the latest one has ended, or is late."""
         self._due: deque[tuple[Origin, ReadItem]] = deque()
         """Reads that can be answered from the store as it is now, or at any later time."""
+        self._due_renewals: deque[tuple[Origin, ReadItem]] = deque()
+        """These have an allowance of their own, so neither kind can stop the other."""
         self._pending = 0
         """Those in batches."""
         self._reports = reports
@@ -142,7 +144,7 @@ class Reads:
         """From the arrival of a linearizable read to its answer."""
 
     def __len__(self) -> int:
-        return self._pending + len(self._due)
+        return self._pending + len(self._due) + len(self._due_renewals)
 
     def receive(
         self,
@@ -197,7 +199,10 @@ class Reads:
 
     def _gather(self, origin: Origin, one: ReadItem, now_us: int, reserve: int = 0) -> None:
         """Let a read wait for a read index."""
-        if self._pending + len(self._due) >= PENDING_READS_MAXIMUM + reserve:
+        if (
+            self._pending + len(self._due) + len(self._due_renewals)
+            >= PENDING_READS_MAXIMUM + reserve
+        ):
             self._budget.dropped += 1
             self._refuse(origin, one, RefusalReason.OVERLOADED, 0)
             return
@@ -272,14 +277,14 @@ class Reads:
             self._pending -= count
             self.durations.note(duration_us, count)
             self._due += batch.wanted
-            self._due.extendleft(reversed(batch.renewals))
+            self._due_renewals += batch.renewals
             if duration_us > SLOW_US:  # they have the same cause, so one line is enough
                 self._report(*(batch.wanted or batch.renewals)[0], "done", duration_us)
 
     @property
     def has_due(self) -> bool:
         """Whether `answer_due` has something to do."""
-        return bool(self._due)
+        return bool(self._due or self._due_renewals)
 
     def answer_due(self, now_us: int) -> None:
         """Answer reads, or let them take turns, as far as the budget allows. The store must not be
@@ -287,6 +292,9 @@ class Reads:
         """
         due, records, work = self._due, self._state_machine.store.records, 0
         applied, allowance = self._state_machine.last_applied, max(self._budget.share // 2, 1)
+        while self._due_renewals and work < allowance:
+            work += self._begin(*self._due_renewals.popleft(), now_us)
+        allowance += work
         while due and work < allowance:
             origin, one = due.popleft()
             if type(one) is not GetRequest:

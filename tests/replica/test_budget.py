@@ -344,6 +344,15 @@ def test_small_requests_and_renewals_do_not_wait_behind_a_crowd() -> None:
     assert len(leader.replica.service.intake) > 40
 
 
+def test_renewals_do_not_stop_other_reads() -> None:
+    """Also if there are more of them than an iteration can answer."""
+    cluster = small_shares()
+    busy, other, leader = cluster.connect(), cluster.connect(), cluster.leader()
+    busy.send(leader, *[w.renewal_of(lease_name(7))] * 50)
+    assert other.get(leader, b"a") is None
+    assert leader.replica.service.reads.has_due
+
+
 def crowded() -> tuple[InMemoryCluster, InMemoryClient, w.Write]:
     """A long command of the client waits outside the log, behind that of another."""
     cluster = small_shares(3)
