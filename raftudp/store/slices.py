@@ -111,6 +111,6 @@ def slice_work(content: Slice) -> int:
         case RecordsSlice() | LeasesSlice() | SharedLeasesSlice():
             return len(content.records)
         case CallResultsSlice(revisions):
-            return len(revisions)
+            return 1 + len(revisions) // 4
         case _:
             return 1

@@ -135,6 +135,7 @@ def _keep_ends(self: LeaseExpiry) -> None:
         kept = self._ends, self._queue, self._queued
         _stop(self)
         self._ends, self._queue, self._queued = kept
+        self._unused.clear()
     else:
         _stop(self)
 
