@@ -38,7 +38,7 @@ from raftudp.gateway.request_input import header
 from raftudp.gateway.responses import HttpError, json_response
 from raftudp.gateway.routing import WithoutToken, address_of, route
 from raftudp.gateway.shared_state import Gateway
-from raftudp.gateway.turns import CALL_WORK, Share
+from raftudp.gateway.turns import CALL_WORK, Share, Turns
 from raftudp.limits import ETCD_SERVER_CALLS_MAXIMUM, ETCD_STREAMS_MAXIMUM, ETCD_WATCHES_MAXIMUM
 
 HEALTH_TIMEOUT_S: Final = 2.0
@@ -65,6 +65,8 @@ class EtcdApi(Application):
         self._lease_rights = LeaseRights(self._space)
         self._catch_up_slots = asyncio.Semaphore(CATCH_UPS_MAXIMUM)
         self._calls = 0
+        self._answers = Share(Turns())
+        """Calls that are done have a budget of their own, so that new ones never delay them."""
         self._streams = Quota(
             ETCD_STREAMS_MAXIMUM, "streams", token_maximum=ETCD_STREAMS_MAXIMUM * 3 // 4
         )
@@ -161,7 +163,7 @@ class EtcdApi(Application):
                 await caller.confirm()  # the request may have arrived long after the token
             response = await method.answer(caller, requests[0])
             if self._calls > CALLS_WITHOUT_TURNS:
-                await origin.connection.urgent_share.take(CALL_WORK)
+                await self._answers.take(CALL_WORK)
         finally:
             self._calls -= 1
         await call.send(response)

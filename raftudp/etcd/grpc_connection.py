@@ -43,6 +43,7 @@ ACKNOWLEDGE_S: Final = 0.02
 system call with the next answer.
 """
 FRAME_WORK: Final = 16
+MANY_CALLS: Final = 32
 _PREFIX: Final = struct.Struct(">BI")
 """Before each message: whether it is compressed, and its length."""
 _HEADERS: Final = [(b":status", b"200"), (b"content-type", b"application/grpc")]
@@ -209,10 +210,6 @@ class GrpcCall:
         self._connection.flush_soon()
 
 
-def _work_of_frames(frames: list[bytes]) -> int:
-    return work_of(sum(map(len, frames)), FRAME_WORK * len(frames))
-
-
 def _framed(response: Proto) -> bytes:
     message: bytes = response.SerializeToString()
     return _PREFIX.pack(0, len(message)) + message
@@ -265,11 +262,18 @@ class GrpcConnection:
         """Take bytes from the socket."""
         self._frames.add(data)
         while self._parsing is None and self._frames.has_bytes and (frames := self._next_frames()):
-            if self._urgent_share.turns.take_now(_work_of_frames(frames)):
+            if self._urgent_share.turns.take_now(self._work_of(frames)):
                 self._parse(frames)
             else:
                 self._parsing = self._loop.create_task(self._parse_in_turns(frames))
                 self._control_reading()
+
+    def _work_of(self, frames: list[bytes]) -> int:
+        """With many calls, frames count double. They are then parsed only a little faster than
+        calls are answered, so parsing and refusing the excess leaves time for the rest.
+        """
+        factor = 2 if len(self.calls) >= MANY_CALLS else 1
+        return work_of(sum(map(len, frames)), factor * FRAME_WORK * len(frames))
 
     def _next_frames(self) -> list[bytes]:
         try:
@@ -281,7 +285,7 @@ class GrpcConnection:
 
     async def _parse_in_turns(self, frames: list[bytes]) -> None:
         while frames:
-            await self._urgent_share.take(_work_of_frames(frames))
+            await self._urgent_share.take(self._work_of(frames))
             self._parse(frames)
             frames = self._next_frames()
         self._parsing = None

@@ -34,7 +34,7 @@ OVERHEAD_BYTES: Final = 128
 """What a response or an event counts beside its key and values."""
 RESPONSES_MAXIMUM: Final = 128
 """So many are sent together."""
-READERS_MAXIMUM: Final = 16
+READERS_MAXIMUM: Final = 64
 """So many watches of one stream read by themselves at a time."""
 FRAGMENT_BYTES: Final = MIB
 PROGRESS_INTERVAL_S: Final = 10.0
