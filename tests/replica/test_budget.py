@@ -260,20 +260,22 @@ def fall_behind(client: InMemoryClient, follower: Node) -> None:
 
 
 def test_a_snapshot_begins_between_commands() -> None:
-    """A follower needs one while the leader applies one long command after the other."""
+    """A follower needs one in the middle of a long command, and another one follows at once."""
     cluster = small_shares(3, Compaction(entries=4))
     client, follower, leader = with_old_keys(cluster), cluster.follower(), cluster.leader()
     fall_behind(client, follower)
+    cluster.run(30 * ELECTION_US)  # the leader drops the snapshot that it made meanwhile
+    begin(client, set_all(b"new"))
+    client.execute(set_all(b"2nd"))
     cluster.cut_off.clear()
-    state, applied, seen = state_of(follower), follower.replica.last_applied, set()
-    for number in range(5_000):
-        if not leader.replica.service.waiting:
-            client.execute(set_all(b"%d" % number))
-        iterate_until(cluster, iter((False, True)).__next__)
-        if follower.replica.last_applied > applied and not state.is_half_applied:
-            seen = {state.get(key).value for key in KEYS}
-            break
-    assert len(seen) == 1
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(leader.replica._applier, "apply", lambda *_: None)
+        iterate_until(cluster, lambda: leader.replica._snapshots.awaits_pause)
+    state, old_store = state_of(follower), state_of(follower).store
+    iterate_until(cluster, lambda: state.store is not old_store and not state.is_half_applied)
+    assert {state.get(key).value for key in KEYS} in ({b"new"}, {b"2nd"})
+    cluster.run(ELECTION_US)
+    assert state.digest() == state_of(leader).digest()
 
 
 @pytest.mark.parametrize("activity", ["command", "read"])
