@@ -55,7 +55,8 @@ class Digests:
         """The digest, or whether the client can wait for it."""
         index, applied = request.index, self._state_machine.last_applied
         digest = self._digests.get(index)
-        if digest is None and index >= applied:
+        # Once the next command has begun, the store is never at `applied` again.
+        if digest is None and index >= applied + self._state_machine.is_applying:
             self._drop_forgotten(now_us)
             if len(self._digests) < DIGESTS_MAXIMUM:
                 digest = self._digests[index] = _Digest(now_us)

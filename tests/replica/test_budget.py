@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from raftudp.consensus.vocabulary import Role
+from raftudp.consensus.vocabulary import Entry, Role
 from raftudp.encoding.changes import decode_changes
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.encoding.records import decode_command
@@ -15,6 +15,7 @@ from raftudp.encoding.snapshots import SnapshotDecoder
 from raftudp.feature_level import KEYSPACE
 from raftudp.limits import REPEATED_WITHIN_US, UNAPPLIED_SHARES_MAXIMUM
 from raftudp.replica import intake, write_requests
+from raftudp.replica.applier import Applier
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.received import ReceivedRequest
@@ -245,6 +246,28 @@ def test_a_backup_and_a_digest_begin_between_commands() -> None:
     for content in SnapshotDecoder().feed(block.data):
         restored.load(content)
     assert {restored.get(key).value for key in KEYS} in ({b"3rd"}, {b"4th"})
+
+
+def test_a_digest_that_is_requested_just_before_a_command_ends(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """It names the index before that command. Applying must not wait for it afterwards."""
+    cluster = small_shares()
+    client, leader = with_old_keys(cluster), cluster.leader()
+    index = begin(client, set_all(b"new"))
+    client.execute(Put(b"other", b""))
+    apply_short = Applier._apply_short
+
+    def never_in_vain(applier: Applier, first: int, entries: list[Entry], *rest: Any) -> None:
+        assert entries, "the replica would be in an endless loop"
+        apply_short(applier, first, entries, *rest)
+
+    monkeypatch.setattr(Applier, "_apply_short", never_in_vain)
+    administrator, request = InMemoryClient(cluster), w.DigestRequest(1, index - 1)
+    while leader.replica.last_applied < index:
+        administrator.send(leader, request)
+    iterate_until(cluster, lambda: state_of(leader).get(b"other"))
+    assert not administrator.ask(leader, request, w.DigestAnswer).is_expected
 
 
 # ---- snapshots
