@@ -88,11 +88,12 @@ DIRECTORY_IS_GONE: Final = (
 class LogWorker(Worker):
     """The thread that writes the log. Writes that wait at the same time are written together."""
 
-    def __init__(self, log: DiskLog, tell: Callable[[], None]) -> None:
+    def __init__(self, log: DiskLog, tell: Callable[[], None], *, writes_all: bool) -> None:
         """`tell` is also called when a write has become durable, unless it was called since the
         last `take_durable`.
         """
         self._log = log
+        self._writes_all = writes_all
         self.durable = 0
         """The number of writes that were made durable, since the start."""
         self._direct: list[Writing] = []
@@ -153,6 +154,7 @@ class LogWorker(Worker):
     def _may_write_directly(self, batch: list[Writing]) -> bool:
         return (
             self.failure is None
+            and not self._writes_all
             and self._given == self._done
             and sum([writing.size_bytes for writing in batch]) <= WRITTEN_AT_ONCE_BYTES_MAXIMUM
             and self._log.fits(batch)
@@ -265,9 +267,17 @@ class SnapshotFileStream:
 class DiskWriter:
     """Controls both threads. All methods are called by the event loop, and only `close` blocks."""
 
-    def __init__(self, log: DiskLog, files: Files, where: str, wake: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        log: DiskLog,
+        files: Files,
+        where: str,
+        wake: Callable[[], None],
+        *,
+        may_block_loop: bool = True,
+    ) -> None:
         """`where`: the directory, for messages. `wake` is called from the threads when
-        `take_durable` has something to report.
+        `take_durable` has something to report. Without `may_block_loop` there are no direct writes.
         """
         self._log = log
         self._files = files
@@ -275,7 +285,7 @@ class DiskWriter:
         self._reported = 0
         self._streams = 0
         self._snapshots = Worker("snapshot-writer", wake)
-        self._writer = LogWorker(log, wake)
+        self._writer = LogWorker(log, wake, writes_all=not may_block_loop)
 
     def begin(self, identity: ServerId) -> None:
         """A new, empty instance starts."""

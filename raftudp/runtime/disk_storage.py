@@ -144,6 +144,8 @@ def open_disk(
     server: str,
     make_state_machine: Callable[[], ReplicatedState],
     wake: Callable[[], None],
+    *,
+    may_block_loop: bool,
 ) -> OpenedDisk:
     """Lock a data directory and read its content.
 
@@ -165,7 +167,9 @@ def open_disk(
             f"{path} can't be used ({error.strerror}); its content was not"
             " changed. Repair the disk or the access rights, and start again",
         ) from error
-    writer = DiskWriter(recovery.log, directory.files, str(path), wake)
+    writer = DiskWriter(
+        recovery.log, directory.files, str(path), wake, may_block_loop=may_block_loop
+    )
     return OpenedDisk(directory, recovery, DiskStorage(writer, recovery.instance, snapshot_bytes))
 
 

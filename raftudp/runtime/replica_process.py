@@ -287,7 +287,15 @@ class _ReplicaData:
         path = configuration.data_directory
         if path is not None:
             began_us = monotonic_us()
-            opened = open_disk(path, configuration.name, self.empty_store, waker.wake)
+            # Another thread runs a blocked loop, but a user's code must stay in its own thread.
+            may_block_loop = configuration.machine is None
+            opened = open_disk(
+                path,
+                configuration.name,
+                self.empty_store,
+                waker.wake,
+                may_block_loop=may_block_loop,
+            )
             self.disk = opened.storage
             self._directory = opened.directory  # keeps the directory locked
             self._recovered = opened.recovery.instance

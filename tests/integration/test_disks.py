@@ -564,3 +564,50 @@ def test_an_older_epoch_on_a_disk_is_set_aside(tmp_path: Path) -> None:
         assert run.wait_until_ended("ss-2") == 2
         (line,) = [one["why"] for one in run.lines("ss-2", "wrong_setting")]
         assert "the marker file to cdcdcd" in line and "Traceback" not in run.log("ss-2")
+
+
+TABLE = """
+import sqlite3
+
+class Table:
+    version = 1
+
+    def __init__(self):
+        self.rows = sqlite3.connect(":memory:")  # only this thread may use it
+        self.rows.execute("create table t (x)")
+
+    def apply(self, command):
+        self.rows.execute("insert into t values (1)")
+        return self.read(b"")
+
+    def read(self, query):
+        return b"%d" % self.rows.execute("select count(*) from t").fetchone()
+
+    def save(self):
+        return self.read(b"")
+
+    def load(self, data):
+        self.rows.execute("delete from t")
+        self.rows.executemany("insert into t values (?)", [(1,)] * int(data))
+"""
+
+
+@pytest.mark.skipif(why_no_library() is not None, reason=str(why_no_library()))
+def test_a_state_machine_stays_in_its_thread_when_a_sync_hangs(tmp_path: Path) -> None:
+    """In another thread, the command would fail on this replica alone."""
+    (tmp_path / "table.py").write_text(TABLE)
+    run = RealCluster(tmp_path, 3, options=["--machine", "table:Table"], disks=disks(tmp_path))
+    run.environment = {"PYTHONPATH": f"{tmp_path}:{ROOT}"}
+    failing = FailingCalls(tmp_path)
+    with run, run.client(timeout=TIMEOUT_S) as client:
+        name = next(name for name in NAMES if name != run.leader(client))
+        run.kill(name)
+        run.environment |= failing.environment
+        run.start(name)
+        assert client.call("") == b"1"
+        with run.client_of(name, timeout=TIMEOUT_S) as direct:
+            wait_until(lambda: direct.ask("", stale=True) == b"1")
+            failing.fail("slow")
+            assert client.call("") == b"2"
+            wait_until(lambda: direct.ask("", stale=True) == b"2")
+        assert not run.lines(name, "machine_failed")
