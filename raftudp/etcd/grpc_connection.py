@@ -44,6 +44,7 @@ system call with the next answer.
 """
 FRAME_WORK: Final = 16
 MANY_CALLS: Final = 32
+_RENEWALS_PATH: Final = b"/etcdserverpb.Lease/LeaseKeepAlive"
 _PREFIX: Final = struct.Struct(">BI")
 """Before each message: whether it is compressed, and its length."""
 _HEADERS: Final = [(b":status", b"200"), (b"content-type", b"application/grpc")]
@@ -232,6 +233,7 @@ class GrpcConnection:
         self._parsing: asyncio.Task[None] | None = None
         """While frames wait for their turn. Meanwhile the socket is not read."""
         self._is_reading = True
+        self._has_renewals = False
         self.body_quota = body_quota
         self.is_paused = False
         self._transport = transport
@@ -269,10 +271,10 @@ class GrpcConnection:
                 self._control_reading()
 
     def _work_of(self, frames: list[bytes]) -> int:
-        """With many calls, frames count double. They are then parsed only a little faster than
-        calls are answered, so parsing and refusing the excess leaves time for the rest.
+        """A connection with many calls is parsed no faster than calls are answered. Further ones
+        then wait in its socket, which costs less than to refuse them. Renewals must not wait there.
         """
-        factor = 2 if len(self.calls) >= MANY_CALLS else 1
+        factor = 4 if len(self.calls) >= MANY_CALLS and not self._has_renewals else 1
         return work_of(sum(map(len, frames)), factor * FRAME_WORK * len(frames))
 
     def _next_frames(self) -> list[bytes]:
@@ -308,6 +310,7 @@ class GrpcConnection:
             kind = type(event)
             if kind is events.RequestReceived:
                 call = GrpcCall(self, event.stream_id, event.headers)
+                self._has_renewals |= call.headers.get(b":path") == _RENEWALS_PATH
                 task = self._loop.create_task(self._run(event.stream_id, call))
                 self.calls[event.stream_id] = call, task
             elif kind is events.DataReceived:
