@@ -5,11 +5,12 @@ It uses only the faults that the seed drew, and never breaks the fault model.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from random import Random
 from typing import Final
 
 from raftudp.simulation.administrators import Administrators
+from raftudp.simulation.crowds import Crowd, Rush
 from raftudp.simulation.disk import IO_ERROR, NO_SPACE
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.simulation.network import Network
@@ -42,10 +43,12 @@ class Nemesis:
         pods: Pods,
         administrators: Administrators,
         extra_sync_us: dict[str, int],
+        crowds: Sequence[Crowd],
         allowed: Collection[str],
     ) -> None:
         """`allowed`: the faults to cause, if the seed drew them."""
         self._extra_sync_us = extra_sync_us
+        self._crowds = crowds
         self._schedule = schedule
         self._random = random
         self._drawn_faults = drawn_faults
@@ -58,6 +61,7 @@ class Nemesis:
             "amnesia": self._crash,
             "clocks": self._jump,
             "clogs": self._clog,
+            "crowds": self._send_crowd,
             "disaster": self._disaster,
             "disk-errors": self._fail_disk,
             "disk-rot": self._rot,
@@ -173,6 +177,10 @@ class Nemesis:
         victim = self._choose_process(processes)
         victim.pause()
         self._schedule.after(self._random.randrange(PAUSE_US_MAXIMUM), victim.resume)
+
+    def _send_crowd(self, _: list[Process]) -> None:
+        for crowd in self._random.sample(self._crowds, self._random.randint(1, len(self._crowds))):
+            crowd.rush(self._random.choice(tuple(Rush)))
 
     def _slow_down_disks(self, processes: list[Process]) -> None:
         victims = self._random.sample(processes, self._random.randint(1, len(processes)))

@@ -1,6 +1,7 @@
 """A simulated replica process.
 
-It runs the real `Replica`, and can be paused, or crash between any two lines.
+It runs the real `Replica`, and can be paused, or crash between any two lines. An iteration runs at
+one moment. Then the process is busy for as long as its work would have taken.
 """
 
 from __future__ import annotations
@@ -20,13 +21,15 @@ from raftudp.consensus.vocabulary import ServerId
 from raftudp.disk.recovery import StoredInstance
 from raftudp.encoding.records import decode_command
 from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.limits import DATAGRAMS_PER_WAKEUP
 from raftudp.replica.data_limit import UNLIMITED
 from raftudp.replica.received import AnswerTo, ReceivedRequest, RequestReport
 from raftudp.replica.replica import Identity, Instance, Replica
 from raftudp.replica.storage import Storage
 from raftudp.runtime.graceful_shutdown import GracefulShutdown
-from raftudp.runtime.loop import SHUTDOWN_CHECK_US
+from raftudp.runtime.loop import SHUTDOWN_CHECK_US, USUAL_DELAY_US
 from raftudp.simulation import old_version
+from raftudp.simulation.checks import iteration_work
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Crash
 from raftudp.simulation.settings import BODY_BYTES, DrawnFaults
@@ -47,7 +50,9 @@ from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps
 
 RECEIVE_BUFFER_PACKETS: Final = 512
-"""The number of packets that the socket of a paused process keeps. Further ones are lost."""
+"""The socket of a busy or paused process keeps so many packets. Further ones are lost."""
+DATAGRAM_US: Final = 10
+"""The time to receive a datagram, and to handle it if it is one of Raft's messages."""
 SLOW_STORAGE_US_MAXIMUM: Final = 30_000
 STOP_TIMEOUT_US: Final = 8_000_000
 PAGE_KEYS: Final = 3
@@ -177,7 +182,13 @@ class Process:
         Its leader may count on it again.
         """
         self._has_asked = False
-        self._inbox: deque[object] = deque()
+        self._inbox: list[object] = []
+        self._durable = 0
+        """Writes that became durable while it was busy."""
+        self._busy_until_us = 0
+        self._is_iteration_planned = False
+        self._late_us = 0
+        """How long it has stood still since the latest iteration, as the event loop counts it."""
         self._timer_us = -1
         self._timer_due_us = NEVER
         """The time of its own clock at which the timer fires."""
@@ -195,14 +206,17 @@ class Process:
             self._decode = old_version.decoder_of(environment.decode, self._level)
         self._disk_storage: SimulatedDiskStorage | None = None
         self._kept: StoredInstance | None = None
+        self.replica = self._new_replica()
+
+    def _new_replica(self) -> Replica:
+        environment = self.environment
         may_be_slow = environment.is_storage_slow or "slow-syncs" in self._drawn.faults
         storage: Storage = _SlowStorage(self) if may_be_slow else _Storage(self)
         if self.disk is not None:
             opened = open_disk(self, self.disk, self._empty_store)
             storage = self._disk_storage = opened[0]
             self._kept = opened[1]
-        started_us = clock.read(environment.schedule.now_us)
-        self.replica = Replica(
+        return Replica(
             start_instance=self._start_instance,
             make_state_machine=lambda: ReplicatedState(
                 self._decode, self._drawn.history_limits, self._new_machine()
@@ -210,13 +224,14 @@ class Process:
             storage=storage,
             transport=_CheckedTransport(self),
             observer=self,
-            identity=Identity(self.process_id, "simulated", started_us),
+            identity=Identity(self.process_id, "simulated", self.now_us()),
             random_bytes=self._random.randbytes,
             time_of_day_us=lambda: TIME_OF_DAY_US + environment.schedule.now_us,
             body_bytes=BODY_BYTES,
             compaction=self._drawn.compaction,
             snapshot_files=self._disk_storage,
             data_bytes_maximum=self._data_bytes_maximum(),
+            share_work=self._drawn.processor.share_work,
         )
 
     def _data_bytes_maximum(self) -> int:
@@ -263,10 +278,16 @@ class Process:
         """Packets arrive at its socket, all at once."""
         if not self.is_alive:
             return
-        if self.is_paused:
-            self._inbox.extend(packets[: RECEIVE_BUFFER_PACKETS - len(self._inbox)])
-            return
-        self._open(packets)
+        self._inbox += packets[: RECEIVE_BUFFER_PACKETS - len(self._inbox)]
+        self._wake_up()
+
+    def report_durable(self, count: int) -> None:
+        """So many more writes are durable. The replica is told when it is not busy."""
+        if self._schedule.now_us < self._busy_until_us or self._durable:
+            self._durable += count
+            self._wake_up()
+        else:
+            self.act(lambda now_us: self.replica.handle_durable(count, now_us))
 
     def pause(self) -> None:
         """Stand still until `resume`."""
@@ -274,21 +295,11 @@ class Process:
             self.is_paused, self._paused_since_us = True, self.now_us()
 
     def resume(self) -> None:
-        """End a pause. Everything that arrived meanwhile is handled in one iteration."""
+        """End a pause."""
         if self.is_alive and self.is_paused:
             self.is_paused = False
-            self.replica.note_pause(self.now_us() - self._paused_since_us)
-            packets = tuple(self._inbox)
-            self._inbox.clear()
-            self._open(packets)
-
-    def _open(self, packets: Sequence[object]) -> None:
-        """Handle packets in one iteration."""
-        addressed_messages, requests = self.transport.open(packets)
-        if self.runs_old_version:
-            addressed_messages = old_version.readable_messages(addressed_messages, self._level)
-            requests = old_version.readable_requests(requests, self._level)
-        self._wake_up(addressed_messages, requests)
+            self._late_us = max(self._late_us, self.now_us() - self._paused_since_us)
+            self._wake_up()
 
     def jump_clock(self, ahead_us: int) -> None:
         """Move its clock ahead."""
@@ -296,18 +307,19 @@ class Process:
             self.environment.checks.clock_jumped_us = self._schedule.now_us
         self._clock.jump(ahead_us)
         self._timer_due_us = NEVER
-        if self.is_alive and not self.is_paused:
-            self._wake_up((), ())
+        self._wake_up()
 
     def act(self, action: Callable[[int], None]) -> None:
         """Run `action` with the process's own time. The process may crash during it."""
         if not self.is_alive or self.is_paused:
             return
+        self.replica.budget.begin_iteration()  # the action may do no work at all
         try:
             action(self.now_us())
         except Crash:
             self.crash()
             return
+        self._spend_time(0)
         self._set_timer()
 
     def crash(self) -> None:
@@ -386,22 +398,61 @@ class Process:
         """The time of its own clock."""
         return self._clock.read(self._schedule.now_us)
 
-    def _wake_up(
-        self, addressed_messages: Sequence[AddressedMessage], requests: Sequence[ReceivedRequest]
-    ) -> None:
-        """Do the same as `act`, but faster. The process must be running and not paused."""
+    def _wake_up(self) -> None:
+        """Run an iteration as soon as the process is neither busy nor paused."""
+        if self._is_iteration_planned or self.is_paused or not self.is_alive:
+            return
+        if self._schedule.now_us < self._busy_until_us:
+            self._is_iteration_planned = True
+            self._schedule.at(self._busy_until_us, self._end_busy)
+        else:
+            self._iterate()
+
+    def _end_busy(self) -> None:
+        self._is_iteration_planned = False
+        self._wake_up()
+
+    def _iterate(self) -> None:
+        """Do what the event loop does in one iteration (`runtime.loop`)."""
+        if self._late_us:
+            self.replica.note_pause(self._late_us)
+            self._late_us = 0
+        if count := self._durable:
+            self._durable = 0
+            self.act(lambda now_us: self.replica.handle_durable(count, now_us))
+            if not self.is_alive:
+                return
         identity = self.identity
+        packets, self._inbox = (
+            self._inbox[:DATAGRAMS_PER_WAKEUP],
+            self._inbox[DATAGRAMS_PER_WAKEUP:],
+        )
+        addressed_messages, requests = self.transport.open(packets)
+        if self.runs_old_version:
+            addressed_messages = old_version.readable_messages(addressed_messages, self._level)
+            requests = old_version.readable_requests(requests, self._level)
         try:
-            self.replica.handle(
-                addressed_messages, requests, self._clock.read(self._schedule.now_us)
-            )
+            self.replica.handle(addressed_messages, requests, self.now_us())
         except Crash:
             self.crash()
             return
+        self._spend_time(len(packets))
+        if self._inbox:
+            self._wake_up()
         self._set_timer()
         # A replica that was removed must end before its new, empty instance finds the cluster.
         if self.shutdown is not None and self.identity != identity:
             self._continue_shutdown(self.shutdown)
+
+    def _spend_time(self, datagrams: int) -> None:
+        """Check the iteration that has run, and be busy for its duration."""
+        work = self.replica.budget.work
+        if work > iteration_work.COMMAND_STEP_WORK:
+            iteration_work.check_iteration(self.name, self.replica.budget, datagrams)
+        takes_us = work * self._drawn.processor.key_us + datagrams * DATAGRAM_US
+        self._busy_until_us = max(self._busy_until_us, self._schedule.now_us) + takes_us
+        if takes_us > USUAL_DELAY_US:
+            self._late_us += takes_us - USUAL_DELAY_US
 
     def _set_timer(self) -> None:
         """Set the timer for the next deadline.
@@ -413,7 +464,7 @@ class Process:
         if due_us >= self._timer_due_us:
             return
         self._timer_due_us = due_us
-        self._timer_us = self._clock.when(due_us)
+        self._timer_us = max(self._clock.when(due_us), self._busy_until_us)
         self._schedule.at(self._timer_us, self._ring, self._timer_us)
 
     def _ring(self, when_us: int) -> None:
@@ -426,7 +477,7 @@ class Process:
         if self.now_us() < self.replica.next_deadline():
             self._set_timer()
             return
-        self._wake_up((), ())
+        self._wake_up()
 
     # ---- outputs
 
@@ -528,4 +579,4 @@ class _SlowStorage(_Storage):
             process.environment.schedule.after(SLOW_STORAGE_US_MAXIMUM, self._durable)
             return
         process.environment.checks.after_write(*self._writing.popleft())
-        process.act(lambda now_us: process.replica.handle_durable(1, now_us))
+        process.report_durable(1)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from random import Random
 from typing import Final, NamedTuple
 
+from raftudp.limits import ITERATION_SHARE_WORK
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.data_limit import UNLIMITED
 from raftudp.simulation.links import Link
@@ -15,6 +16,7 @@ FAULTS: Final = (
     "clocks",
     "clogs",
     "compaction",
+    "crowds",
     "delay",
     "disaster",
     "disk-errors",
@@ -29,6 +31,7 @@ FAULTS: Final = (
     "partitions",
     "pauses",
     "scaling",
+    "slow-processors",
     "slow-storage",
     "slow-syncs",
     "stopping",
@@ -44,6 +47,8 @@ FAULTS: Final = (
 - clogs: a link delivers nothing for a while, then everything at once.
 - compaction: logs are so short that replicas that are behind need snapshots. The changes that are
   kept for watches are few as well.
+- crowds: several clients send many watches, reads, renewals and long commands at once. Processors
+  are slow too.
 - delay: messages take long and are reordered.
 - disaster: so many members lose their data at once that no quorum is left. Administrators recover
   the cluster, or create a new one after a total loss. They may be stopped at any step, and two may
@@ -62,6 +67,8 @@ FAULTS: Final = (
   cluster into halves, with or without a bridge between them.
 - pauses: a process stands still.
 - scaling: new servers join, others leave, and an administrator removes names and allows them again.
+- slow-processors: work takes 20 times as long, and an iteration has a small budget. So even small
+  commands and reads take several iterations.
 - slow-storage: writes become durable later.
 - slow-syncs: for some seconds, each sync of some servers or of all takes up to 2 s.
 - stopping: a process is told to stop, stops gracefully, and restarts empty.
@@ -70,15 +77,30 @@ FAULTS: Final = (
 - updates: some servers run version 0.1.0 or 0.2.0, and are updated and put back at any time.
 """
 
-HARMLESS: Final = ("long-round-trips", "slow-syncs")
+HARMLESS: Final = ("crowds", "long-round-trips", "slow-syncs")
 """Faults that must not cause an election. A run that drew one begins with only these."""
 RARE: Final = {"disaster": 0.3, "disks": 0.3, "distance": 0.2, "full-stores": 0.2}
+RARE["slow-processors"] = 0.3
 RARE.update(dict.fromkeys(HARMLESS, 0.15))
 """The probability that a seed draws a fault, if all faults are allowed. The default is one half."""
 BODY_BYTES: Final = 944
 """The largest body of a datagram."""
 SHORT_HISTORY: Final = HistoryLimits(size_bytes=16_000, block_changes=4, single_deletions=1)
 BATCH_INTERVALS_US: Final = (1, 1_000)
+
+
+class Processor(NamedTuple):
+    """How fast the replicas work."""
+
+    key_us: int = 2
+    """The time for one key of work."""
+    share_work: int = ITERATION_SHARE_WORK
+    """See `WorkBudget`."""
+
+
+SCALED_PROCESSOR: Final = Processor(40, 192)
+"""Its iterations take about as long as real ones."""
+SLOW_PROCESSORS: Final = (Processor(40, 16), Processor(40, 48), SCALED_PROCESSOR, SCALED_PROCESSOR)
 
 
 class Settings(NamedTuple):
@@ -135,6 +157,7 @@ class DrawnFaults(NamedTuple):
     wants_search: bool
     wants_keyspace: bool
     link: Link | None = None
+    processor: Processor = Processor()
 
 
 def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
@@ -142,7 +165,8 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
     rare = RARE if settings.faults == FAULTS else {}
     # Some faults have a generator of their own, so that a seed has the same other faults with them.
     of_links = Random(f"links {seed}")
-    own = {"distance": of_links, **{fault: Random(f"{fault} {seed}") for fault in HARMLESS}}
+    own = {fault: Random(f"{fault} {seed}") for fault in (*HARMLESS, "slow-processors")}
+    own["distance"] = of_links
     faults = tuple(
         fault for fault in settings.faults if own.get(fault, random).random() < rare.get(fault, 0.5)
     )
@@ -156,7 +180,11 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
         # All members need the machine, and version 0.1.0 can't run it.
         faults = tuple(fault for fault in faults if fault != "updates")
     exhaustive = settings.is_exhaustive
-    # In a full store, their keys would leave no room for the last writes of the other clients.
+    # In a full store, the keys of crowds and of etcd's clients would leave no room for the last
+    # writes of the other clients.
+    if "full-stores" in faults:
+        faults = tuple(fault for fault in faults if fault != "crowds")
+    is_slow = "slow-processors" in faults or "crowds" in faults
     is_keyspace_drawn = seed % 4 == 3 and "full-stores" not in faults
     short = Compaction(random.choice((4, 16, 64)), random.choice((2_000, 20_000)))
     return DrawnFaults(
@@ -181,6 +209,7 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
         if settings.uses_keyspace is None
         else settings.uses_keyspace,
         link=_draw_link(of_links) if "distance" in faults else None,
+        processor=own["slow-processors"].choice(SLOW_PROCESSORS) if is_slow else Processor(),
     )
 
 

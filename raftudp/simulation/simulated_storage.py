@@ -81,8 +81,8 @@ class DiskUser(Protocol):
     def crash(self) -> None:
         """End the process."""
 
-    def act(self, action: Callable[[int], None]) -> None:
-        """Run `action` with the process's own time."""
+    def report_durable(self, count: int) -> None:
+        """So many more writes are durable."""
 
 
 class Disk:
@@ -180,7 +180,7 @@ class SimulatedWriter:
         if self._jobs:
             self._wait()
         if durable:
-            process.act(lambda now_us: process.replica.handle_durable(durable, now_us))
+            process.report_durable(durable)
 
     def _do_next(self) -> int:
         """Run one job, or write one batch. Returns how many writes became durable."""

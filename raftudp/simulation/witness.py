@@ -16,15 +16,17 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
 from itertools import groupby
+from operator import itemgetter
 
 from raftudp.client.requests import AskMachine, Get, WriteOperation
-from raftudp.client.results import Deleted, Found, Renewed, Swapped, Transacted, Written
+from raftudp.client.results import Change, Deleted, Found, Renewed, Swapped, Transacted, Written
 from raftudp.consensus.vocabulary import Cluster, Entry, EntryKind, Skip
 from raftudp.encoding.records import decode_command
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import Done
 from raftudp.simulation.keyspace_model import KeyspaceModel
 from raftudp.simulation.watchers import Watched
+from raftudp.store.changes import KeyChange
 from raftudp.store.commands import (
     Call,
     Command,
@@ -176,6 +178,19 @@ class Model:
         self.keyspace.note_change(key, index, value)
         self.changes.setdefault(key, []).append((index, value))
 
+    def changes_between(
+        self, prefix: bytes, after: int, up_to: int
+    ) -> list[tuple[bytes, bytes | None, int]]:
+        """Key, value and revision of these changes, in the order of revisions and keys."""
+        made = [
+            (key, value, revision)
+            for key, changes in self.changes.items()
+            if key.startswith(prefix)
+            for revision, value in changes
+            if after < revision <= up_to
+        ]
+        return sorted(made, key=itemgetter(2, 0))  # a key may change twice in one revision
+
     def calls(self) -> dict[int, bytes | None]:
         """By index: the commands for a user's own state machine; None for a skipped one."""
         skipped = dict(self._skips)
@@ -283,16 +298,8 @@ def check_watch(model: Model, watched: Watched) -> None:
             f"{watched.watcher} began with the contents at {watched.begun_at}, although"
             f" {watched.committed_before} was committed before",
         )
-    made = [
-        (revision, key, value)
-        for key, changes in model.changes.items()
-        for revision, value in changes
-        if key.startswith(watched.prefix)
-    ]
-    made.sort(key=lambda change: change[:2])  # a key may change twice in one revision
-    contents = {
-        key: (revision, value) for revision, key, value in made if revision <= watched.begun_at
-    }
+    made = model.changes_between(watched.prefix, 0, watched.begun_at)
+    contents = {key: (revision, value) for key, value, revision in made}
     expected = sorted(
         (key, value, revision) for key, (revision, value) in contents.items() if value is not None
     )
@@ -302,17 +309,23 @@ def check_watch(model: Model, watched: Watched) -> None:
             "watch",
             f"{watched.watcher} began at {watched.begun_at} with {begun_with}, not with {expected}",
         )
-    following = [
-        (key, value, revision)
-        for revision, key, value in made
-        if watched.begun_at < revision <= watched.up_to
-    ]
+    wanted = (watched.prefix, watched.begun_at, watched.up_to)
+    check_changes(watched.watcher, wanted, watched.changes, model)
+
+
+def check_changes(
+    watcher: str,
+    wanted: tuple[bytes, int, int],
+    changes: Sequence[Change | KeyChange],
+    model: Model,
+) -> None:
+    """Raise Violation unless these are the changes of a prefix between two revisions."""
+    following = model.changes_between(*wanted)
     # Changes that were made at once have no order.
-    together = groupby(watched.changes, lambda change: change.revision)
     had = [
-        (*change[:3],)
-        for _, changes in together
-        for change in sorted(changes, key=lambda change: change.key)
+        (change.key, change.value, change.revision)
+        for _, together in groupby(changes, lambda change: change.revision)
+        for change in sorted(together, key=lambda change: change.key)
     ]
     if had != following:
         place = next(
@@ -321,6 +334,6 @@ def check_watch(model: Model, watched: Watched) -> None:
         )
         raise Violation(
             "watch",
-            f"{watched.watcher} had {had[max(0, place - 1) : place + 2]}, but the changes were"
+            f"{watcher} had {had[max(0, place - 1) : place + 2]}, but the changes were"
             f" {following[max(0, place - 1) : place + 2]}",
         )

@@ -1,9 +1,9 @@
 """One run: a cluster, its clients and its faults, from one seed.
 
-In the steady phase disks and links are only slow, and the leader must stay. In the safety phase all
-faults occur, and nothing unsafe may happen. In the healed phase all faults have ended. Then there
-must be a leader, an outcome for every request, a successful last write of every client, and equal
-replicas.
+In the steady phase there are only crowds and slow disks and links, and the leader must stay. In the
+safety phase all faults occur, and nothing unsafe may happen. In the healed phase all faults have
+ended. Then there must be a leader, an outcome for every request, a successful last write of every
+client, and equal replicas.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ from raftudp.simulation.checks.linearizability import SearchResult, check
 from raftudp.simulation.checks.steady_leader import SteadyLeader
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.clients import CallerEnvironment, Done, SimulatedCaller, SimulatedClient
+from raftudp.simulation.crowds import Bystander, Crowd, Rush
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.simulation.keyspace_users import (
     KeyspaceUser,
@@ -51,7 +52,14 @@ from raftudp.simulation.pictures.timeline_events import timeline_events
 from raftudp.simulation.pods import Pods
 from raftudp.simulation.process import Environment, Process, ProcessTransport
 from raftudp.simulation.recording import recorded
-from raftudp.simulation.settings import FAULTS, HARMLESS, Settings, draw_faults
+from raftudp.simulation.settings import (
+    FAULTS,
+    HARMLESS,
+    SCALED_PROCESSOR,
+    DrawnFaults,
+    Settings,
+    draw_faults,
+)
 from raftudp.simulation.simulated_clock import MILLION, SimulatedClock
 from raftudp.simulation.simulated_storage import Disk
 from raftudp.simulation.tested_machine import find_tested_machine
@@ -71,9 +79,11 @@ from raftudp.wire.envelope import KeyRing
 CLIENTS: Final = 4
 WATCHERS: Final = 2
 LOCKERS: Final = 3
+CROWDS: Final = 4
 CREATION_US: Final = 40_000_000
 """Time limit for creating the cluster, before any fault."""
 STEADY_US: Final = 6_000_000
+CROWDED_US: Final = 1_500_000
 HEALED_US: Final = 60_000_000
 """Time limit for a healed cluster: it must serve again, end every request, and have all wanted
 members.
@@ -132,7 +142,7 @@ class World:
         self.settings, self.seed = settings, seed
         random = Random(seed * 1_000 + settings.servers)
         self._random = random
-        self.drawn_faults = draw_faults(settings, seed, random)
+        self.drawn_faults = self._draw_faults(random)
         self.schedule = EventQueue()
         self.checks = Checks(lambda: self.schedule.now_us)
         self.steady_leader = SteadyLeader()
@@ -144,8 +154,6 @@ class World:
         self.recent_events: deque[Event] = deque(maxlen=None if keep_all_events else LAST_EVENTS)
         self._commit_indexes: dict[str, int] = {}
         """The latest commit index of each server, if all events are kept."""
-        if keep_all_events:
-            self.network.handle_loss = self._lost
         self._digest_input = array("Q")
         """The events and their times as numbers, for the digest."""
         self._keys = self._draw_keys()
@@ -160,6 +168,7 @@ class World:
         )
         self._recorder: RunRecorder | None = None
         if keep_all_events:
+            self.network.handle_loss = self._lost
             self._recorder = RunRecorder(self.schedule, self.network, self.pods.latest)
         self._environment = Environment(
             schedule=self.schedule,
@@ -187,6 +196,7 @@ class World:
         self._watchers: list[Watcher] = []
         self._lockers: list[Locker] = []
         self._keyspace_users: list[KeyspaceUser] = []
+        self.crowds: list[Crowd] = []
         self._observations = Observations()
         self._resource = Resource(self.schedule, self.checks)
         self.administrators = Administrators(
@@ -198,6 +208,9 @@ class World:
         )
         if "updates" in self.drawn_faults.faults:
             self.pods.outdated.update(name for name in self.pods.wanted if random.random() < 0.6)
+
+    def _draw_faults(self, random: Random) -> DrawnFaults:
+        return draw_faults(self.settings, self.seed, random)
 
     def _draw_keys(self) -> KeyRing | None:
         """The keys that encrypt all messages. None if the seed wants none."""
@@ -236,11 +249,27 @@ class World:
     def _run_steady_phase(self, random: Random) -> None:
         """Cause only harmless faults. The leader must stay."""
         links, self.network.links, self.network.is_faulty = self.network.links, None, False
-        nemesis = self._start_nemesis(random, HARMLESS)
         with self.steady_leader.required():
-            self.schedule.run_until(self.schedule.now_us + STEADY_US)
-        nemesis.stop()
+            if self.crowds:
+                self._run_crowded()
+            if any(fault in HARMLESS and fault != "crowds" for fault in self.drawn_faults.faults):
+                nemesis = self._start_nemesis(random, HARMLESS)
+                self.schedule.run_until(self.schedule.now_us + STEADY_US)
+                nemesis.stop()
         self.network.links, self.network.is_faulty = links, True
+
+    def _run_crowded(self) -> None:
+        """All crowds ask for the same, and nothing else happens. A bystander must be served in
+        time, unless old versions, slow storage or tiny shares are in its way.
+        """
+        now_us, drawn = self.schedule.now_us, self.drawn_faults
+        is_hindered = "updates" in drawn.faults or "slow-storage" in drawn.faults
+        if drawn.processor == SCALED_PROCESSOR and not is_hindered:
+            self.start_bystander(now_us + CROWDED_US)
+        kind = self._random.choice(tuple(Rush))
+        for crowd in self.crowds:
+            self.schedule.after(CROWDED_US // 3, crowd.rush, kind)
+        self.schedule.run_until(now_us + CROWDED_US)
 
     def _start_nemesis(self, random: Random, allowed: Collection[str]) -> Nemesis:
         return Nemesis(
@@ -251,6 +280,7 @@ class World:
             pods=self.pods,
             administrators=self.administrators,
             extra_sync_us=self.extra_sync_us,
+            crowds=self.crowds,
             allowed=allowed,
         )
 
@@ -305,6 +335,15 @@ class World:
         ]
         for caller in (*self._clients, *self._watchers, *self._lockers, *self._keyspace_users):
             self._callers[caller.name] = caller
+        for i in range(CROWDS if "crowds" in self.drawn_faults.faults else 0):
+            crowd = Crowd(f"crowd-{i}", self._new_environment(names), self.checks)
+            self._callers[crowd.name] = crowd
+            self.crowds.append(crowd)
+
+    def start_bystander(self, until_us: int) -> None:
+        """Start a client whose requests must all be served in time."""
+        environment = self._new_environment(self.pods.wanted)
+        self._callers["bystander"] = Bystander("bystander", environment, until_us)
 
     def _start_operator(
         self, work: Work, marker: SimulatedMarker, interruptions: Interruptions
@@ -398,6 +437,7 @@ class World:
         has_finished = [client.has_finished for client in self._clients]
         has_finished += [locker.has_finished for locker in self._lockers]
         has_finished += [user.has_finished for user in self._keyspace_users]
+        has_finished += [crowd.has_finished for crowd in self.crowds]
         if not all(has_finished) or not all(
             watcher.has_all(newest.cluster, committed) for watcher in self._watchers
         ):
@@ -427,6 +467,9 @@ class World:
         for watched in [one for watcher in self._watchers for one in watcher.watched]:
             check_watch(models[watched.cluster], watched)
         self._observations.check({cluster: model.keyspace for cluster, model in models.items()})
+        for crowd in self.crowds:
+            for cluster, check_answer in crowd.answer_checks:
+                check_answer(models[cluster])
         model = models[newest.cluster]
         contents = model.contents()
         for process in self.pods.running():

@@ -240,11 +240,14 @@ def test_many_large_answers_at_once_cause_no_election() -> None:
 @pytest.mark.parametrize(("loss", "p99_ms"), [(0.01, 200), (0.05, 300)])
 def test_a_lost_write_is_repeated_soon(loss: float, p99_ms: int) -> None:
     """Without loss it takes 60 ms. A write of etcd that loses a packet takes about 300 ms."""
-    cluster = LinkedCluster()
-    cluster.use(Link(30_000, 100 * MBIT, loss=loss))
-    callers = [cluster.caller() for _ in range(4)]
-    for caller in callers:
-        caller.repeat(Put(b"small", b""))
-    cluster.wait(20)
-    took_us = sorted(one for caller in callers for one in caller.took_us)
+    took_us: list[int] = []
+    for seed in (1, 2, 3):  # one run has only ten writes above the percentile
+        cluster = LinkedCluster(seed=seed)
+        cluster.use(Link(30_000, 100 * MBIT, loss=loss))
+        callers = [cluster.caller() for _ in range(4)]
+        for caller in callers:
+            caller.repeat(Put(b"small", b""))
+        cluster.wait(20)
+        took_us += [one for caller in callers for one in caller.took_us]
+    took_us.sort()
     assert took_us[len(took_us) * 99 // 100] <= p99_ms * 1_000

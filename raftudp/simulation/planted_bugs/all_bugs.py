@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftudp.simulation.planted_bugs import (
+    budget_bugs,
     client_bugs,
     data_limit_bugs,
     disk_bugs,
@@ -33,6 +34,7 @@ _MODULES: Final = (
     watch_bugs,
     lease_bugs,
     keyspace_bugs,
+    budget_bugs,
     data_limit_bugs,
     membership_bugs,
     epoch_bugs,

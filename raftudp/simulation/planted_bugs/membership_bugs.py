@@ -129,7 +129,7 @@ def _caught_up_at_once(progress: Progress, sent_us: int, commit_index: Index) ->
     progress.caught_up_us = sent_us
 
 
-def _take_any_response(state: State, sender: ServerId, message: ChallengeResponse) -> None:
+def _take_any_response(state: State, sender: ServerId, message: ChallengeResponse, _: int) -> None:
     known = state.newcomers.get(sender.name)
     if known is not None and known.identity == sender and known.nonce == message.nonce != 0:
         known.nonce = 0

@@ -10,9 +10,7 @@ from contextlib import contextmanager
 from random import Random
 from typing import Final
 
-from raftudp.consensus.vocabulary import Role
 from raftudp.simulation.checks.violations import Stuck
-from raftudp.simulation.process import Process
 from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 from raftudp.simulation.simulated_clock import MILLION
 from raftudp.simulation.simulated_storage import Disk
@@ -104,12 +102,6 @@ class SlowWorld(ScriptedWorld):
     def _disk_of(self, name: str) -> Disk:
         disk = self._disks[name] = self._disks.get(name) or Disk()
         return disk
-
-    @property
-    def leader(self) -> Process:
-        """The leader of the highest term."""
-        leaders = [one for one in self.pods.running() if one.state.role is Role.LEADER]
-        return max(leaders, key=lambda one: one.state.current_term)
 
     def slow_down_disks(self, sync_us: int, *names: str) -> None:
         """Each sync of these servers takes so much longer from now on."""

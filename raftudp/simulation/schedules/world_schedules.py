@@ -9,6 +9,7 @@ from raftudp.consensus.vocabulary import Role
 from raftudp.marker.content import MarkerState
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.operators import creation, recovery
+from raftudp.simulation.process import Process
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.simulated_clock import MILLION
 from raftudp.simulation.world import World
@@ -133,6 +134,12 @@ class ScriptedWorld(World):
 
     def __exit__(self, *_exception: object) -> None:
         self.administrators.end_all()
+
+    @property
+    def leader(self) -> Process:
+        """The leader of the highest term."""
+        leaders = [one for one in self.pods.running() if one.state.role is Role.LEADER]
+        return max(leaders, key=lambda one: one.state.current_term)
 
     def is_marked(self, state: MarkerState) -> bool:
         """Whether the marker file has this state."""

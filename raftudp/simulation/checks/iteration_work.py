@@ -1,0 +1,34 @@
+"""No iteration of a replica does more work than its budget allows."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.replica.budget import WorkBudget
+from raftudp.simulation.checks.violations import Violation
+from raftudp.store.work import STEP_WORK
+
+SHARES: Final = 6
+"""Five kinds of work have one each, and small requests a second one."""
+COMMAND_STEP_WORK: Final = STEP_WORK // 2
+OTHER_STEP_WORK: Final = 2 * STEP_WORK
+"""The last step may exceed a share. No step is larger here, because the stores are small."""
+DATAGRAM_WORK: Final = 64
+"""A small request is taken in at once, also if its share is used up."""
+
+
+def check_iteration(server: str, budget: WorkBudget, datagrams: int) -> None:
+    """Check the work of an iteration that has read so many datagrams."""
+    excesses = {
+        "requests": -budget.requests - budget.share - DATAGRAM_WORK * datagrams,
+        "commands": -budget.commands,
+        "answers": -budget.answers,
+        "reads": -budget.reads,
+        "upkeep": -budget.upkeep,
+    }
+    for name, excess in excesses.items():
+        if excess > (COMMAND_STEP_WORK if name == "commands" else OTHER_STEP_WORK):
+            raise Violation("budget", f"{server} exceeds the share for {name} by {excess} keys")
+    last_steps = sum(max(0, each) for each in excesses.values())
+    if budget.work > SHARES * budget.share + last_steps + DATAGRAM_WORK * datagrams:
+        raise Violation("budget", f"{server} does {budget.work} keys of work in one iteration")

@@ -1,0 +1,257 @@
+"""Crowds: client processes that ask for much more at once than a replica can do in an iteration.
+And a bystander, whose small requests must be served meanwhile.
+
+They write only keys that begin with `c`. Like the users of etcd's API, they leave a check for each
+answer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from enum import Enum, auto
+from functools import partial
+from typing import Final
+
+from raftudp.client.requests import Get, ListKeys, Operation, Question, ReadChanges
+from raftudp.client.results import Changes, Listing, Value
+from raftudp.consensus.vocabulary import Cluster
+from raftudp.encoding.keyspace import decode_result, encode_operation
+from raftudp.errors import ChangesLost, ClientError
+from raftudp.simulation.checks.between_servers import Checks
+from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
+from raftudp.simulation.keyspace_model import select
+from raftudp.simulation.witness import Model, check_changes
+from raftudp.store.changes import Place
+from raftudp.store.commands import Put, Transaction
+from raftudp.store.key_records import key_value_of
+from raftudp.store.keyspace_commands import (
+    Assign,
+    Branches,
+    Compare,
+    Erase,
+    Failure,
+    Fetch,
+    GrantLease,
+    Page,
+    Relation,
+    Target,
+)
+from raftudp.store.shared_leases import lease_name
+from raftudp.wire.client_messages import (
+    EventsRequest,
+    RangeAnswer,
+    RangeRequest,
+    TxnAnswer,
+    TxnRequest,
+    renewal_of,
+)
+
+KEYS: Final = tuple(b"c%d" % number for number in range(8))
+QUIET_KEY: Final = b"cq"
+"""The bystander writes it once."""
+PREFIXES: Final = (b"c", *KEYS, b"k1", b"t0", QUIET_KEY, b"unused")
+RANGES: Final = ((b"c", b"d"), (b"c2", b"c6"), (b"\0", b"\0"))
+FIRST_LEASE: Final = 2**40
+"""Above the leases of other clients."""
+LEASES: Final = 4
+LEASE_NAMES: Final = b"".join(lease_name(FIRST_LEASE + n) for n in range(LEASES))
+LEASE_MS: Final = 1_000
+REQUESTS: Final = 32
+"""The watches or small reads that one process sends at once."""
+LONG_COMMANDS: Final = 10
+FIRST_KEYS: Final = Fetch(b"c", b"d", 2, True)
+LONG_READ: Final = Branches((), (FIRST_KEYS,) * 8, ())
+PAUSE_US: Final = 50_000
+"""Between two requests of the bystander."""
+SERVED_US: Final = 400_000
+"""The bystander waits at most so long."""
+
+
+class Rush(Enum):
+    """What a crowd asks for."""
+
+    WATCHES = auto()
+    READS = auto()
+    LONG_READS = auto()
+    RENEWALS = auto()
+    COMMANDS = auto()
+
+
+class Crowd(SimulatedCaller):
+    """One process of a crowd."""
+
+    def __init__(self, name: str, environment: CallerEnvironment, checks: Checks) -> None:
+        super().__init__(name, environment)
+        self._checks = checks
+        self._open: dict[int, Operation] = {}
+        self._written = 0
+        self._revision = 0
+        """The latest one of etcd's API that it has seen."""
+        self.answer_checks: list[tuple[Cluster, Callable[[Model], None]]] = []
+        """Each needs the committed log of the epoch that answered."""
+
+    @property
+    def has_finished(self) -> bool:
+        """Whether all its requests have ended."""
+        return not self._open
+
+    def rush(self, kind: Rush, server: str | None = None) -> None:
+        """Send a few commands and many requests of one kind, unless earlier ones are still open.
+        Reads are stale if they have a `server`. They may get a random one.
+        """
+        cluster, committed = self._checks.moment()
+        if cluster is None or self._open:
+            return
+        if self._session.cluster_id not in (None, cluster.cluster_id):
+            self._start_process()  # a session stays with its cluster
+        server = server or self._random.choice((None, self._random.choice(self._servers)))
+        long_read = Question(TxnRequest(0, server is not None, encode_operation(LONG_READ)), server)
+        requests: dict[Rush, Iterable[Operation]] = {
+            Rush.WATCHES: self._watches(cluster, committed),
+            Rush.READS: self._reads(committed, server),
+            Rush.LONG_READS: [long_read] * (REQUESTS // 4),
+            Rush.RENEWALS: [Question(renewal_of(LEASE_NAMES))] * (REQUESTS // 4),
+            Rush.COMMANDS: self._commands(LONG_COMMANDS),
+        }
+        now_us = self._schedule.now_us
+        for operation in (*self._commands(1), *requests[kind]):
+            handle = self._session.submit(operation, now_us, now_us + TIMEOUT_US)
+            self._open[handle] = operation
+        self._settle()
+
+    # ---- requests
+
+    def _watches(self, cluster: Cluster, committed: int) -> Iterator[Operation]:
+        random = self._random
+        for _ in range(REQUESTS):
+            after = max(0, committed - random.randrange(random.choice((20, 100, 200))))
+            yield ReadChanges(random.choice(PREFIXES), cluster, after, 0)
+        after = random.randint(0, committed)
+        events = EventsRequest(0, QUIET_KEY, b"", Place(after), False, False, 0)
+        yield ReadChanges(QUIET_KEY, cluster, after, 0, events=events)
+
+    def _reads(self, committed: int, server: str | None) -> Iterator[Operation]:
+        random, latest = self._random, max(self._revision, committed)
+        for _ in range(REQUESTS):
+            if random.random() < 0.3:
+                yield ListKeys(b"c", random.choice(KEYS), is_one_page=True)
+                continue
+            fetch = Fetch(*random.choice(RANGES), random.choice((None, 2)), True)
+            revision = random.choice((0, max(0, latest - random.randrange(40))))
+            yield Question(RangeRequest(0, server is not None, fetch, revision, None), server)
+
+    def _commands(self, count: int) -> Iterator[Operation]:
+        """Long commands, with a lease for their keys, and small ones that share a datagram."""
+        random = self._random
+        lease = random.choice((0, FIRST_LEASE + random.randrange(LEASES)))
+        if lease:
+            yield GrantLease(lease, LEASE_MS)
+        for _ in range(count):
+            keys = random.sample(KEYS, 4)
+            puts = [Assign(key, self._new_value(), lease, False, False) for key in keys]
+            erases = [Erase(key, key + b"~") for key in random.sample(KEYS, 4)]
+            compare = Compare(b"c", b"d", Target.VERSION, Relation.LESS, 2**30)
+            yield Branches((compare,), (*puts[:2], *erases, *puts[2:]), ())
+        deleted, alone, *keys = random.sample(KEYS, 6)
+        yield Transaction((), tuple((key, self._new_value()) for key in keys), (deleted,))
+        yield Put(alone, self._new_value())
+
+    def _new_value(self) -> bytes:
+        self._written += 1
+        return b"%b-%d" % (self.name.encode(), self._written)
+
+    # ---- answers
+
+    def _complete(self, handle: int, value: Value | ClientError, cluster: Cluster | None) -> None:
+        operation = self._open.pop(handle)
+        check: Callable[[Model], None]
+        if isinstance(operation, ReadChanges) and isinstance(value, Changes):
+            wanted = (operation.prefix, operation.after, value.revision)
+            cluster = operation.cluster
+            check = partial(check_changes, self.name, wanted, value.changes)
+        elif isinstance(operation, ReadChanges) and isinstance(value, ChangesLost):
+            if operation.events is None or value.begins_after is None:
+                return
+            cluster, check = operation.cluster, partial(_check_loss, operation.after)
+        elif isinstance(operation, ListKeys) and isinstance(value, Listing):
+            check = partial(_check_list, operation, value)
+        elif isinstance(operation, Question) and isinstance(value, RangeAnswer):
+            assert isinstance(operation.message, RangeRequest)
+            if value.failure is not Failure.NONE:
+                return
+            self._revision = value.revision
+            revision = operation.message.revision or value.revision
+            check = partial(_check_page, operation.message.fetch, revision, value.page)
+        elif isinstance(value, TxnAnswer):
+            check = partial(_check_long_read, value)
+        else:
+            return
+        if cluster is not None:
+            self.answer_checks.append((cluster, check))
+
+
+def _check_page(fetch: Fetch, revision: int, page: Page, model: Model) -> None:
+    keys = model.keyspace.at_revision(revision).keys
+    items = [item._replace(value=b"") for item in select(keys, fetch.key, fetch.end)]
+    read = [*map(key_value_of, page.keys, page.records)]
+    if (page.total, read) != (len(items), items[: fetch.limit]):
+        raise Violation(
+            "keyspace", f"{fetch} at {revision} gave {page.total} keys, {read}, and not {items}"
+        )
+
+
+def _check_long_read(answer: TxnAnswer, model: Model) -> None:
+    receipt, pages = decode_result(answer.result)
+    for page in filter(None, pages):
+        _check_page(FIRST_KEYS, receipt.before, page, model)
+
+
+def _check_list(wanted: ListKeys, listing: Listing, model: Model) -> None:
+    assert wanted.after is not None
+    keys = model.keyspace.between(listing.applied_index, listing.applied_index)[0].keys
+    items = [item[:2] for item in select(keys, wanted.after + b"\0", b"d")]
+    listed = [item[:2] for item in listing.items]
+    if listed != (items[: len(listed)] if listing.more else items):
+        raise Violation("keyspace", f"{wanted} gave {listing}, and not {items}")
+
+
+def _check_loss(after: int, model: Model) -> None:
+    """A watch of one key that exists and has not changed needs no history."""
+    changes = model.changes.get(QUIET_KEY)
+    if changes and model.keyspace.at_revision(after).since >= changes[-1][0]:
+        raise Violation(
+            "quiet watch", f"a watch after {after} is lost, although its key has only {changes}"
+        )
+
+
+class Bystander(SimulatedCaller):
+    """Sends one small request after the other, for a limited time."""
+
+    def __init__(self, name: str, environment: CallerEnvironment, until_us: int) -> None:
+        super().__init__(name, environment)
+        self._until_us = until_us
+        self._waiting: tuple[Operation, int] | None = None
+        """The open request, and when it was sent."""
+        self._submit(Put(QUIET_KEY, name.encode()))
+
+    def _submit(self, operation: Operation) -> None:
+        now_us = self._schedule.now_us
+        if now_us + SERVED_US <= self._until_us:
+            self._waiting = (operation, now_us)
+            self._session.submit(operation, now_us, now_us + SERVED_US)
+            self._settle()
+
+    def _complete(self, _: int, value: Value | ClientError, __: Cluster | None) -> None:
+        assert self._waiting is not None
+        operation, sent_us = self._waiting
+        if isinstance(value, ClientError):
+            waited_ms = (self._schedule.now_us - sent_us) // 1_000
+            raise Violation("bystander", f"{operation} was not served in {waited_ms} ms: {value}")
+        operations = (
+            Put(b"cb", self.name.encode()),
+            Get(QUIET_KEY),
+            ListKeys(QUIET_KEY, is_one_page=True),
+            Question(renewal_of(lease_name(FIRST_LEASE))),
+        )
+        self._schedule.after(PAUSE_US, self._submit, self._random.choice(operations))

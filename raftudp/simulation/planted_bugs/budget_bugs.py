@@ -1,0 +1,154 @@
+"""Planted bugs in the budget of work, and in work that takes several iterations."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Sequence
+from typing import Any, Final
+
+from raftudp.consensus.vocabulary import Entry
+from raftudp.limits import REVISION_BYTES
+from raftudp.replica.applier import Applier
+from raftudp.replica.budget import WorkBudget
+from raftudp.replica.log_work import LogWork
+from raftudp.replica.service import ClientService
+from raftudp.replica.snapshot_work import SnapshotWork
+from raftudp.replica.turns import Turns
+from raftudp.simulation.checks import iteration_work
+from raftudp.simulation.planted_bugs.planting import (
+    ASSERTION,
+    SHORT,
+    Patch,
+    Patches,
+    also,
+    bug,
+    do_nothing,
+    replaces,
+)
+from raftudp.simulation.schedules.crowd_schedules import (
+    crowds_read_from_the_leader,
+    snapshots_under_crowds,
+    watches_resume_late,
+)
+from raftudp.store import event_reads, keyspace_reads
+from raftudp.store.change_history import _DELETED, ChangeHistory
+from raftudp.store.change_log import ChangesMissing
+from raftudp.store.changes import Place
+from raftudp.store.key_intervals import Interval
+from raftudp.store.key_value_store import KeyValueStore
+from raftudp.store.ordered_records import OrderedRecords
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import Steps
+
+_CROWDS: Final = SHORT._replace(seconds=2, rate=20, faults=("crowds",))
+_UNLIMITED: Final = 10**9
+_new_budget = WorkBudget.__init__
+_run = Turns.run
+_add = Turns.add
+_apply = Applier.apply
+_begin = SnapshotWork._begin
+
+
+@bug("reads-without-budget", ["budget"], settings=_CROWDS)
+@replaces(Turns, "run")
+def _run_all(self: Turns, allowance: int, now_us: int) -> int:
+    """A replica answers all reads and watches that wait in one iteration."""
+    return _run(self, _UNLIMITED, now_us)
+
+
+@bug("no-budget", ["steady leader"], script=crowds_read_from_the_leader)
+@also(Patch(iteration_work, "check_iteration", do_nothing))
+@replaces(WorkBudget, "__init__")
+def _grant_all(self: WorkBudget, now_us: int, share: int = 0) -> None:
+    """A replica does all work at once. Without the check of the budget, an election shows it."""
+    _new_budget(self, now_us, _UNLIMITED)
+
+
+@bug("commands-without-budget", ["budget"], settings=_CROWDS)
+@replaces(Applier, "apply")
+def _apply_all(
+    self: Applier, entries: Sequence[Entry], now_us: int, *, at_once: bool = False
+) -> None:
+    """A replica applies all committed commands in one iteration."""
+    _apply(self, entries, now_us, at_once=True)
+
+
+@bug("no-turns", ["bystander"], settings=_CROWDS)
+@replaces(Turns, "add")
+def _add_to_one_queue(self: Turns, caller: Hashable, *job: Any, **options: Any) -> bool:
+    """All callers wait in one queue."""
+    return _add(self, None, *job, **options)
+
+
+@bug("long-commands-fill-the-log", ["bystander"], settings=_CROWDS)
+@replaces(LogWork, "add")
+def _count_nothing(*_: object) -> None:
+    """A leader appends long commands as they come, so a small write waits for all of them."""
+
+
+def _replaces_half_applied(getter: Callable[[ReplicatedState], bool]) -> Patches:
+    return (Patch(ReplicatedState, "is_half_applied", property(getter)),)
+
+
+@bug("read-in-half-a-command", ["keyspace", "watch"], settings=_CROWDS)
+@_replaces_half_applied
+def _never_half(self: ReplicatedState) -> bool:
+    """A replica answers reads while a command has made only some of its changes."""
+    return False
+
+
+@bug("interrupted-read-sees-writes", ["keyspace"], settings=_CROWDS)
+@replaces(keyspace_reads, "_count_at")
+def _count_now(store: KeyValueStore, start: bytes, end: bytes, place: Place) -> Steps[int]:
+    """A read counts the keys as they are in its last step."""
+    yield 1
+    return store.records.count(start, end)
+
+
+@bug("snapshot-in-half-a-command", [ASSERTION], script=snapshots_under_crowds)
+@replaces(SnapshotWork, "_begin")
+def _begin_at_once(self: SnapshotWork) -> None:
+    """A leader freezes its store for a follower in the middle of a command."""
+    _begin(self)
+    if self._is_wanted:
+        self._is_wanted = False
+        self._outgoing.begin(self._server.snapshot_head(self._state_machine.last_applied))
+
+
+def _free_all(self: OrderedRecords) -> int:
+    """Leave an empty map, so that a late read gives a wrong answer and does not crash."""
+    count = len(self)
+    OrderedRecords.__init__(self)
+    return count
+
+
+@bug("read-continues-on-replaced-store", ["keyspace"], script=snapshots_under_crowds)
+@also(Patch(OrderedRecords, "free_some", _free_all))
+@replaces(ClientService, "drop_reading")
+def _keep_reading(*_: object) -> None:
+    """Reads that have begun continue after a snapshot was installed, while their store is freed."""
+
+
+@bug("watch-skips-forgotten-changes", ["watch"], script=watches_resume_late)
+@replaces(event_reads, "_skip_forgotten")
+def _skip_all(store: KeyValueStore, intervals: Sequence[Interval], place: Place) -> Steps[Place]:
+    """A watch from before the history continues where the history begins."""
+    yield 1
+    return Place(store.history.begins_after)
+
+
+@bug("watch-skips-forgotten-deletions", ["watch"], script=watches_resume_late)
+@replaces(ChangeHistory, "add_deletion")
+def _keep_no_name(self: ChangeHistory, key: bytes, revision: int, previous: bytes) -> None:
+    """A range counts as unchanged if all keys that it has now are old."""
+    self.changes.add(key, (revision | _DELETED).to_bytes(REVISION_BYTES), previous)
+
+
+@bug("quiet-watch-lost", ["quiet watch"], script=watches_resume_late)
+@also(Patch(event_reads, "_is_one_old_key", lambda *_: False))
+@replaces(event_reads, "_skip_forgotten")
+def _skip_nothing(
+    store: KeyValueStore, intervals: Sequence[Interval], place: Place
+) -> Steps[Place]:
+    """A watch from before the history is lost, whether its keys have changed or not."""
+    yield 1
+    raise ChangesMissing(store.history.begins_after)

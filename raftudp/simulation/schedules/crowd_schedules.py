@@ -1,0 +1,90 @@
+"""Schedules in which crowds meet a leader, a short history or a snapshot."""
+
+from __future__ import annotations
+
+from random import Random
+
+from raftudp.replica.compaction import Compaction
+from raftudp.simulation.crowds import SERVED_US, Rush
+from raftudp.simulation.schedules.world_schedules import ScriptedWorld
+from raftudp.simulation.settings import SHORT_HISTORY, SLOW_PROCESSORS, DrawnFaults
+from raftudp.simulation.transport import address_of
+from raftudp.simulation.world import SLICE_US
+
+
+def crowds_read_from_the_leader(seed: int) -> None:
+    """They ask for more than a second of work. The leader stays."""
+    with CrowdedWorld(3, seed) as world:
+        world.create_cluster()
+        world.start_clients()
+        with world.steady_leader.required():
+            world.rush_at_once(Rush.WATCHES)
+            world.rush_at_once(Rush.LONG_READS, address_of(world.leader.name))
+
+
+def watches_resume_late(seed: int) -> None:
+    """Crowds resume watches from before the history."""
+    with CrowdedWorld(3, seed) as world:
+        world.create_cluster()
+        world.start_clients()
+        world.start_bystander(world.schedule.now_us + SERVED_US)  # only its first write
+        for _ in range(2):
+            world.run_s(2)
+            world.rush_at_once(Rush.WATCHES)
+        world.finish()
+
+
+def snapshots_under_crowds(seed: int) -> None:
+    """A follower needs a snapshot while the leader applies long commands, and installs it while it
+    reads for a crowd.
+    """
+    with CrowdedWorld(3, seed) as world:
+        world.create_cluster()
+        world.start_clients()
+        for _ in range(3):
+            world.send_snapshot_under_load()
+        world.finish()
+
+
+class CrowdedWorld(ScriptedWorld):
+    """A cluster with tiny shares, short logs and short histories. A script sends the crowds."""
+
+    def _draw_faults(self, random: Random) -> DrawnFaults:
+        drawn = super()._draw_faults(random)
+        return drawn._replace(
+            faults=("crowds",),
+            processor=SLOW_PROCESSORS[0],
+            compaction=Compaction(4, 20_000),
+            history_limits=SHORT_HISTORY,
+        )
+
+    def rush_at_once(self, kind: Rush, server: str | None = None) -> None:
+        """All crowds ask for the same. Wait for their answers."""
+        for crowd in self.crowds:
+            crowd.rush(kind, server)
+        self._await_crowds()
+
+    def _await_crowds(self) -> None:
+        while not all(crowd.has_finished for crowd in self.crowds):
+            self.schedule.run_until(self.schedule.now_us + SLICE_US)
+
+    def send_snapshot_under_load(self) -> None:
+        """Cut a follower off until it needs a snapshot."""
+        reader, *writers = self.crowds
+        self._await_crowds()
+        leader = self.leader
+        follower = next(one for one in self.pods.running() if one is not leader)
+        self.network.cut(leader.name, follower.name)
+        self.run_s(1)
+        installed = self.checks.installed
+        for writer in writers:
+            writer.rush(Rush.COMMANDS)
+        self.run_until(lambda: leader.state_machine.is_half_applied)
+        reader.rush(Rush.LONG_READS, address_of(follower.name))
+        self.network.mend()
+        self.run_until(lambda: self.checks.installed > installed)
+
+    def finish(self) -> None:
+        """Let all requests end, and check their answers."""
+        self._heal()
+        self._judge()

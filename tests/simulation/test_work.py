@@ -1,0 +1,103 @@
+"""Work takes simulated time, and runs reach the states that only a limited budget causes."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+
+from raftudp.limits import DATAGRAMS_PER_WAKEUP
+from raftudp.simulation.process import DATAGRAM_US, RECEIVE_BUFFER_PACKETS, Process
+from raftudp.simulation.schedules.crowd_schedules import snapshots_under_crowds
+from raftudp.simulation.schedules.world_schedules import ScriptedWorld
+from raftudp.simulation.settings import SLOW_PROCESSORS, Settings
+from raftudp.simulation.world import World
+
+
+@pytest.fixture
+def seen(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
+    """How often each situation was there after an iteration, or at a crash."""
+    counts: Counter[str] = Counter()
+    spend_time, crash = Process._spend_time, Process.crash
+    previous: dict[Process, tuple[object, ...]] = {}
+
+    def count_iteration(process: Process, datagrams: int) -> None:
+        machine, service = process.state_machine, process.replica.service
+        snapshots = process.replica._snapshots
+        reads = {job for job in service._reading._jobs.values() if job.has_begun}
+        now = (machine.store, machine.last_applied, reads, process.state.current_term)
+        store, applied, earlier_reads, term = previous.get(process, now)
+        previous[process] = now
+        situations = {
+            "half a command": machine.is_half_applied,
+            "applying lags": process.state.commit_index > machine.last_applied + 1,
+            "requests wait": service.intake._arrived,
+            "long commands wait": service.intake._long_commands,
+            "write during a read": applied != machine.last_applied and reads & earlier_reads,
+            "snapshot during a read": store is not machine.store and earlier_reads,
+            "snapshot waits for a command": snapshots._is_wanted,
+            "new term during a command": term != process.state.current_term and machine.is_applying,
+        }
+        counts.update(name for name, is_so in situations.items() if is_so)
+        spend_time(process, datagrams)
+
+    def count_crash(process: Process) -> None:
+        if process.is_alive and process.state_machine.is_applying:
+            counts["crash during a command"] += 1
+        crash(process)
+
+    monkeypatch.setattr(Process, "_spend_time", count_iteration)
+    monkeypatch.setattr(Process, "crash", count_crash)
+    return counts
+
+
+def test_random_runs_interrupt_commands_and_reads(seen: Counter[str]) -> None:
+    """Otherwise the safety checks would never see the code that continues them."""
+    wanted = {
+        "half a command",
+        "applying lags",
+        "requests wait",
+        "long commands wait",
+        "write during a read",
+        "new term during a command",
+        "crash during a command",
+    }
+    settings = Settings(seconds=5, faults=("amnesia", "crowds", "transfers"), is_exhaustive=False)
+    for seed in range(1_000):
+        world = World(settings, seed)
+        drawn = world.drawn_faults
+        is_harsh = drawn.interval_us < 1_000_000 and drawn.processor == SLOW_PROCESSORS[0]
+        if is_harsh and drawn.faults == settings.faults:
+            world.run()
+        if wanted <= seen.keys():
+            break
+    assert wanted <= seen.keys()
+
+
+def test_snapshots_meet_commands_and_reads(seen: Counter[str]) -> None:
+    """The schedule does what its name says."""
+    snapshots_under_crowds(0)
+    assert seen["snapshot waits for a command"] and seen["snapshot during a read"]
+
+
+def test_packets_wait_while_a_process_is_busy(monkeypatch: pytest.MonkeyPatch) -> None:
+    """They are read in batches, and those beyond the socket's buffer are lost."""
+    with ScriptedWorld(1, 0) as world:
+        world.pods.start_all()
+        (process,) = world.pods.running()
+        batches: list[tuple[int, int]] = []
+
+        def open_packets(packets: list[object]) -> tuple[tuple[()], tuple[()]]:
+            if packets:
+                batches.append((world.schedule.now_us, len(packets)))
+            return (), ()
+
+        monkeypatch.setattr(process.transport, "open", open_packets)
+        process.receive([None])
+        process.receive([None] * (RECEIVE_BUFFER_PACKETS + 1))
+        world.run_s(1)
+    assert batches == [
+        (0, 1),
+        (DATAGRAM_US, DATAGRAMS_PER_WAKEUP),
+        (DATAGRAM_US * (1 + DATAGRAMS_PER_WAKEUP), DATAGRAMS_PER_WAKEUP),
+    ]
