@@ -286,9 +286,7 @@ class _Checker:
             data_directory=self._path("data_directory"),
             machine=self._parsed("machine", _usable_machine),
             data_bytes_maximum=data_bytes,
-            history_bytes_maximum=self._size(
-                "history_bytes_maximum", default_history_bytes(data_bytes), HISTORY_BYTES_MINIMUM
-            ),
+            history_bytes_maximum=self._history_bytes(data_bytes),
             datagram_bytes=self._datagram_bytes(is_local),
             log_format=self._choice("log_format", LOG_FORMATS),
             log_level=self._choice("log_level", LOG_LEVELS),
@@ -491,6 +489,17 @@ class _Checker:
         if not minimum <= size_bytes <= UNLIMITED:
             self._problem(setting, f"{text!r} is not between {size_text(minimum)} and 4096 PiB")
         return size_bytes
+
+    def _history_bytes(self, data_bytes: int) -> int:
+        option, default = "history_bytes_maximum", default_history_bytes(data_bytes)
+        size = self._size(option, default, HISTORY_BYTES_MINIMUM)
+        if size > default and size + data_bytes > (memory := memory_maximum()):
+            self._warnings.append(
+                f"{self._named(option)}: {size_text(size)} of history and {size_text(data_bytes)}"
+                f" of data do not fit into {size_text(memory)} of memory. All replicas may run out"
+                " of memory together. Lower the setting, or add memory."
+            )
+        return size
 
     def _datagram_bytes(self, all_loopback: bool) -> int:
         if self._text("datagram_bytes") is None:

@@ -233,6 +233,12 @@ def test_the_history_follows_the_data_limit_unless_it_is_set() -> None:
         assert line.startswith(f"--history-bytes-maximum: '{wrong}' is not ")
 
 
+def test_a_history_that_does_not_fit_into_the_memory_gets_a_warning() -> None:
+    (warning,) = configuration_from({**LOCAL, "history_bytes_maximum": "900TiB"}).warnings
+    assert warning.startswith("--history-bytes-maximum: ") and "do not fit" in warning
+    assert not configuration_from({**LOCAL, "history_bytes_maximum": "16MiB"}).warnings
+
+
 def test_the_data_limit_is_a_size() -> None:
     """Without one, it is a part of the memory."""
     assert configuration_from(LOCAL).data_bytes_maximum < memory_maximum()
