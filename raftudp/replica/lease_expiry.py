@@ -11,6 +11,9 @@ says so after a read index. No lease then ends earlier than its time to live aft
 - The expiries of earlier terms are below the read index, or are never committed.
 - This leader's own expiry may still be on its way. So it renews no lease for which it proposed one.
   It remembers that only during its term, so the request must arrive and be answered in one term.
+
+Once the leader has applied one read index of its term, it knows all expiries. From then on, an
+answer waits only for the round of its read index, and not for a long command below that index.
 """
 
 from __future__ import annotations
@@ -208,6 +211,8 @@ class Renewal(NamedTuple):
     request: int
     names: bytes
     leadership: int
+    is_early: bool = False
+    """Whether it is answered before its read index is applied."""
 
 
 class SharedLeaseExpiry(LeaseExpiry):
@@ -216,22 +221,36 @@ class SharedLeaseExpiry(LeaseExpiry):
     """
 
     _takeover_us = TAKEOVER_US
+    _caught_up_in = -1
+    """The latest leadership in which a read index was applied."""
+
+    @property
+    def knows_all_expiries(self) -> bool:
+        """Whether the entries that are not applied yet are all from this leadership."""
+        return self._caught_up_in == self._leadership
 
     def begin_renewal(self, request: LeaseRequest, now_us: int) -> Renewal:
         """Move the ends already now, because the answer may wait behind a long command."""
         renewal = Renewal(request.request, request.first_key or b"", self._leadership)
-        self.finish_renewal(renewal, now_us)
+        if self._is_leading:
+            self._renew_all(renewal.names, now_us)
         return renewal
 
     def finish_renewal(self, renewal: Renewal, now_us: int) -> RenewalAnswer | None:
-        """The answer, once the read index is applied. None if this replica has not led all the
-        time.
+        """The answer, once the read index is applied, or only granted if the renewal `is_early`.
+        None if this replica has not led all the time.
         """
         if not self._is_leading or renewal.leadership != self._leadership:
             return None
-        names, size = renewal.names, LEASE_ID_BYTES
-        ttls_ms = [self._renew(names[at : at + size], now_us) for at in range(0, len(names), size)]
+        self._caught_up_in = self._leadership
+        ttls_ms = self._renew_all(renewal.names, now_us)
+        if renewal.is_early:  # a missing lease may be granted in an entry that is not applied yet
+            ttls_ms = [ttl_ms or None for ttl_ms in ttls_ms]
         return RenewalAnswer(renewal.request, self._state_machine.store.revision, tuple(ttls_ms))
+
+    def _renew_all(self, names: bytes, now_us: int) -> list[int | None]:
+        size = LEASE_ID_BYTES
+        return [self._renew(names[at : at + size], now_us) for at in range(0, len(names), size)]
 
     def _renew(self, name: bytes, now_us: int) -> int | None:
         lease = self._leases.get(name)

@@ -93,7 +93,7 @@ class _Batch:
 
     received_us: int
     wanted: list[tuple[Origin, ReadItem]] = field(default_factory=list)
-    renewals: list[tuple[Origin, ReadItem]] = field(default_factory=list)
+    renewals: list[tuple[Origin, Renewal]] = field(default_factory=list)
     """These are answered before all others."""
     read_index: int | None = None
     """None until the core grants it."""
@@ -207,7 +207,7 @@ class Reads:
             self._refuse(origin, one, RefusalReason.OVERLOADED, 0)
             return
         self._gathering = self._gathering or _Batch(now_us)
-        if reserve:
+        if type(one) is Renewal:
             self._gathering.renewals.append((origin, one))
         else:
             self._gathering.wanted.append((origin, one))
@@ -279,7 +279,16 @@ class Reads:
             self._due += batch.wanted
             self._due_renewals += batch.renewals
             if duration_us > SLOW_US:  # they have the same cause, so one line is enough
-                self._report(*(batch.wanted or batch.renewals)[0], "done", duration_us)
+                for origin, one in (batch.wanted or batch.renewals)[:1]:
+                    self._report(origin, one, "done", duration_us)
+        for batch in self._batches.values():
+            is_granted = batch.read_index is not None
+            if batch.renewals and is_granted and self._keyspace.expiry.knows_all_expiries:
+                self._pending -= len(batch.renewals)
+                self._due_renewals += [
+                    (origin, one._replace(is_early=True)) for origin, one in batch.renewals
+                ]
+                batch.renewals = []
 
     @property
     def has_due(self) -> bool:
@@ -287,14 +296,14 @@ class Reads:
         return bool(self._due or self._due_renewals)
 
     def answer_due(self, now_us: int) -> None:
-        """Answer reads, or let them take turns, as far as the budget allows. The store must not be
-        in the middle of a command.
+        """Answer reads, or let them take turns, as far as the budget allows. In the middle of a
+        command, only renewals are answered.
         """
         due, records, work = self._due, self._state_machine.store.records, 0
         applied, allowance = self._state_machine.last_applied, max(self._budget.share // 2, 1)
         while self._due_renewals and work < allowance:
             work += self._begin(*self._due_renewals.popleft(), now_us)
-        allowance += work
+        allowance = 0 if self._state_machine.is_half_applied else allowance + work
         while due and work < allowance:
             origin, one = due.popleft()
             if type(one) is not GetRequest:

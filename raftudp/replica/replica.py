@@ -337,7 +337,9 @@ class Replica:
             service.is_total_loss = self.state(self._now_us) == "total-loss"
         elif service.is_total_loss:
             service.is_total_loss = False  # another cluster was created
-        if service.log_work.work:
+        if service.log_work.work and self.latest_status.role is not Role.LEADER:
+            service.log_work.clear()
+        elif service.log_work.work:
             service.log_work.update(self._server.last_log_index, self._state_machine.last_applied)
         if store.leases.has_renewed:
             service.lease_expiry.note_renewals(self._now_us)

@@ -470,10 +470,10 @@ class ClientService:
         A replica that knows no leader may be cut off from the others, and would never learn of
         changes. Nor would one whose state machine has stopped. So these refuse quiet watches.
         """
-        if self._state_machine.is_half_applied:
-            return
         if self.reads.has_due:
             self.reads.answer_due(now_us)
+        if self._state_machine.is_half_applied:
+            return
         if self.watches.is_active:
             refusal = self._loss
             if refusal is None and (self._status.leader is None or is_stopped):
