@@ -328,6 +328,10 @@ TOKEN_BYTES_MAXIMUM = 20
 """A fencing token and a space, in front of a value."""
 COMMANDS_PER_REQUEST_MAXIMUM = 1_024
 LIST_ITEMS_MAXIMUM = 1_000
+LONG_CALLS_AT_A_TIME = 8
+"""A client runs so many long reads of each kind, and so many long writes. Others wait in it."""
+SHORT_READ_KEYS = 128
+"""A read of no more keys never waits for long ones."""
 LIST_BYTES_MAXIMUM = VALUE_BYTES_MAXIMUM
 """Keys and values in one page. A page has at least one item."""
 LONG_PAGE_BYTES = 16 * MIB

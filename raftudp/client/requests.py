@@ -11,9 +11,11 @@ from raftudp.limits import (
     IDENTIFIER_BYTES,
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
+    KIB,
     LEASE_MS_MAXIMUM,
     LEASE_MS_MINIMUM,
     NAME_BYTES_MAXIMUM,
+    SMALL_WORK,
     TRANSACTION_DEPTH_MAXIMUM,
     TRANSACTION_KEYS_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
@@ -28,7 +30,9 @@ from raftudp.store.commands import (
     RenewLease,
     RestoreMachine,
     Transaction,
+    decoding_work,
 )
+from raftudp.store.commands import Operation as LoggedOperation
 from raftudp.store.key_records import KeyValue
 from raftudp.store.keyspace_commands import (
     Assign,
@@ -54,6 +58,7 @@ WriteOperation: TypeAlias = (
     Put | Delete | CompareAndSet | Transaction | PutLeased | RenewLease | Call | RestoreMachine
 )
 
+LONG_VALUE_BYTES: Final = 256 * KIB
 WAIT_MS: Final = 1_000
 """How long a replica waits for a change of a quiet prefix. A client notices within this time that
 the replica has failed.
@@ -175,6 +180,28 @@ Operation: TypeAlias = _Other | KeyspaceWrite
 def changes_nothing(operation: Operation) -> bool:
     """Whether it is certain that this operation only reads."""
     return isinstance(operation, Get | ListKeys | Question | AskMachine | ReadChanges)
+
+
+def is_long(operation: LoggedOperation) -> bool:
+    """Whether a write may keep a replica busy for as long as hundreds of small ones."""
+    if type(operation) is Transaction:
+        size_bytes = sum([len(value) for _, value in operation.puts])
+        return decoding_work(operation) > SMALL_WORK or size_bytes >= LONG_VALUE_BYTES
+    if type(operation) is Branches:
+        return decoding_work(operation) > SMALL_WORK or _has_long_part(operation)
+    return _has_long_value(operation)
+
+
+def _has_long_value(write: object) -> bool:
+    return len(getattr(write, "value", b"")) >= LONG_VALUE_BYTES
+
+
+def _has_long_part(branches: Branches) -> bool:
+    """A deletion of a range is not one: only the first of many finds its keys."""
+    return any(compare.end for compare in branches.compares) or any(
+        _has_long_part(step) if type(step) is Branches else _has_long_value(step)
+        for step in (*branches.success, *branches.failure)
+    )
 
 
 def check_limits(operation: Operation) -> None:

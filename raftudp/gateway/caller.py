@@ -26,7 +26,7 @@ from raftudp.gateway.shared_state import Gateway
 from raftudp.gateway.turns import MESSAGE_WORK, work_of
 from raftudp.gateway.versioned_keys import Expectation, Versioned
 from raftudp.gateway.watches import INCOMPLETE, LOST, SendEvents, Start, position_event
-from raftudp.limits import HTTP_SMALL_BYTES, KEY_BYTES_MAXIMUM
+from raftudp.limits import HTTP_SMALL_BYTES, KEY_BYTES_MAXIMUM, SHORT_READ_KEYS
 
 RENEWAL_ATTEMPTS_MAXIMUM: Final = 16
 
@@ -198,12 +198,31 @@ class Caller:
     async def _page(
         self, keys: KeySet, after: bytes | None, limit: int
     ) -> tuple[list[Versioned], bool]:
-        """Read a page, and wait for the turn to encode it."""
+        """Read a page. Only a few long ones are read at a time, and a short one does not wait."""
+        long_lists = self._gateway.long_lists
+        if limit < SHORT_READ_KEYS:
+            return await self._read_page(keys, after, limit)
+        if long_lists.is_full:
+            async with self._gateway.list_slots:
+                found, more = await self._keys.page(keys, after, SHORT_READ_KEYS - 1)
+                if not more:
+                    await self._wait_to_encode(found)
+                    return found, False
+            del found  # many callers may wait
+        async with long_lists:
+            return await self._read_page(keys, after, limit)
+
+    async def _read_page(
+        self, keys: KeySet, after: bytes | None, limit: int
+    ) -> tuple[list[Versioned], bool]:
         async with self._gateway.list_slots:
             found, more = await self._keys.page(keys, after, limit)
-            size_bytes = sum([len(item.value) for item, _ in found])
-            await self._connection.share.take(MESSAGE_WORK * work_of(size_bytes, len(found)))
+            await self._wait_to_encode(found)
         return found, more
+
+    async def _wait_to_encode(self, found: list[Versioned]) -> None:
+        size_bytes = sum([len(item.value) for item, _ in found])
+        await self._connection.share.take(MESSAGE_WORK * work_of(size_bytes, len(found)))
 
     async def put(self, key: bytes, value: bytes, ttl_s: float | None) -> Position:
         """Write a key."""

@@ -10,6 +10,7 @@ from typing import Any, Final
 from structlog.typing import FilteringBoundLogger
 
 from raftudp.client.async_client import AsyncClient
+from raftudp.client.slots import Slots
 from raftudp.errors import ConfigurationError
 from raftudp.gateway.authentication import Authenticator
 from raftudp.gateway.certificate import Certificate
@@ -20,7 +21,12 @@ from raftudp.gateway.sign_in import SignIn
 from raftudp.gateway.turns import Turns
 from raftudp.gateway.versioned_keys import VersionedKeys
 from raftudp.gateway.watches import SharedWatches
-from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_LOCK_WAITS_MAXIMUM, HTTP_WATCHES_MAXIMUM
+from raftudp.limits import (
+    HTTP_BUFFER_BYTES_MAXIMUM,
+    HTTP_LOCK_WAITS_MAXIMUM,
+    HTTP_WATCHES_MAXIMUM,
+    LONG_CALLS_AT_A_TIME,
+)
 
 MONITOR_INTERVAL_S: Final = 1.0
 LISTS_MAXIMUM: Final = 32
@@ -51,7 +57,8 @@ class Gateway:
         self.lease_turns = Turns()
         """For etcd's renewals. One connection may need more than an equal part of the others."""
         self.watches = SharedWatches(client, self.turns)
-        self.list_slots = asyncio.Semaphore(LISTS_MAXIMUM)
+        self.list_slots = Slots(LISTS_MAXIMUM)
+        self.long_lists = Slots(LONG_CALLS_AT_A_TIME)
         self.watch_quota = Quota(HTTP_WATCHES_MAXIMUM, "watches", settings.watches_per_token)
         self.lock_quota = Quota(
             HTTP_LOCK_WAITS_MAXIMUM,

@@ -14,6 +14,7 @@ from raftudp.errors import ClientError
 from raftudp.store.commands import Put
 from raftudp.wire.client_messages import (
     Answer,
+    List,
     Read,
     Request,
     WatchAnswer,
@@ -41,6 +42,8 @@ class BusyWorld(World):
         self.rate = rate
         self.sent: list[tuple[int, str]] = []
         """The time and the receiver of each datagram."""
+        self.on_list: Callable[[List], object] | None = None
+        """If set, pages of lists wait in the queue too, and are shown to it."""
         self.ended_us: dict[int, int] = {}
         self._queues: dict[str, dict[object, tuple[int, Request]]] = {}
         self._credit: Counter[str] = Counter()
@@ -62,6 +65,9 @@ class BusyWorld(World):
             for get in request.gets:
                 queue[get.request] = (self.now_us, request._replace(gets=(get,)))
         elif isinstance(request, WatchRequest):
+            queue[request.request] = (self.now_us, request)
+        elif isinstance(request, List) and self.on_list is not None:
+            self.on_list(request)
             queue[request.request] = (self.now_us, request)
         else:
             return None

@@ -5,22 +5,33 @@ from __future__ import annotations
 import gc
 import weakref
 from collections import Counter
-from itertools import pairwise
+from itertools import chain, pairwise
 
 import pytest
 
 from raftudp.client import calls
-from raftudp.client.requests import Get, ListKeys, Operation, Question, ReadChanges
-from raftudp.client.results import Changes, Renewed, Written
+from raftudp.client.requests import (
+    LONG_VALUE_BYTES,
+    Get,
+    ListKeys,
+    Operation,
+    Question,
+    ReadChanges,
+)
+from raftudp.client.results import Changes, Listing, Renewed, Transacted, Written
+from raftudp.client.session.writes import LONG_WRITES_MINIMUM
 from raftudp.encoding.records import decode_command
 from raftudp.errors import ClientError, NoAnswer, NotDone
-from raftudp.store.commands import Put, RenewLease
+from raftudp.limits import LIST_ITEMS_MAXIMUM, LONG_CALLS_AT_A_TIME
+from raftudp.store.commands import Put, RenewLease, Transaction
 from raftudp.wire.client_messages import (
+    Answer,
     Hello,
     LeaseRequest,
     List,
     Read,
     RefusalReason,
+    Request,
     WatchRequest,
     Write,
     renewal_of,
@@ -55,6 +66,35 @@ def test_new_calls_do_not_wait_for_the_backlog(operation: Operation) -> None:
     world.run_for(2 * SECOND)
     assert not any(isinstance(world.completed[handle], ClientError) for handle in later)
     assert max(world.ended_us[handle] - began_us for handle, began_us in later.items()) < 2 * SECOND
+
+
+@pytest.mark.parametrize(
+    "long_write",
+    [
+        Transaction((), tuple((b"%d" % number, b"") for number in range(300)), ()),
+        Put(b"large", bytes(LONG_VALUE_BYTES)),
+    ],
+    ids=["transaction", "value"],
+)
+def test_long_writes_are_sent_a_few_at_a_time(long_write: Operation) -> None:
+    """A small write is sent at once, and in another message."""
+    world = BusyWorld(1_000)
+    assert isinstance(world.ask(Transaction((), ((b"a", b""),), ())), Transacted)
+    writes: list[list[int]] = []
+
+    def note(request: Request) -> list[Answer] | None:
+        if not isinstance(request, Write):
+            return None
+        assert len({len(data) > 1_000 for data in request.commands}) == 1
+        writes.append([decode_command(data).sequence for data in request.commands])
+        return []
+
+    for replica in world.replicas.values():
+        replica.script = note
+    for operation in [long_write] * 20 + [PUT]:
+        world.submit(operation)
+    world.run_for(2 * SECOND)
+    assert len(set(chain(*writes))) == LONG_WRITES_MINIMUM + 1
 
 
 def test_callers_that_wait_for_their_answers_all_get_them() -> None:
@@ -277,3 +317,40 @@ def test_watches_fail_if_no_replica_answers() -> None:
     world.run_for(11 * SECOND)
     for handle in handles:
         expect(world.completed[handle], NoAnswer, reason="silent")
+
+
+def world_with_slow_lists() -> tuple[BusyWorld, list[List]]:
+    """2,500 keys, and replicas that answer 100 pages in a second. Also gives the requests."""
+    world, asked = BusyWorld(100), []
+    puts = tuple((b"many/%04d" % number, b"") for number in range(2_500))
+    assert isinstance(world.ask(Transaction((), puts, ())), Transacted)
+    for replica in world.replicas.values():
+        replica.body_bytes = 60_000
+    world.on_list = asked.append
+    return world, asked
+
+
+def test_long_lists_take_turns_and_all_end() -> None:
+    """Together they take much longer than the timeout. A short list does not wait for them."""
+    world, asked = world_with_slow_lists()
+    handles = [world.submit(ListKeys(b"many/"), SECOND) for _ in range(80)]
+    world.run_for(SECOND // 20)
+    whole = {one.request for one in asked if one.after is None and one.limit == LIST_ITEMS_MAXIMUM}
+    assert len(whole) == LONG_CALLS_AT_A_TIME
+    world.run_for(SECOND)
+    short = world.submit(ListKeys(b"first"), SECOND)
+    world.run_for(SECOND // 5)
+    assert len(expect(world.completed[short], Listing).items) == 1
+    assert handles[-1] not in world.completed
+    world.run_for(10 * SECOND)
+    assert {len(expect(world.completed[handle], Listing).items) for handle in handles} == {2_500}
+
+
+def test_lists_that_wait_end_at_their_timeout_if_none_makes_progress() -> None:
+    world, _ = world_with_slow_lists()
+    handles = [world.submit(ListKeys(b"many/"), SECOND) for _ in range(80)]
+    world.run_for(SECOND)
+    world.rate = 0
+    world.run_for(3 * SECOND)
+    assert all(handle in world.completed for handle in handles)
+    assert isinstance(world.completed[handles[-1]], NoAnswer)

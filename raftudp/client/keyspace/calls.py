@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import secrets
 from collections.abc import Sequence
 from contextlib import nullcontext
@@ -26,16 +25,19 @@ from raftudp.client.keyspace.types import (
     TxnResult,
 )
 from raftudp.client.keyspace.watches import EventProgress
-from raftudp.client.requests import Operation, Question, check_limits
+from raftudp.client.requests import Operation, Question, check_limits, is_long
 from raftudp.client.results import Replied, Value, Written
+from raftudp.client.slots import Slots
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest, NoAnswer, NotDone
 from raftudp.limits import (
     INTEGER_MAXIMUM,
     LEASE_MS_MINIMUM,
+    LONG_CALLS_AT_A_TIME,
     RESERVED_PREFIX,
     SHARED_LEASE_MS_MAXIMUM,
+    SHORT_READ_KEYS,
 )
 from raftudp.store import keyspace_commands as commands
 from raftudp.store.key_records import key_value_of
@@ -45,8 +47,8 @@ from raftudp.wire import client_messages as wire
 
 STARTS_MAXIMUM: Final = 3
 """How often a read of many pages begins, if its revision is lost meanwhile."""
-LONG_READS_MAXIMUM: Final = 2
-LONG_READ_PAGES: Final = 8
+VERY_LONG_READS_MAXIMUM: Final = 2
+VERY_LONG_READ_PAGES: Final = 8
 """Reads with more pages wait for each other, because each keeps all its keys in memory."""
 _NOTHING: Final = Branches((), (), ())
 _NO_KEYS: Final = Fetch(b"", b"", 0, False)
@@ -79,7 +81,12 @@ class Keyspace:
 
     def __init__(self, client: Requester) -> None:
         self._client = client
-        self._long_reads = asyncio.Semaphore(LONG_READS_MAXIMUM)
+        self._long_reads = Slots(LONG_CALLS_AT_A_TIME)
+        """While these are full, another range is first asked for a few keys. If it has more, it
+        waits for a slot and begins again.
+        """
+        self._very_long_reads = Slots(VERY_LONG_READS_MAXIMUM)
+        self._long_comparisons = Slots(LONG_CALLS_AT_A_TIME)
 
     async def enable(self, *, timeout: float | None = None) -> int:
         """Raise the feature level, unless the log has it. Returns the current revision."""
@@ -97,13 +104,27 @@ class Keyspace:
     ) -> RangeResult:
         """Read keys at one revision. With `stale`, any replica answers."""
         fetch, revision = ranges.fetch_of(wanted), max(wanted.revision, 0)
+        may_be_long = bool(fetch.end) and (fetch.limit is None or fetch.limit > SHORT_READ_KEYS)
+        if may_be_long and self._long_reads.is_full:
+            few = fetch._replace(limit=SHORT_READ_KEYS)
+            request = wire.RangeRequest(0, stale, few, revision, None)
+            first = await self._read(request, wire.RangeAnswer, timeout)
+            keys, records, total = first.page.keys, first.page.records, first.page.total
+            if len(keys) >= total:
+                items = list(map(key_value_of, keys, records))
+                return ranges.result_of(wanted, first.revision, items, total)
         for start in range(STARTS_MAXIMUM):
             # Another replica may have been asked for a later page, and be behind.
             request = wire.RangeRequest(0, stale and not start, fetch, revision, None)
-            first = await self._read(request, wire.RangeAnswer, timeout)
-            request = request._replace(revision=revision or first.revision, entries=0)
             try:
-                fetched = await self._read_rest(request, first.page, timeout)
+                async with self._long_reads if may_be_long else nullcontext():
+                    first = await self._read(request, wire.RangeAnswer, timeout)
+                    request = request._replace(revision=revision or first.revision, entries=0)
+                    fetched = None
+                    if not _is_very_long(fetch, first.page):
+                        fetched = await self._read_rest(request, first.page, timeout)
+                # A very long read takes seconds, so it has given its slot back.
+                fetched = fetched or await self._read_rest(request, first.page, timeout)
             except _RevisionLost:
                 continue
             return ranges.result_of(wanted, first.revision, *fetched)
@@ -170,7 +191,8 @@ class Keyspace:
     async def _read_only(self, command: Branches, stale: bool, timeout: float | None) -> bytes:
         check_limits(command)
         question = Question(wire.TxnRequest(0, stale, encode_operation(command)))
-        result = (await self._call(question, wire.TxnAnswer, timeout)).result
+        async with self._long_comparisons if is_long(command) else nullcontext():
+            result = (await self._call(question, wire.TxnAnswer, timeout)).result
         if decode_result(result)[0].failure is Failure.NOT_ENABLED:
             return (await self._call(command, Replied, timeout)).data  # that raises the level
         return result
@@ -185,8 +207,7 @@ class Keyspace:
         count = total if fetch.limit is None else min(total, fetch.limit)
         if len(items) >= count:
             return items, total
-        is_long = count > LONG_READ_PAGES * max(len(items), 1)
-        async with self._long_reads if is_long else nullcontext():
+        async with self._very_long_reads if _is_very_long(fetch, page) else nullcontext():
             while len(items) < count:
                 key = items[-1].key + b"\0" if items else fetch.key
                 rest = fetch._replace(key=key, limit=count - len(items))
@@ -366,6 +387,11 @@ def _decoded(data: bytes) -> tuple[Receipt, tuple[Page | None, ...]]:
     if receipt.failure:
         raise error_of(receipt.failure)
     return receipt, pages
+
+
+def _is_very_long(fetch: Fetch, first: Page) -> bool:
+    count = first.total if fetch.limit is None else min(first.total, fetch.limit)
+    return count > VERY_LONG_READ_PAGES * max(len(first.keys), 1)
 
 
 def _too_many_changes() -> NoAnswer:

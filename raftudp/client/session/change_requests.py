@@ -395,7 +395,7 @@ def _changes_lost(pending: PendingChanges) -> ChangesLost:
     if theirs is None:
         why = (
             f"the changes after revision {after} are lost: replicas keep only the latest changes,"
-            " and none from before their last start"
+            " none from before their last start, and can't send a deletion of very many keys"
         )
     elif theirs.cluster_id == mine.cluster_id:
         why = (

@@ -373,7 +373,10 @@ class Session:
         next_us = self._deadlines.next_us()
         if next_us is not None and next_us <= now_us:
             for handle in self._deadlines.due(now_us):
-                if handle in self._deadlines:  # the end of one can end another
+                if handle not in self._deadlines:  # the end of one can end another
+                    continue
+                pending = self._requests.by_handle[handle]
+                if not (isinstance(pending, PendingList) and pending.extend_deadline(now_us)):
                     self._expire(handle)
 
     def take_outgoing(self, now_us: int) -> list[Outgoing]:

@@ -52,12 +52,14 @@ class PendingRequests:
         """What waits for a leader. It is not in the queue, so that not every `flush` checks it."""
         self._windows: dict[object, Window[PendingRequest]] = {}
 
-    def window_for(self, kind: object, size: int) -> Window[PendingRequest]:
+    def window_for(
+        self, kind: object, size: int, growth: int = GROWTH_MAXIMUM
+    ) -> Window[PendingRequest]:
         """The window of this kind of request. A cheap kind never waits for an expensive one."""
         window = self._windows.get(kind)
         if window is None:
             timers = self.response_timers.timers
-            window = self._windows[kind] = Window(timers, size, GROWTH_MAXIMUM * size)
+            window = self._windows[kind] = Window(timers, size, growth * size)
         return window
 
     def __iter__(self) -> Iterator[PendingRequest]:

@@ -23,6 +23,7 @@ from raftudp.client.session.request_table import REQUESTS, Scope
 from raftudp.client.session.request_transport import Delivery
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.client.session.timers import Deadlines
+from raftudp.client.session.window import Window
 from raftudp.errors import BackupGone, NoAnswer, NotDone
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
@@ -30,6 +31,8 @@ from raftudp.limits import (
     INTEGER_MAXIMUM,
     LIST_ITEMS_MAXIMUM,
     LIST_PAGES_BYTES_MAXIMUM,
+    LONG_CALLS_AT_A_TIME,
+    SHORT_READ_KEYS,
 )
 from raftudp.store.commands import Item
 from raftudp.wire.client_messages import (
@@ -196,18 +199,29 @@ class PendingList(PendingQuestion):
 
     The first page is asked for alone. For the others, a replica that knows `ListPages` is asked to
     send many without waiting for the client.
+
+    Only a few long lists run at a time. While they do, another list first asks for a few keys. If
+    there are more, it waits for its turn and begins again, so that its first page is one read.
     """
 
     def __init__(self, submission: Submission, wanted: ListKeys, deadlines: Deadlines) -> None:
         server, stale, window = wanted.server, wanted.stale, None
+        self._is_probing = False
+        """Whether it only asks whether it is short."""
         if server is None:
             window = submission.requests.window_for((List, stale), QUESTIONS_AT_A_TIME)
+            if wanted.limit is None or wanted.limit > SHORT_READ_KEYS:
+                long_lists = _long_lists(submission.requests, stale)
+                self._is_probing = long_lists.is_full
+                window = window if self._is_probing else long_lists
         PendingRequest.__init__(
             self, submission, REQUESTS[List], server, stale=stale, window=window
         )
         self._wanted = wanted
         self._deadlines = deadlines
         self._timeout_us = deadlines.time_of(self.handle) - self.submitted_us
+        self._began_us = 0
+        """When it was its turn."""
         self._items: list[Item] = []
         self._size_bytes = self._first_applied_index = self._applied_index = 0
         self._asked_after = wanted.after
@@ -227,6 +241,8 @@ class PendingList(PendingQuestion):
 
     def _message_for(self, server: KnownServer, now_us: int) -> List | ListPages:
         wanted, after = self._wanted, self._after
+        if self._is_probing:
+            return List(self.number, wanted.stale, wanted.prefix, after, SHORT_READ_KEYS + 1)
         left = INTEGER_MAXIMUM if wanted.limit is None else wanted.limit - len(self._items)
         size_bytes = LIST_PAGES_BYTES_MAXIMUM
         if wanted.is_one_page:
@@ -249,11 +265,51 @@ class PendingList(PendingQuestion):
             self._note_answer(source, now_us)
         elif self.is_for_leader:
             self.requests.search.confirm(self.requests.roster.server_of(source))
+        if self.window is not None:
+            self.window.progress_us = now_us
+        if self._is_probing and (answer.more or len(answer.items) > SHORT_READ_KEYS):
+            self._wait_as_long_list()
+            return
         # A repeated request can start a second series, with other ends of the pages. So a page is
         # used only if it begins exactly where the list ends so far.
         self._early[answer.after] = answer
         while not self.is_ended and (page := self._early.pop(self._after, None)):
             self._add(source, page, now_us)
+
+    def _wait_as_long_list(self) -> None:
+        assert self.window is not None, "a list without a window does not probe"
+        self._is_probing = False
+        self.renumber()
+        self.requests.queue.pop(self, None)
+        self.requests.leaderless.pop(self, None)
+        self.window.remove(self, is_answered=True)
+        self.window = _long_lists(self.requests, self._wanted.stale)
+        self.window.add(self, self.submitted_us)
+
+    def extend_deadline(self, now_us: int) -> bool:
+        """The time of this page is over. A list of many pages gets more time, if it has only waited
+        for other lists that make progress. Returns whether it has.
+        """
+        wanted, window = self._wanted, self.window
+        if wanted.is_one_page or (wanted.limit or INTEGER_MAXIMUM) <= LIST_ITEMS_MAXIMUM:
+            return False
+        if window is None or self._is_probing or now_us - window.progress_us >= self._timeout_us:
+            return False
+        if self in window.sent and not self._has_waited_in_line(now_us):
+            return False
+        self._deadlines.remove(self.handle)
+        self._deadlines.add(self.handle, now_us + self._timeout_us)
+        return True
+
+    def _has_waited_in_line(self, now_us: int) -> bool:
+        """Whether its first page was asked for late, and has not had the whole timeout."""
+        return not self._items and now_us - self._began_us < self._timeout_us // 2
+
+    def send(self, now_us: int) -> None:
+        """Ask for the next page."""
+        if not (self._is_probing or self._began_us):
+            self._began_us = now_us
+        super().send(now_us)
 
     def _add(self, source: Source, page: ListPage, now_us: int) -> None:
         wanted = self._wanted
@@ -289,6 +345,10 @@ class PendingList(PendingQuestion):
         if server is not None and (server.condition_us or -1) >= self.submitted_us:
             return self.requests.roster.explain_server(server)
         return super().why_unanswered()
+
+
+def _long_lists(requests: PendingRequests, stale: bool) -> Window[PendingRequest]:
+    return requests.window_for((ListPages, stale), LONG_CALLS_AT_A_TIME, growth=1)
 
 
 class PendingGet(PendingQuestion):

@@ -48,6 +48,8 @@ class Window(Generic[T]):
         self._size_maximum = size_maximum
         self.round_trips = RoundTrips()
         """How long the answers to this kind of request take."""
+        self.progress_us = 0
+        """When a list in this window last got a page."""
         self.sent: set[T] = set()
         """The requests that have a place in the window."""
         self._waiting: OrderedDict[T, int] = OrderedDict()
@@ -74,6 +76,11 @@ class Window(Generic[T]):
     def waiting_count(self) -> int:
         """How many requests were not sent yet."""
         return len(self._waiting) + len(self._passed_over)
+
+    @property
+    def is_full(self) -> bool:
+        """Whether a new request would have to wait."""
+        return len(self.sent) + self.waiting_count >= self._size
 
     @property
     def _is_overloaded(self) -> bool:
@@ -108,7 +115,7 @@ class Window(Generic[T]):
 
     def shrink(self) -> None:
         """The cluster could not serve a request."""
-        self._size = max(self._size - SIZE_LOST, SIZE_MINIMUM)
+        self._size = max(self._size - SIZE_LOST, min(SIZE_MINIMUM, self._first_size))
 
     def remove(self, request: T, *, is_answered: bool) -> None:
         """A request has ended, or gives up its place."""

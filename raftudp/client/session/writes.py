@@ -16,6 +16,7 @@ from itertools import count
 from random import Random
 from typing import Final, assert_never
 
+from raftudp.client.requests import LONG_VALUE_BYTES, is_long
 from raftudp.client.results import Deleted, Renewed, Replied, Swapped, Transacted, Value, Written
 from raftudp.client.session.feature_gate import FeatureGate, FeatureRequest
 from raftudp.client.session.pending import PendingOperation, PendingRequests
@@ -31,6 +32,7 @@ from raftudp.limits import (
     CLIENT_ID_BYTES_SHOWN,
     COMMANDS_PER_REQUEST_MAXIMUM,
     KIB,
+    LONG_CALLS_AT_A_TIME,
     SESSION_OUTSTANDING_MAXIMUM,
 )
 from raftudp.store.commands import (
@@ -72,6 +74,8 @@ RENEWALS_ALONE_MAXIMUM: Final = 64
 """A renewal has a Write of its own, because a replica handles a small Write at once. If more than
 this many are sent at the same moment, they share Writes with each other.
 """
+LONG_WRITES_MINIMUM: Final = 2
+"""The first size of their window, and its size after a caller has given up."""
 RENEWALS: Final = (RenewLease, KeepLease)
 """These writes go before all others. If they are late, a lock or a key is lost."""
 
@@ -94,7 +98,7 @@ class PendingWrite(PendingOperation):
         self, writes: Writes, handle: int | None, operation: Operation, submitted_us: int
     ) -> None:
         self.writes = writes
-        self.window = writes.renewals if type(operation) in RENEWALS else writes.others
+        self.window = writes.window_of(operation)
         self.handle = handle
         """None for the command that opens a session, because no caller waits for it."""
         self.operation = operation
@@ -259,7 +263,9 @@ class Writes:
         timers, size = self._response_timers.timers, SESSION_OUTSTANDING_MAXIMUM
         self.renewals: Window[PendingWrite] = Window(timers, size, size)
         self.others: Window[PendingWrite] = Window(timers, size, size)
-        """A write gets its sequence number when it gets a place in one of these windows."""
+        self.long: Window[PendingWrite] = Window(timers, LONG_WRITES_MINIMUM, LONG_CALLS_AT_A_TIME)
+        self._windows = (self.renewals, self.others, self.long)
+        """A write gets its sequence number when it gets a place in one of these."""
         self._count = 0
         """How many writes with a handle have not ended."""
         self._ready: deque[PendingWrite] = deque()
@@ -270,6 +276,14 @@ class Writes:
         """The latest `progress_us` of an attempt that has got a result."""
         self._quiet_since_us = 0
         """When the latest result arrived, or a message in parts was repeated for lack of one."""
+
+    def window_of(self, operation: Operation) -> Window[PendingWrite]:
+        """Long writes have their own small window, so that small ones never wait for many."""
+        if type(operation) is Put:  # the most frequent operation
+            return self.others if len(operation.value) < LONG_VALUE_BYTES else self.long
+        if type(operation) in RENEWALS:
+            return self.renewals
+        return self.long if is_long(operation) else self.others
 
     def _unfinished(self) -> list[PendingWrite]:
         pending = self._requests.by_handle.values()
@@ -318,7 +332,9 @@ class Writes:
         """Send the waiting writes to the leader, with as many commands in each datagram as fit."""
         while self._ready and self._ready[0].is_ended:
             self._ready.popleft()
-        has_work = self._count and (self.others.has_work or self.renewals.has_work)
+        has_work = self._count and (
+            self.others.has_work or self.renewals.has_work or self.long.has_work
+        )
         if not (self._ready or has_work):
             return
         self._search.want(now_us)
@@ -326,7 +342,7 @@ class Writes:
         if leader is None or leader.process is None:
             return
         self._open_session()
-        for window in (self.renewals, self.others):
+        for window in self._windows:
             if window.has_work:
                 for write in window.take_repetitions(now_us):
                     self._queue(write)
@@ -372,6 +388,7 @@ class Writes:
             if batch and (
                 batch_bytes + size > room
                 or write.session is not batch[0][0].session
+                or write.window is not batch[0][0].window  # a Write waits as a whole
                 or len(batch) == COMMANDS_PER_REQUEST_MAXIMUM
             ):
                 self._send(leader, batch, now_us)
@@ -390,7 +407,7 @@ class Writes:
         session = self._current
         if session.opened_at or session.is_opening:
             return
-        if self.others.waiting_count or self.renewals.waiting_count:
+        if any(window.waiting_count for window in self._windows):
             session.is_opening = True
             opening = PendingWrite(self, None, OpenSession(), 0)
             session.add(opening, 0)

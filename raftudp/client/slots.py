@@ -1,0 +1,63 @@
+"""Lets a few long calls run at a time, and chooses the next one."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+from typing import Final
+
+OLDEST_EVERY: Final = 8
+"""In an overload the oldest call gets one of so many turns, so that none waits for ever."""
+
+
+class Slots:
+    """A semaphore that serves the oldest caller first, unless callers give up while they wait.
+
+    Then the oldest one is about to give up too, and all work would be done for callers that leave
+    before it ends. So the newest one goes first, until nobody waits.
+    """
+
+    def __init__(self, count: int) -> None:
+        self._free = count
+        self._waiting: OrderedDict[asyncio.Future[None], None] = OrderedDict()
+        self._is_overloaded = False
+        self._turns = 0
+
+    @property
+    def is_full(self) -> bool:
+        """Whether a new caller would have to wait."""
+        return not self._free
+
+    async def acquire(self) -> None:
+        """Wait for a slot."""
+        if self._free:
+            self._free -= 1
+            return
+        turn = asyncio.get_running_loop().create_future()
+        self._waiting[turn] = None
+        try:
+            await turn
+        except asyncio.CancelledError:
+            self._is_overloaded = True
+            self._waiting.pop(turn, None)
+            if not turn.cancelled():  # it had just got a slot
+                self.release()
+            raise
+
+    def release(self) -> None:
+        """Give the slot to the next caller."""
+        self._turns += 1
+        takes_newest = self._is_overloaded and self._turns % OLDEST_EVERY != 0
+        while self._waiting:
+            turn, _ = self._waiting.popitem(last=takes_newest)
+            if not turn.cancelled():
+                turn.set_result(None)
+                return
+        self._free += 1
+        self._is_overloaded = False
+
+    async def __aenter__(self) -> None:
+        await self.acquire()
+
+    async def __aexit__(self, *_: object) -> None:
+        self.release()
