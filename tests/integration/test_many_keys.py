@@ -16,9 +16,11 @@ from raftudp import Client, LocalCluster, OutcomeUnknown
 from raftudp.limits import (
     HISTORY_BYTES_DEFAULT_MINIMUM,
     KEY_MEMORY_BYTES,
+    MIB,
     SYSTEM_PREFIX,
     VALUE_BYTES_MAXIMUM,
 )
+from raftudp.local import replica_processes
 from raftudp.wire.keys import application_key_text
 from raftudp_shell.key_files.formats import FORMATS
 from raftudp_shell.shell_session import run_shell
@@ -34,8 +36,11 @@ LOCK = b"raftudp/lock/a"
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     directory = tmp_path_factory.mktemp("bank")
     (directory / "bank.py").write_text(BANK)
-    with chdir(directory), LocalCluster(machine="bank:Bank") as cluster:
-        yield cluster
+    with pytest.MonkeyPatch.context() as patch:
+        # With 768 MiB for each replica, the history has its smallest default on every machine.
+        patch.setattr(replica_processes, "memory_maximum", lambda: 3 * 768 * MIB)
+        with chdir(directory), LocalCluster(machine="bank:Bank") as cluster:
+            yield cluster
 
 
 @pytest.fixture
