@@ -227,6 +227,8 @@ class State:
     """When the last message of the current term's leader arrived."""
     is_saving_vote: bool = False
     """Term or vote are not durable yet. The election timer starts when they are."""
+    candidate_since_us: int = 0
+    """When it last voted for itself."""
     first_term: Term = 0
     """The term with which this process began."""
 

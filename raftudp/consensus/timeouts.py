@@ -56,6 +56,17 @@ def draw_extra_wait_us(state: State) -> int:
     return rtt_us + state.random.randrange(spread_us) if spread_us else 0
 
 
+def draw_wait_for_voters_us(state: State, now_us: int) -> int:
+    """A candidate's vote is durable now. If that was slow, the voters may need twice as long: a
+    write can wait behind another sync. Without this wait, the loser of an election would start the
+    next one before the winner has its votes.
+    """
+    saving_us = now_us - state.candidate_since_us
+    if saving_us < state.configuration.heartbeat_us:
+        return 0
+    return 2 * saving_us + state.random.randrange(saving_us)
+
+
 def _pre_vote_rtt_us(state: State) -> int:
     answered = [rtt_us for _, rtt_us in state.pre_votes.values() if rtt_us]
     rtt_us = min(answered, default=0)

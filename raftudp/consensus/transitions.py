@@ -223,6 +223,7 @@ def become_candidate(state: State, now_us: int) -> None:
     state.current_term += 1
     state.voted_for = state.identity
     state.votes_of_term = set()
+    state.candidate_since_us = now_us
     _renew_stop_request(state, now_us)
     _begin_ballot(state, now_us)
     if state.has_wrong_address:
@@ -246,6 +247,8 @@ def note_vote_saving(state: State, is_in_progress: bool, now_us: int) -> None:
     state.is_saving_vote = is_in_progress
     if not is_in_progress and state.leader is None and state.voted_for is not None:
         _reset_election_timer(state, now_us)
+        if state.role is Role.CANDIDATE:
+            state.election_deadline_us += timeouts.draw_wait_for_voters_us(state, now_us)
 
 
 def become_leader(state: State, now_us: int) -> None:

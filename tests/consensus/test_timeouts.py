@@ -34,14 +34,14 @@ def run_ms(one: OneServer, duration_ms: int) -> None:
 
 
 def test_a_candidate_times_out_only_after_its_vote_is_durable() -> None:
-    """Nor does it repeat a request that has not left yet."""
+    """Nor does it repeat a request that has not left yet. Then it waits for the voters' disks."""
     one = OneServer()
     one.campaign()
     one.give(VoteSaving(True))
     run_ms(one, 5_000)
     assert one.state.role is Role.CANDIDATE and not one.sent(RequestVote)
     one.give(VoteSaving(False))
-    assert 300 <= wait_ms(one) <= 600
+    assert 10_300 <= wait_ms(one) <= 15_600
 
 
 def test_a_voter_refuses_pre_votes_until_its_vote_is_durable() -> None:
