@@ -347,6 +347,7 @@ def test_long_lists_take_turns_and_all_end() -> None:
 
 
 def test_lists_that_wait_end_at_their_timeout_if_none_makes_progress() -> None:
+    """They do not wait for one timeout after the other."""
     world, _ = world_with_slow_lists()
     handles = [world.submit(ListKeys(b"many/"), SECOND) for _ in range(80)]
     world.run_for(SECOND)

@@ -33,13 +33,16 @@ async def order_of(count: int, cancelled: int | None, *, has_slot: bool = False)
 
 
 def test_the_oldest_caller_goes_first() -> None:
+    """While nobody gives up."""
     assert asyncio.run(order_of(4, None)) == [0, 1, 2, 3]
 
 
 @pytest.mark.parametrize("has_slot", [False, True])
 def test_the_newest_caller_goes_first_if_one_has_given_up(has_slot: bool) -> None:
+    """Its slot is not lost."""
     assert asyncio.run(order_of(4, 0, has_slot=has_slot)) == [3, 2, 1]
 
 
 def test_the_oldest_caller_does_not_wait_for_ever() -> None:
+    """Also after another one has given up."""
     assert asyncio.run(order_of(100, 0)).index(1) < OLDEST_EVERY

@@ -19,6 +19,7 @@ PURE = [*CORE, *CONGESTION, *STORE, *MACHINES]
 
 ALLOWED_MODULES = {
     "__future__",
+    "array",
     "bisect",
     "collections",
     "contextlib",
@@ -37,9 +38,9 @@ ALLOWED_MODULES = {
 }
 """Modules without an effect outside the process. Add another one here with its reason.
 
-`heapq` keeps a snapshot's lost pieces in order. `zlib` has a checksum. `struct` packs the records
-of keys. `traceback` frees what a failed command has allocated. Only type checkers import
-`typing_extensions`.
+`array` holds the positions in the history. `heapq` keeps a snapshot's lost pieces in order. `zlib`
+has a checksum. `struct` packs the records of keys. `traceback` frees what a failed command has
+allocated. Only type checkers import `typing_extensions`.
 """
 SHARED = {
     "raftudp.congestion.flight",
@@ -79,7 +80,7 @@ CONCERNS = {
 CONTROL_FLOW = {"server"}
 """They alone see the concerns, and `transitions`."""
 GUARDED = {"role", "current_term", "voted_for", "cluster", "instance_ended"}
-SET_ATTRIBUTES = {"votes_granted", "votes_answered", "joined_members", "answered"}
+SET_ATTRIBUTES = {"votes_granted", "votes_answered", "votes_of_term", "joined_members", "answered"}
 """The attributes of `State` that are sets; a test below finds those that are missing here."""
 ORDERED_CONSUMERS = {"tuple", "list", "enumerate", "zip", "iter", "map", "filter", "dict", "next"}
 
@@ -233,7 +234,7 @@ def test_every_concern_is_a_module_and_every_module_that_only_serves_control_flo
         for module, name in imported(path)
         if module == "raftudp.consensus"
     }
-    assert used - {"invariants", "rollback_detection", "transitions"} == CONCERNS
+    assert used - {"invariants", "rollback_detection", "timeouts", "transitions"} == CONCERNS
     contracts = (ROOT / "pyproject.toml").read_text().partition('id = "concerns"')[2]
     listed = contracts.partition("]")[0]
     assert all(f'"raftudp.consensus.{concern}"' in listed for concern in CONCERNS)

@@ -234,6 +234,7 @@ def test_the_history_follows_the_data_limit_unless_it_is_set() -> None:
 
 
 def test_a_history_that_does_not_fit_into_the_memory_gets_a_warning() -> None:
+    """The replica starts all the same."""
     (warning,) = configuration_from({**LOCAL, "history_bytes_maximum": "900TiB"}).warnings
     assert warning.startswith("--history-bytes-maximum: ") and "do not fit" in warning
     assert not configuration_from({**LOCAL, "history_bytes_maximum": "16MiB"}).warnings
