@@ -100,9 +100,11 @@ def filled(size_bytes: int, value_bytes: int = 50_000) -> LinkedCluster:
     return cluster
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def four_mb() -> LinkedCluster:
-    return filled(4 * MB)
+    cluster = filled(4 * MB)
+    cluster.wait(2)  # until the second follower has all data too
+    return cluster
 
 
 @pytest.mark.parametrize(
