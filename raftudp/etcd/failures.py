@@ -13,6 +13,7 @@ from raftudp.client.keyspace import (
     LeaseNotFound,
     ReservedKey,
 )
+from raftudp.client.session.refusals import OVERLOAD
 from raftudp.errors import (
     ClientError,
     InvalidRequest,
@@ -127,4 +128,6 @@ def etcd_error(error: ClientError | HttpError) -> EtcdError:
         return EtcdError(*by_status.get(error.status, (other, f"raftudp: {error}")))
     if isinstance(error, NoAnswer) and error.reason != "slow":
         return EtcdError(*NO_LEADER)
+    if isinstance(error, NotDone) and OVERLOAD in str(error):
+        return EtcdError(*TOO_MANY_REQUESTS)
     return EtcdError(*next((one for kind, one in _REFUSALS if isinstance(error, kind)), TIMED_OUT))

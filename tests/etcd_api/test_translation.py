@@ -11,6 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftudp.client.keyspace import Range
+from raftudp.client.session.refusals import not_sent
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, SessionExpired
 from raftudp.etcd.failures import etcd_error
 from raftudp.etcd.key_ranges import covers, in_range
@@ -41,6 +42,7 @@ def test_a_range_is_covered_if_each_of_its_keys_is(
         (NoAnswer("", "slow"), "request timed out"),
         (NoAnswer("", "no-leader"), "no leader"),
         (NotDone(""), "no leader"),
+        (NotDone("not done: ").because(not_sent(5)), "too many requests"),
     ],
 )
 def test_an_unknown_outcome_is_no_refusal(error: ClientError, text: str) -> None:

@@ -106,6 +106,8 @@ TEXTS: Final = {
         " replicas with the same --machine"
     ),
 }
+OVERLOAD: Final = "is overloaded"
+"""In the text of each error that an overload has caused."""
 _SEND_LESS: Final = (
     "Make fewer calls at a time, or give them a longer timeout. 'why' in raftudp-shell shows what"
     " slows the cluster down"
@@ -115,7 +117,7 @@ _SEND_LESS: Final = (
 def not_sent(waiting_count: int) -> NoAnswer:
     """The error of a call whose time ended before it got a place in its window."""
     return NoAnswer(
-        "the cluster is overloaded: the request was not sent, because earlier ones of this client"
+        f"the cluster {OVERLOAD}: the request was not sent, because earlier ones of this client"
         f" were not answered yet ({waiting_count:,} are waiting). {_SEND_LESS}",
         "slow",
     )
@@ -124,7 +126,7 @@ def not_sent(waiting_count: int) -> NoAnswer:
 def overloaded(server: KnownServer) -> NoAnswer:
     """The error of a call that was refused as overload until its time ended."""
     name = server.name or server.address
-    return NoAnswer(f"{name} is overloaded, and refused the request. {_SEND_LESS}", "slow")
+    return NoAnswer(f"{name} {OVERLOAD}, and refused the request. {_SEND_LESS}", "slow")
 
 
 def refusal_text(
