@@ -2,7 +2,10 @@
 
 `digests.txt` has the digests of a few runs. Every supported interpreter must reproduce them. After
 an intended change of the runs, update the file with `REWRITE_DIGESTS=1 pytest
-tests/simulation/test_determinism.py`.
+tests/simulation/test_determinism.py`, and again with `RAFTUDP_NATIVE=0`.
+
+Runs without the native module have their own file. A put counts as more work there, and so takes
+more simulated time.
 """
 
 from __future__ import annotations
@@ -15,11 +18,12 @@ from pathlib import Path
 
 import pytest
 
+from raftudp import native
 from raftudp.simulation.runner import Report, run_seeds
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.world import World
 
-DIGESTS = Path(__file__).with_name("digests.txt")
+DIGESTS = Path(__file__).with_name("digests.txt" if native.IS_ACTIVE else "digests_plain.txt")
 SHORT = Settings(seconds=3)
 SEEDS = (0, 1, 2, 5, 8)
 """Seed 0 uses encryption. Seeds 0 and 8 use the linearizability search."""
