@@ -65,7 +65,7 @@ LONG_READ: Final = Branches((), (FIRST_KEYS,) * 8, ())
 PAUSE_US: Final = 50_000
 """Between two requests of the bystander."""
 SERVED_US: Final = 400_000
-"""The bystander waits at most so long, and twice as long for a list in a larger cluster."""
+"""The bystander waits at most so long."""
 
 
 class Rush(Enum):
@@ -241,10 +241,7 @@ class Bystander(SimulatedCaller):
         now_us = self._schedule.now_us
         if now_us + SERVED_US <= self._until_us:
             self._waiting = (operation, now_us)
-            # A list takes turns with the crowds' reads, which advance only between long commands.
-            is_slower = isinstance(operation, ListKeys) and len(self._servers) > 3
-            wait_us = 2 * SERVED_US if is_slower else SERVED_US
-            self._session.submit(operation, now_us, now_us + wait_us)
+            self._session.submit(operation, now_us, now_us + SERVED_US)
             self._settle()
 
     def _complete(self, _: int, value: Value | ClientError, __: Cluster | None) -> None:
