@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     )
     from raftudp.local.local_cluster import LocalCluster
     from raftudp.machines.protocol import Rejected, StateMachine
-    from raftudp.store.commands import Item
+    from raftudp.store.keys.items import Item
     from raftudp.version import __version__
 
 __all__ = [

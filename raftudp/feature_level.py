@@ -21,8 +21,12 @@ MACHINES: Final = 3
 SKIPS: Final = 4
 """From this level on, the log may have SKIP entries."""
 KEYSPACE: Final = 5
-"""From this level on, the log may have the commands of `store.keyspace_commands`, and keys count
+"""From this level on, the log may have the commands of `store.keys.commands`, and keys count
 their versions.
+"""
+ONE_REVISION: Final = 6
+"""From this level on, all commands and answers have revisions in place of log indexes. Keys and
+values may be larger, and commands may check the rights on a lease's keys.
 """
 LARGE_WINDOWS: Final = KEYSPACE
 """A follower that supports this level keeps `limits.REORDER_BYTES_MAXIMUM` after a lost datagram.
@@ -30,7 +34,7 @@ The log's own level does not matter for that.
 """
 LEVEL_OF_NEW_CLUSTERS: Final = MACHINES
 """A new cluster has this level from the beginning, if all its members support it."""
-LEVEL_SUPPORTED: Final = 5
+LEVEL_SUPPORTED: Final = ONE_REVISION
 """The highest level that this version can read."""
 VERSIONS_WITHOUT: Final = {
     TRANSACTIONS: "0.1.0",
@@ -38,5 +42,6 @@ VERSIONS_WITHOUT: Final = {
     MACHINES: "0.2.0 or older",
     SKIPS: "0.3.0 or older",
     KEYSPACE: "0.4.0 or older",
+    ONE_REVISION: "0.5.0 or older",
 }
 """The versions that do not support each level, for messages."""

@@ -21,18 +21,12 @@ from raftudp.encoding.snapshots import SnapshotDecoder
 from raftudp.errors import BackupError, DecodeError
 from raftudp.feature_level import KEYSPACE
 from raftudp.limits import KIB
-from raftudp.store.commands import Item
-from raftudp.store.key_records import KeyValue, head_bytes, index_of, key_value_of
-from raftudp.store.leases import lease_from
-from raftudp.store.shared_leases import lease_id
-from raftudp.store.slices import (
-    LeasesSlice,
-    MachineSlice,
-    RecordsSlice,
-    RevisionsSlice,
-    SharedLeasesSlice,
-    Slice,
-)
+from raftudp.store.keys.items import Item
+from raftudp.store.keys.leases import lease_from
+from raftudp.store.keys.records import KeyValue, head_bytes, index_of, key_value_of
+from raftudp.store.keys.shared_leases import lease_id
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.slices import MachineSlice, RevisionsSlice, SharedLeasesSlice, Slice
 from raftudp.version import __version__
 
 FORMAT: Final = 2

@@ -28,9 +28,9 @@ from raftudp.client.requests import ConditionalChange
 from raftudp.client.results import Found
 from raftudp.diagnosis.advice import SAVED_OTHER_CLUSTER
 from raftudp.errors import BackupError, ClientError, NotDone
-from raftudp.store.commands import Item
-from raftudp.store.key_records import KeyValue
-from raftudp.store.revisions import STEP
+from raftudp.store.keys.items import Item
+from raftudp.store.keys.records import KeyValue
+from raftudp.store.keys.revisions import STEP
 from raftudp.store.slices import MachineSlice
 
 TELL_CHANGES: Final = 20_000

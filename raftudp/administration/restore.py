@@ -44,7 +44,7 @@ from raftudp.diagnosis import advice
 from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NotDone
 from raftudp.limits import CODE_PREFIX, LONG_PAGE_ITEMS, REQUEST_RECORD_PREFIX
 from raftudp.marker.content import Marker
-from raftudp.store.commands import Item
+from raftudp.store.keys.items import Item
 from raftudp.store.slices import MachineSlice
 
 TELL_KEYS: Final = 20_000

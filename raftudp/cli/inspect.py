@@ -20,7 +20,7 @@ from raftudp.disk.disk_log import SET_ASIDE
 from raftudp.disk.files import ReadOnlyFiles
 from raftudp.disk.inspection import Inspection, SegmentFacts, SnapshotFacts, inspect, read_items
 from raftudp.errors import BackupError, ConfigurationError, DamageError, MachineError
-from raftudp.store.commands import Item
+from raftudp.store.keys.items import Item
 from raftudp_shell.command_results import LongResult
 from raftudp_shell.long_results import item_texts, json_lines
 from raftudp_shell.output import Output

@@ -56,7 +56,8 @@ from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError
 from raftudp.limits import INTEGER_MAXIMUM
-from raftudp.store.commands import Item, Transaction
+from raftudp.store.commands import Transaction
+from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import (
     DiagnosisAnswer,
     DiagnosisRequest,

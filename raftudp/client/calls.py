@@ -24,13 +24,13 @@ from raftudp.store.commands import (
     CallStatus,
     CompareAndSet,
     Delete,
-    Item,
     Put,
     PutLeased,
     RenewLease,
     Transaction,
 )
-from raftudp.store.keyspace_commands import DeletePrefix
+from raftudp.store.keys.commands import DeletePrefix
+from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import (
     AddMember,
     LifetimeRequest,

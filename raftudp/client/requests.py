@@ -33,17 +33,17 @@ from raftudp.store.commands import (
     decoding_work,
 )
 from raftudp.store.commands import Operation as LoggedOperation
-from raftudp.store.key_records import KeyValue
-from raftudp.store.keyspace_commands import (
-    Assign,
-    Branches,
+from raftudp.store.keys.commands import (
     Compare,
     DeletePrefix,
     KeyspaceWrite,
-    PlainAssign,
+    PlainPut,
+    PutKey,
     RestoreKey,
+    Txn,
     is_keyspace_operation,
 )
+from raftudp.store.keys.records import KeyValue
 from raftudp.wire.client_messages import (
     Action,
     AddMember,
@@ -187,7 +187,7 @@ def is_long(operation: LoggedOperation) -> bool:
     if type(operation) is Transaction:
         size_bytes = sum([len(value) for _, value in operation.puts])
         return decoding_work(operation) > SMALL_WORK or size_bytes >= LONG_VALUE_BYTES
-    if type(operation) is Branches:
+    if type(operation) is Txn:
         return decoding_work(operation) > SMALL_WORK or _has_long_part(operation)
     return _has_long_value(operation)
 
@@ -196,10 +196,10 @@ def _has_long_value(write: object) -> bool:
     return len(getattr(write, "value", b"")) >= LONG_VALUE_BYTES
 
 
-def _has_long_part(branches: Branches) -> bool:
+def _has_long_part(branches: Txn) -> bool:
     """A deletion of a range is not one: only the first of many finds its keys."""
     return any(compare.end for compare in branches.compares) or any(
-        _has_long_part(step) if type(step) is Branches else _has_long_value(step)
+        _has_long_part(step) if type(step) is Txn else _has_long_value(step)
         for step in (*branches.success, *branches.failure)
     )
 
@@ -261,12 +261,12 @@ def _check_other(operation: _Other) -> None:
 
 def _check_keyspace(operation: KeyspaceWrite) -> None:
     match operation:
-        case PlainAssign(key, value) | RestoreKey(key=key, value=value):
+        case PlainPut(key, value) | RestoreKey(key=key, value=value):
             _check_key(key)
             _check_value("value", value)
         case DeletePrefix(prefix):
             _check_key_length("a prefix", prefix)
-        case Branches():
+        case Txn():
             count = _count_parts(operation, 1)
             if count > TRANSACTION_KEYS_MAXIMUM:
                 raise InvalidRequest(
@@ -274,17 +274,17 @@ def _check_keyspace(operation: KeyspaceWrite) -> None:
                 )
             _check_transaction_size(operation)
         case _:
-            pass  # `client.keyspace` checks the numbers
+            pass  # `client.keys` checks the numbers
 
 
-def _count_parts(branches: Branches, depth: int) -> int:
+def _count_parts(branches: Txn, depth: int) -> int:
     """Check the parts of one of etcd's transactions, and return their number."""
     if depth > TRANSACTION_DEPTH_MAXIMUM:
         raise InvalidRequest(f"transactions can be nested {TRANSACTION_DEPTH_MAXIMUM} deep at most")
     count = 1
     for part in (*branches.compares, *branches.success, *branches.failure):
-        count += _count_parts(part, depth + 1) if isinstance(part, Branches) else 1
-        if isinstance(part, Assign):
+        count += _count_parts(part, depth + 1) if isinstance(part, Txn) else 1
+        if isinstance(part, PutKey):
             _check_key(part.key)
             _check_value("value", part.value)
         elif isinstance(part, Compare) and isinstance(part.operand, bytes):
@@ -314,7 +314,7 @@ def _check_transaction(transaction: Transaction) -> None:
     _check_transaction_size(transaction)
 
 
-def _check_transaction_size(transaction: Transaction | Branches) -> None:
+def _check_transaction_size(transaction: Transaction | Txn) -> None:
     size = len(encode_command(Command(bytes(IDENTIFIER_BYTES), 1, 1, 1, transaction)))
     if size > COMMAND_BYTES_MAXIMUM:
         raise InvalidRequest(

@@ -4,8 +4,9 @@ from typing import NamedTuple, TypeAlias
 
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis.reports import ServerReport as ServerReport  # noqa: PLC0414 (a result too)
-from raftudp.store.changes import KeyChange
-from raftudp.store.commands import CallStatus, Item
+from raftudp.store.commands import CallStatus
+from raftudp.store.keys.changes import KeyChange
+from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import Answer, BackupBlock, StatusAnswer
 
 

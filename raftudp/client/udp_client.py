@@ -75,12 +75,12 @@ from raftudp.store.commands import (
     RESTORED,
     CompareAndSet,
     Delete,
-    Item,
     PutLeased,
     RestoreMachine,
     Transaction,
 )
-from raftudp.store.keyspace_commands import AdvanceRevision, GrantLease, RestoreKey
+from raftudp.store.keys.commands import AdvanceRevision, GrantLease, RestoreKey
+from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import (
     Backup,
     CreateCluster,

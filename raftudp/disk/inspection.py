@@ -23,8 +23,10 @@ from raftudp.encoding.records import decode_command
 from raftudp.errors import DamageError, DecodeError
 from raftudp.feature_level import MACHINES
 from raftudp.limits import LIST_ITEMS_MAXIMUM
-from raftudp.store.commands import Command, Item, level_of
-from raftudp.store.slices import MachineSlice, RecordsSlice, Slice
+from raftudp.store.commands import Command, level_of
+from raftudp.store.keys.items import Item
+from raftudp.store.keys.slices import RecordsSlice
+from raftudp.store.slices import MachineSlice, Slice
 from raftudp.store.state_machine import ReplicatedState
 
 

@@ -12,7 +12,7 @@ from itertools import groupby
 from raftudp.encoding import cbor
 from raftudp.encoding.fields import integer, key, stored_value
 from raftudp.errors import DecodeError
-from raftudp.store.changes import KeyChange
+from raftudp.store.keys.changes import KeyChange
 
 
 def encode_changes(changes: Sequence[KeyChange]) -> bytes:

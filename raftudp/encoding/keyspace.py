@@ -1,4 +1,4 @@
-"""Encodes the commands of `store.keyspace_commands`, and their results.
+"""Encodes the commands of `store.keys.commands`, and their results.
 
 A command is a CBOR array of its fields. A transaction is one flat array, because CBOR's depth is
 limited. Each element is an array with its kind and its fields. For a transaction these are the
@@ -27,10 +27,8 @@ from raftudp.limits import (
     TRANSACTION_KEYS_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.store import keyspace_commands as commands
-from raftudp.store.key_records import LONG_HEAD_BYTES, head_bytes
-from raftudp.store.keyspace_commands import (
-    Branches,
+from raftudp.store.keys import commands
+from raftudp.store.keys.commands import (
     Compare,
     Failure,
     KeyspaceOperation,
@@ -39,7 +37,9 @@ from raftudp.store.keyspace_commands import (
     Relation,
     Step,
     Target,
+    Txn,
 )
+from raftudp.store.keys.records import LONG_HEAD_BYTES, head_bytes
 
 _Checks: TypeAlias = tuple[Callable[[object], object], ...]
 
@@ -93,9 +93,9 @@ _FIELDS: Final[dict[type[Any], _Checks]] = {
         lambda value: Relation(integer(value, len(Relation) - 1)),
         _operand,
     ),
-    commands.Fetch: (bound, bound, lambda v: None if v is None else integer(v), boolean),
-    commands.Assign: (key, value_from, signed, boolean, boolean),
-    commands.Erase: (bound, bound),
+    commands.Range: (bound, bound, lambda v: None if v is None else integer(v), boolean),
+    commands.PutKey: (key, value_from, signed, boolean, boolean),
+    commands.DeleteRange: (bound, bound),
     commands.Refuse: (lambda v: Failure(integer(v, Failure.FUTURE_REVISION, Failure.COMPACTED)),),
     commands.DeletePrefix: (key,),
     commands.GrantLease: (_lease, lambda v: integer(v, SHARED_LEASE_MS_MAXIMUM, LEASE_MS_MINIMUM)),
@@ -115,11 +115,11 @@ _FIELDS: Final[dict[type[Any], _Checks]] = {
     ),
 }
 _KINDS: Final = (
-    Branches,
+    Txn,
     Compare,
-    commands.Fetch,
-    commands.Assign,
-    commands.Erase,
+    commands.Range,
+    commands.PutKey,
+    commands.DeleteRange,
     commands.Refuse,
 )
 """The elements of a transaction. The position is the number of the kind."""
@@ -127,13 +127,13 @@ _KINDS: Final = (
 
 def encode_operation(operation: KeyspaceOperation) -> bytes:
     """The fields of an operation."""
-    is_flat = not isinstance(operation, Branches)
+    is_flat = not isinstance(operation, Txn)
     return cbor.encode(operation if is_flat else tuple(elements_of(operation)))
 
 
 def elements_of(element: Any) -> Iterator[tuple[Any, ...]]:
     """A transaction as a flat sequence."""
-    if isinstance(element, Branches):
+    if isinstance(element, Txn):
         yield (0, *map(len, element))
         for part in (*element.compares, *element.success, *element.failure):
             yield from elements_of(part)
@@ -144,9 +144,9 @@ def elements_of(element: Any) -> Iterator[tuple[Any, ...]]:
 def decode_operation(kind: type[Any], data: bytes) -> KeyspaceOperation:
     """Decode and check the fields of an operation, or raise `DecodeError`."""
     fields = cbor.decode(data)
-    if kind is Branches:
+    if kind is Txn:
         elements = iter(array_up_to(fields, TRANSACTION_KEYS_MAXIMUM))
-        operation = _element_from(elements, (Branches,), TRANSACTION_DEPTH_MAXIMUM)
+        operation = _element_from(elements, (Txn,), TRANSACTION_DEPTH_MAXIMUM)
         if list(elements):
             raise DecodeError("there are elements after the end of a transaction")
     else:
@@ -157,16 +157,16 @@ def decode_operation(kind: type[Any], data: bytes) -> KeyspaceOperation:
     return decoded
 
 
-def fetch_from(value: object) -> commands.Fetch:
-    """Check a decoded Fetch, or raise `DecodeError`."""
-    fetch: commands.Fetch = _checked(commands.Fetch, value)
+def fetch_from(value: object) -> commands.Range:
+    """Check a decoded Range, or raise `DecodeError`."""
+    fetch: commands.Range = _checked(commands.Range, value)
     return fetch
 
 
-def decode_reading(data: bytes) -> Branches:
+def decode_reading(data: bytes) -> Txn:
     """Decode a transaction that only reads, or raise `DecodeError`."""
-    branches = decode_operation(Branches, data)
-    assert isinstance(branches, Branches)
+    branches = decode_operation(Txn, data)
+    assert isinstance(branches, Txn)
     if branches.may_write:
         raise DecodeError("a transaction that writes needs a session")
     return branches
@@ -182,9 +182,9 @@ def _element_from(elements: Iterator[object], kinds: Sequence[type[Any]], depth_
     if type(fields) is not tuple or not fields:
         raise DecodeError("an element of a transaction is missing")
     kind = _KINDS[integer(fields[0], len(_KINDS) - 1)]
-    if kind not in kinds or (kind is Branches and not depth_left):
+    if kind not in kinds or (kind is Txn and not depth_left):
         raise DecodeError("an element of a transaction is in the wrong place")
-    if kind is not Branches:
+    if kind is not Txn:
         element = _checked(kind, fields[1:])
         if kind is Compare and (element.target is Target.VALUE) != (type(element.operand) is bytes):
             raise DecodeError("the operand of a comparison has the wrong type")
@@ -195,11 +195,11 @@ def _element_from(elements: Iterator[object], kinds: Sequence[type[Any]], depth_
         tuple([_element_from(elements, allowed, depth_left - 1) for _ in range(integer(count))])
         for allowed, count in zip((compares, steps, steps), array(fields[1:], 3), strict=True)
     ]
-    return Branches._make(parts)
+    return Txn._make(parts)
 
 
 def encode_result(receipt: Receipt, pages: Sequence[Page | None]) -> bytes:
-    """The answer to a command: its receipt, and the first page of each Fetch that was executed.
+    """The answer to a command: its receipt, and the first page of each Range that was executed.
     None if the client must ask for it.
     """
     return cbor.encode((*receipt, tuple(pages)))

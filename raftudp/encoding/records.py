@@ -25,7 +25,7 @@ The rest depends on the operation:
   or revision of each, the keys to write, the value of each, and the keys to delete
 - put, renew and expire with a lease: a CBOR array of the fields after the key
 - plain assign: the value
-- all others of `store.keyspace_commands`: see `encoding.keyspace`; the key is empty
+- all others of `store.keys.commands`: see `encoding.keyspace`; the key is empty
 """
 
 from __future__ import annotations
@@ -80,7 +80,6 @@ from raftudp.limits import (
     TRANSACTION_KEYS_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.store import keyspace_commands as keyspace
 from raftudp.store.commands import (
     LEASE_OPERATIONS,
     OF_LEADERS,
@@ -99,13 +98,14 @@ from raftudp.store.commands import (
     Transaction,
     UseMachine,
 )
+from raftudp.store.keys import commands as keyspace
 
 _OPEN_SESSION, _PUT, _DELETE, _COMPARE_AND_SET, _TRANSACTION = range(5)
 _PUT_LEASED, _RENEW_LEASE, _EXPIRE_LEASE = range(5, 8)
 _CALL, _USE_MACHINE, _COMPARE_MACHINES, _RESTORE_MACHINE = range(8, 12)
 _PLAIN_ASSIGN = 12
 _KEYSPACE_KINDS: dict[int, type[Operation]] = {
-    13: keyspace.Branches,
+    13: keyspace.Txn,
     14: keyspace.DeletePrefix,
     15: keyspace.GrantLease,
     16: keyspace.KeepLease,
@@ -129,7 +129,7 @@ _OPERATION_CODES: dict[type[Operation], int] = {
     RenewLease: _RENEW_LEASE,
     ExpireLease: _EXPIRE_LEASE,
     RestoreMachine: _RESTORE_MACHINE,
-    keyspace.PlainAssign: _PLAIN_ASSIGN,
+    keyspace.PlainPut: _PLAIN_ASSIGN,
     **{kind: code for code, kind in _KEYSPACE_KINDS.items()},
 }
 _WITHOUT_SESSION = frozenset(_OPERATION_CODES[kind] for kind in (OpenSession, *OF_LEADERS))
@@ -152,7 +152,7 @@ def encode_command(command: Command) -> bytes:
     """Encode a command. The module's docstring describes the format."""
     client_id, opened_at, sequence, first_incomplete, operation = command
     key, rest = b"", b""
-    if isinstance(operation, Put | keyspace.PlainAssign):
+    if isinstance(operation, Put | keyspace.PlainPut):
         key, rest = operation
     elif keyspace.is_keyspace_operation(operation):
         rest = encode_operation(operation)
@@ -216,7 +216,7 @@ def decode_command(data: bytes) -> Command:
 
 def _decode_other_operation(code: int, key: bytes, rest: bytes) -> Operation:
     if code == _PLAIN_ASSIGN:
-        return new_tuple(keyspace.PlainAssign, (key, stored_value(rest)))
+        return new_tuple(keyspace.PlainPut, (key, stored_value(rest)))
     if code in _KEYSPACE_KINDS and not key:
         return decode_operation(_KEYSPACE_KINDS[code], rest)
     if code == _DELETE and not rest:

@@ -18,7 +18,7 @@ From feature level 2 on, there are also these, between keys and parts:
     5  leases     the latest fencing token, an array of the keys that have a time to live, and an
                   array with the index of the latest renewal and the time to live of each
 
-From feature level 5 on, records of keys may be long (`store.key_records`), and these follow:
+From feature level 5 on, records of keys may be long (`store.keys.records`), and these follow:
 
     8  shared     an array of the IDs of shared leases in 8 bytes each, and an array as in 5
     9  revisions  an array with the fields of `Revisions`, and the index of the current revision;
@@ -61,15 +61,14 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.store.commands import CallStatus, Outcome
-from raftudp.store.key_records import LONG_FLAG, LONG_HEAD_BYTES, index_of
-from raftudp.store.revisions import Revisions
+from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, index_of
+from raftudp.store.keys.revisions import Revisions
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
 from raftudp.store.slices import (
     CallResultsSlice,
     FrozenSession,
-    LeasesSlice,
     MachineSlice,
     PartsSlice,
-    RecordsSlice,
     RevisionsSlice,
     SessionsSlice,
     SharedLeasesSlice,

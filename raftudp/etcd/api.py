@@ -16,7 +16,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
-from raftudp.client.keyspace import Keyspace, Renewals
+from raftudp.client.keys import Keyspace, Renewals
 from raftudp.errors import ClientError
 from raftudp.etcd import failures
 from raftudp.etcd.change_feed import ChangeFeed

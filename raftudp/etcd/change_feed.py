@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, Protocol
 
-from raftudp.client.keyspace import Event, Events, Keyspace
+from raftudp.client.keys import Event, Events, Keyspace
 from raftudp.errors import ClientError
 from raftudp.etcd.key_ranges import NO_END, KeyRange, RangeIndex
 from raftudp.gateway.turns import PIECE_WORK, Share, pieces

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Final
 
-from raftudp.client.keyspace import (
+from raftudp.client.keys import (
     Compacted,
     FutureRevision,
     KeyNotFound,

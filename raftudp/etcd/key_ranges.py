@@ -6,7 +6,7 @@ from collections import Counter
 from typing import Final, TypeAlias
 
 from raftudp.gateway.access.rights import KeySet
-from raftudp.store import key_intervals
+from raftudp.store.keys import intervals as key_intervals
 
 NO_END: Final = b"\0"
 """As the end of a range: all keys from its start on."""

@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, TypeAlias, assert_never
 
-from raftudp.client.keyspace import (
+from raftudp.client.keys import (
     Compare,
     DeleteRange,
     DeleteResult,

@@ -8,7 +8,7 @@ from collections import OrderedDict
 from collections.abc import Iterable
 from typing import Final
 
-from raftudp.client.keyspace import Keyspace, LeaseNotFound
+from raftudp.client.keys import Keyspace, LeaseNotFound
 from raftudp.etcd.key_ranges import NO_END, prefix_end
 
 REMEMBERED_S: Final = 300.0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.client.keyspace import LeaseNotFound
+from raftudp.client.keys import LeaseNotFound
 from raftudp.etcd import failures
 from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import EtcdError

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from raftudp.client.keyspace import Keyspace, Range, RangeResult
+from raftudp.client.keys import Keyspace, Range, RangeResult
 
 
 class SharedReads:

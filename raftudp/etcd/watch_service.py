@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from raftudp.client.keyspace import Compacted, Event, KeyValue, RangeWatch
+from raftudp.client.keys import Compacted, Event, KeyValue, RangeWatch
 from raftudp.errors import ClientError, InvalidRequest
 from raftudp.etcd import failures
 from raftudp.etcd.change_feed import ChangeFeed

@@ -16,7 +16,7 @@ from raftudp.consensus.vocabulary import Cluster
 from raftudp.gateway.access.rights import KeySet
 from raftudp.limits import KEY_BYTES_MAXIMUM, LEASE_MS_MAXIMUM, LIST_BYTES_MAXIMUM
 from raftudp.replica.lease_expiry import MARGIN_DIVISOR
-from raftudp.store.commands import Item
+from raftudp.store.keys.items import Item
 
 Expectation: TypeAlias = bytes | int | Position | None
 """A value, a revision, a version, or None: the key is absent."""

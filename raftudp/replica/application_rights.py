@@ -10,9 +10,10 @@ from raftudp.limits import KEY_BYTES_MAXIMUM, SYSTEM_PREFIX
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.store import commands
-from raftudp.store import keyspace_commands as keyspace
-from raftudp.store.commands import Item, Operation
-from raftudp.store.key_intervals import deletable_intervals
+from raftudp.store.commands import Operation
+from raftudp.store.keys import commands as keyspace
+from raftudp.store.keys.intervals import deletable_intervals
+from raftudp.store.keys.items import Item
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire import client_messages as messages
 from raftudp.wire.client_messages import RefusalReason, Request, StatusAnswer
@@ -89,7 +90,7 @@ def may_run(operation: Operation) -> bool:
             | commands.CompareAndSet()
             | commands.PutLeased()
             | commands.RenewLease()
-            | keyspace.PlainAssign()
+            | keyspace.PlainPut()
         ):
             return _may_change(operation.key)
         case commands.Transaction(expected, puts, deletes):
@@ -103,7 +104,7 @@ def may_run(operation: Operation) -> bool:
         case (
             commands.OpenSession()
             | commands.Call()
-            | keyspace.Branches()
+            | keyspace.Txn()
             | keyspace.GrantLease()
             | keyspace.KeepLease()
             | keyspace.RevokeLease()

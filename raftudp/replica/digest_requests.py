@@ -13,8 +13,9 @@ from typing import NamedTuple
 
 from raftudp.consensus.vocabulary import Index
 from raftudp.limits import DIGEST_TIMEOUT_US, DIGESTS_MAXIMUM
-from raftudp.store.keyspace_reads import SEEK_WORK
-from raftudp.store.slices import RecordsSlice, slice_work
+from raftudp.store.keys.range_reads import SEEK_WORK
+from raftudp.store.keys.slices import RecordsSlice
+from raftudp.store.slices import slice_work
 from raftudp.store.state_digest import StateDigest
 from raftudp.store.state_machine import FrozenState, ReplicatedState
 from raftudp.store.work import work_of

@@ -23,25 +23,25 @@ from raftudp.limits import (
 )
 from raftudp.replica.lease_expiry import SHARED_MARGIN_US, SharedLeaseExpiry, leader_command
 from raftudp.replica.log_work import LogWork
-from raftudp.store.change_log import ChangesMissing
-from raftudp.store.changes import Place
 from raftudp.store.commands import decoding_work
-from raftudp.store.event_reads import read_events
-from raftudp.store.key_intervals import visible_intervals
-from raftudp.store.key_records import LONG_HEAD_BYTES, lease_of
-from raftudp.store.keyspace_commands import (
+from raftudp.store.keys.change_log import ChangesMissing
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.commands import (
     AdvanceEpoch,
-    Branches,
     Failure,
-    Fetch,
     KeyspaceOperation,
     Page,
+    Range,
     Receipt,
     StoredEvent,
+    Txn,
 )
-from raftudp.store.keyspace_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, estimate_page, read_page
-from raftudp.store.revisions import revision_at
-from raftudp.store.shared_leases import lease_id, lease_name
+from raftudp.store.keys.event_reads import read_events
+from raftudp.store.keys.intervals import visible_intervals
+from raftudp.store.keys.range_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, estimate_page, read_page
+from raftudp.store.keys.records import LONG_HEAD_BYTES, lease_of
+from raftudp.store.keys.revisions import revision_at
+from raftudp.store.keys.shared_leases import lease_id, lease_name
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps, work_of
 from raftudp.wire.client_messages import (
@@ -65,7 +65,7 @@ PAGE_BYTES: Final = KEY_BYTES_MAXIMUM + LONG_HEAD_BYTES + VALUE_BYTES_MAXIMUM + 
 """The largest key fits."""
 _PAGE_OVERHEAD_BYTES: Final = 16
 _NO_PAGE: Final = Page(0, (), ())
-_Fetches: TypeAlias = list[tuple[Fetch, int]]
+_Fetches: TypeAlias = list[tuple[Range, int]]
 """The reads of a transaction that were executed, each with the number of its changes before."""
 
 
@@ -119,7 +119,7 @@ class KeyspaceRequests:
         return (yield from self._with_pages(fetches, receipt))
 
     def _with_pages(self, fetches: _Fetches, receipt: Receipt) -> Steps[bytes]:
-        """The receipt with the first page of each Fetch, as long as there is room."""
+        """The receipt with the first page of each Range, as long as there is room."""
         store = self._state_machine.store
         room = CALL_RESULT_BYTES_MAXIMUM - len(encode_result(receipt, ())) - len(receipt.changes)
         room -= _PAGE_OVERHEAD_BYTES
@@ -232,11 +232,11 @@ class KeyspaceRequests:
 
 
 def _fetches(operation: KeyspaceOperation, receipt: Receipt) -> _Fetches:
-    if receipt.failure or not isinstance(operation, Branches):
+    if receipt.failure or not isinstance(operation, Txn):
         return []
     outcomes = iter(receipt.succeeded)
     steps = zip(operation.steps(lambda _: next(outcomes)), receipt.changes, strict=True)
-    return [(step, entries) for step, entries in steps if isinstance(step, Fetch)]
+    return [(step, entries) for step, entries in steps if isinstance(step, Range)]
 
 
 def next_events(state_machine: ReplicatedState, request: EventsRequest) -> Steps[EventsAnswer]:

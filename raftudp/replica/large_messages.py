@@ -21,7 +21,7 @@ from raftudp.limits import (
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.received import AnswerTo, Origin
 from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.store.keyspace_reads import SEEK_WORK
+from raftudp.store.keys.range_reads import SEEK_WORK
 from raftudp.store.work import work_of
 from raftudp.wire.client_messages import PACED, ListPage, Part, PartsArrived, PartsReceived
 from raftudp.wire.codec import encode_answer

@@ -26,10 +26,10 @@ from raftudp.encoding.records import encode_command
 from raftudp.limits import IDENTIFIER_BYTES, LEASE_ID_BYTES, SMALL_WORK
 from raftudp.replica.log_work import LogWork
 from raftudp.store.commands import Command, ExpireLease, Operation
-from raftudp.store.keyspace_commands import ExpireSharedLease
-from raftudp.store.keyspace_reads import SEEK_WORK
-from raftudp.store.leases import Lease, Leases
-from raftudp.store.shared_leases import lease_id
+from raftudp.store.keys.commands import ExpireSharedLease
+from raftudp.store.keys.leases import Lease, Leases
+from raftudp.store.keys.range_reads import SEEK_WORK
+from raftudp.store.keys.shared_leases import lease_id
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import COMMAND_WORK, PASSED_PER_KEY, STEP_WORK
 from raftudp.wire.client_messages import LeaseRequest, RenewalAnswer

@@ -1,5 +1,5 @@
 """Decides when a leader lets all replicas compare the user's own state machine
-(`raftudp.store.own_machine`).
+(`raftudp.store.machines.own_machine`).
 """
 
 from __future__ import annotations

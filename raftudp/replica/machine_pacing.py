@@ -14,7 +14,7 @@ from raftudp.replica.applier import Applier
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.skip_requests import SkipRequests
 from raftudp.replica.write_requests import WriteRequests
-from raftudp.store.machine_runner import MachineOutOfMemory
+from raftudp.store.machines.runner import MachineOutOfMemory
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import RefusalReason
 

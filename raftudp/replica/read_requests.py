@@ -38,12 +38,12 @@ from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
 from raftudp.replica.turns import Turns
 from raftudp.replica.write_requests import RENEWALS_RESERVE, SLOW_US
-from raftudp.store.changes import Place
-from raftudp.store.commands import Item
-from raftudp.store.key_intervals import prefix_end
-from raftudp.store.key_records import head_bytes, index_of
-from raftudp.store.keyspace_commands import Fetch
-from raftudp.store.keyspace_reads import SEEK_WORK, estimate_page
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.commands import Range
+from raftudp.store.keys.intervals import prefix_end
+from raftudp.store.keys.items import Item
+from raftudp.store.keys.range_reads import SEEK_WORK, estimate_page
+from raftudp.store.keys.records import head_bytes, index_of
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import (
     BYTES_PER_KEY,
@@ -393,7 +393,7 @@ class Reads:
 
     def _list(self, origin: Origin, one: List) -> Steps[Answer | None]:
         machine = self._state_machine
-        fetch = Fetch(max(one.prefix, one.after or b""), prefix_end(one.prefix), one.limit, False)
+        fetch = Range(max(one.prefix, one.after or b""), prefix_end(one.prefix), one.limit, False)
         yield estimate_page(machine.store, fetch, Place(machine.last_applied))
         answer = ListAnswer(one.request, machine.last_applied, *self._page(origin, one))
         size_bytes = sum([len(key) + len(value) for key, value, _ in answer.items])

@@ -28,7 +28,7 @@ from raftudp.limits import (
 )
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.snapshot_saving import SnapshotFiles, SnapshotStream
-from raftudp.store.keyspace_reads import SEEK_WORK
+from raftudp.store.keys.range_reads import SEEK_WORK
 from raftudp.store.slices import slice_work
 from raftudp.store.state_machine import FrozenState, ReplicatedState
 from raftudp.store.work import work_of

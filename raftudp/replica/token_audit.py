@@ -6,8 +6,8 @@ from raftudp.limits import TOKEN_RECORD_PREFIX
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.store import commands
 from raftudp.store.commands import CommandKey, Operation
-from raftudp.store.key_intervals import deletable_intervals, prefix_end
-from raftudp.store.keyspace_commands import DeletePrefix, PlainAssign, RestoreKey
+from raftudp.store.keys.commands import DeletePrefix, PlainPut, RestoreKey
+from raftudp.store.keys.intervals import deletable_intervals, prefix_end
 from raftudp.store.state_machine import ReplicatedState
 
 
@@ -45,7 +45,7 @@ class TokenAudit:
                 commands.Put()
                 | commands.CompareAndSet()
                 | commands.PutLeased()
-                | PlainAssign()
+                | PlainPut()
                 | RestoreKey()
             ):
                 return [(operation.key, False)]

@@ -17,7 +17,7 @@ from itertools import count
 
 from raftudp.limits import REPEATED_WITHIN_US, SMALL_WORK, WAITING_PER_CALLER_DIVISOR
 from raftudp.replica.budget import WorkBudget
-from raftudp.store.keyspace_reads import SEEK_WORK
+from raftudp.store.keys.range_reads import SEEK_WORK
 from raftudp.store.work import COMMAND_WORK, Steps
 
 

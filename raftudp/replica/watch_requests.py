@@ -29,10 +29,10 @@ from raftudp.replica.keyspace_requests import next_events
 from raftudp.replica.received import Origin
 from raftudp.replica.response_batcher import ANSWER_OVERHEAD_BYTES, ResponseBatcher, encoding_work
 from raftudp.replica.turns import Turns
-from raftudp.store.change_log import ChangesMissing
-from raftudp.store.changes import Place
-from raftudp.store.event_reads import read_changes
-from raftudp.store.key_intervals import common_prefix, prefix_end, without
+from raftudp.store.keys.change_log import ChangesMissing
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.event_reads import read_changes
+from raftudp.store.keys.intervals import common_prefix, prefix_end, without
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY, Steps, work_of
 from raftudp.wire.client_messages import (

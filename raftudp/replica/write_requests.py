@@ -46,15 +46,15 @@ from raftudp.store.commands import (
     Transaction,
     decoding_work,
 )
-from raftudp.store.keyspace_commands import (
+from raftudp.store.keys.commands import (
     AdvanceRevision,
-    Branches,
     DeletePrefix,
     KeepLease,
-    PlainAssign,
+    PlainPut,
+    Txn,
     is_keyspace_operation,
 )
-from raftudp.store.revisions import revision_at
+from raftudp.store.keys.revisions import revision_at
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, REFUSAL_WORK, STEP_WORK, Steps, work_of
 from raftudp.wire.client_messages import (
@@ -80,10 +80,10 @@ FAILURES: Final = frozenset(Outcome) - {
 RENEWALS_RESERVE: Final = 4_096
 """So many renewals can still wait when other requests are refused."""
 _RENEWALS: Final = (RenewLease, KeepLease)
-_PUTS: Final = (Put, PlainAssign)
+_PUTS: Final = (Put, PlainPut)
 _BYTES_PER_KEY: Final = ENTRY_DATA_BYTES_MAXIMUM // 2
 """A large command becomes many entries, which are sent and written one by one."""
-_OF_MANY_KEYS: Final = (Transaction, Branches)
+_OF_MANY_KEYS: Final = (Transaction, Txn)
 """The data limit is always checked for these."""
 PROPOSAL: Final = "writes"
 """The token of the proposal with the writes of an iteration."""
@@ -97,7 +97,7 @@ class ProposedWrite(NamedTuple):
     proposal: int
     """The number of the proposal that has it."""
     wants_revision: bool
-    """Whether it is a PlainAssign."""
+    """Whether it is a PlainPut."""
 
 
 class _Proposed(NamedTuple):
@@ -204,7 +204,7 @@ class WriteRequests:
                 elif reason := self._refusal_of(key, operation, data):
                     self._refuse(origin, key, write.attempt, reason, 0)
                 else:
-                    is_plain = type(operation) is PlainAssign
+                    is_plain = type(operation) is PlainPut
                     all_pending[key] = ProposedWrite(*pending[:3], True) if is_plain else pending
                     keys.append(key)
                     work += self._gather(origin, key, data, operation, applying, now_us=now_us)
@@ -411,7 +411,7 @@ class WriteRequests:
         if outcome is Outcome.DONE and is_keyspace_operation(operation):
             revisions = self._state_machine.store.revisions
             # The offset of a write from before the latest advance is not known any more.
-            if type(operation) is not PlainAssign or revision + revisions.offset <= revisions.floor:
+            if type(operation) is not PlainPut or revision + revisions.offset <= revisions.floor:
                 data = self._keyspace.result_of(operation, revision)
                 called = Called(client_id, sequence, revision, CallStatus.DONE, b"")
                 if isinstance(data, bytes):

@@ -39,8 +39,8 @@ from raftudp.network.addresses import (
 )
 from raftudp.replica.data_limit import UNLIMITED
 from raftudp.runtime.machine_memory import default_data_bytes_maximum, memory_maximum
-from raftudp.store.change_history import default_history_bytes
-from raftudp.store.machine_runner import MachineRunner
+from raftudp.store.keys.history import default_history_bytes
+from raftudp.store.machines.runner import MachineRunner
 from raftudp.wire.envelope import KeyRing
 from raftudp.wire.keys import COPY_ADVICE
 

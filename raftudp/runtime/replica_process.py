@@ -62,8 +62,8 @@ from raftudp.runtime.stop_watchdog import StopWatchdog, watch_after_sigterm
 from raftudp.runtime.superseded import is_superseded
 from raftudp.runtime.telemetry import LOG_LINES_WAITING_MAXIMUM, Telemetry, configure_logging
 from raftudp.runtime.waker import Waker
-from raftudp.store.change_history import HistoryLimits
-from raftudp.store.machine_runner import MachineOutOfMemory, MachineRunner
+from raftudp.store.keys.history import HistoryLimits
+from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.version import __version__, reported_version
 from raftudp.wire.envelope import KeyRing

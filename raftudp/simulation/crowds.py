@@ -22,22 +22,22 @@ from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 from raftudp.simulation.keyspace_model import select
 from raftudp.simulation.witness import Model, check_changes
-from raftudp.store.changes import Place
 from raftudp.store.commands import Put, Transaction
-from raftudp.store.key_records import key_value_of
-from raftudp.store.keyspace_commands import (
-    Assign,
-    Branches,
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.commands import (
     Compare,
-    Erase,
+    DeleteRange,
     Failure,
-    Fetch,
     GrantLease,
     Page,
+    PutKey,
+    Range,
     Relation,
     Target,
+    Txn,
 )
-from raftudp.store.shared_leases import lease_name
+from raftudp.store.keys.records import key_value_of
+from raftudp.store.keys.shared_leases import lease_name
 from raftudp.wire.client_messages import (
     EventsRequest,
     RangeAnswer,
@@ -60,8 +60,8 @@ LEASE_MS: Final = 1_000
 REQUESTS: Final = 32
 """The watches or small reads that one process sends at once."""
 LONG_COMMANDS: Final = 10
-FIRST_KEYS: Final = Fetch(b"c", b"d", 2, True)
-LONG_READ: Final = Branches((), (FIRST_KEYS,) * 8, ())
+FIRST_KEYS: Final = Range(b"c", b"d", 2, True)
+LONG_READ: Final = Txn((), (FIRST_KEYS,) * 8, ())
 PAUSE_US: Final = 50_000
 """Between two requests of the bystander."""
 SERVED_US: Final = 400_000
@@ -139,7 +139,7 @@ class Crowd(SimulatedCaller):
             if random.random() < 0.3:
                 yield ListKeys(b"c", random.choice(KEYS), is_one_page=True)
                 continue
-            fetch = Fetch(*random.choice(RANGES), random.choice((None, 2)), True)
+            fetch = Range(*random.choice(RANGES), random.choice((None, 2)), True)
             revision = random.choice((0, max(0, latest - random.randrange(40))))
             yield Question(RangeRequest(0, server is not None, fetch, revision, None), server)
 
@@ -151,10 +151,10 @@ class Crowd(SimulatedCaller):
             yield GrantLease(lease, LEASE_MS)
         for _ in range(count):
             keys = random.sample(KEYS, 4)
-            puts = [Assign(key, self._new_value(), lease, False, False) for key in keys]
-            erases = [Erase(key, key + b"~") for key in random.sample(KEYS, 4)]
+            puts = [PutKey(key, self._new_value(), lease, False, False) for key in keys]
+            erases = [DeleteRange(key, key + b"~") for key in random.sample(KEYS, 4)]
             compare = Compare(b"c", b"d", Target.VERSION, Relation.LESS, 2**30)
-            yield Branches((compare,), (*puts[:2], *erases, *puts[2:]), ())
+            yield Txn((compare,), (*puts[:2], *erases, *puts[2:]), ())
         deleted, alone, *keys = random.sample(KEYS, 6)
         yield Transaction((), tuple((key, self._new_value()) for key in keys), (deleted,))
         yield Put(alone, self._new_value())
@@ -193,7 +193,7 @@ class Crowd(SimulatedCaller):
             self.answer_checks.append((cluster, check))
 
 
-def _check_page(fetch: Fetch, revision: int, page: Page, model: Model) -> None:
+def _check_page(fetch: Range, revision: int, page: Page, model: Model) -> None:
     keys = model.keyspace.at_revision(revision).keys
     items = [item._replace(value=b"") for item in select(keys, fetch.key, fetch.end)]
     read = [*map(key_value_of, page.keys, page.records)]

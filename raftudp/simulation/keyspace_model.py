@@ -7,8 +7,8 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from raftudp.store import keyspace_commands as commands
-from raftudp.store.key_records import KeyValue
+from raftudp.store.keys import commands
+from raftudp.store.keys.records import KeyValue
 
 Keys: TypeAlias = dict[bytes, KeyValue]
 Items: TypeAlias = tuple[KeyValue, ...]
@@ -100,9 +100,9 @@ class KeyspaceModel:
     def execute(self, index: int, operation: commands.KeyspaceOperation) -> None:
         """Execute a command that is not a repetition."""
         match operation:
-            case commands.PlainAssign(key, value):
+            case commands.PlainPut(key, value):
                 self._change(key, index, value)
-            case commands.Branches():
+            case commands.Txn():
                 self.executions[index] = self.transact(operation, self.keys, index)
             case commands.DeletePrefix(prefix):
                 self._delete([key for key in self.keys if key.startswith(prefix)], index)
@@ -130,23 +130,23 @@ class KeyspaceModel:
         for key in sorted(keys):
             self._change(key, index, None)
 
-    def transact(self, branches: commands.Branches, keys: Keys, index: int) -> Execution | None:
+    def transact(self, branches: commands.Txn, keys: Keys, index: int) -> Execution | None:
         """Execute a transaction on the present keys, or one that only reads on any."""
         succeeded: list[bool] = []
         steps = list(_steps(branches, keys, succeeded))
         for step in steps:
-            if isinstance(step, commands.Assign) and (
+            if isinstance(step, commands.PutKey) and (
                 (step.lease and step.lease not in self._leases)
                 or ((step.keeps_value or step.keeps_lease) and step.key not in keys)
             ):
                 return None
         read = []
         for step in steps:
-            if isinstance(step, commands.Fetch):
+            if isinstance(step, commands.Range):
                 read.append(select(keys, step.key, step.end)[: step.limit])
-            elif isinstance(step, commands.Erase):
+            elif isinstance(step, commands.DeleteRange):
                 self._delete([item.key for item in select(keys, *step)], index)
-            elif isinstance(step, commands.Assign):
+            elif isinstance(step, commands.PutKey):
                 self._lease = keys[step.key].lease if step.keeps_lease else step.lease
                 self._change(
                     step.key, index, keys[step.key].value if step.keeps_value else step.value
@@ -155,13 +155,11 @@ class KeyspaceModel:
         return Execution(tuple(succeeded), tuple(read))
 
 
-def _steps(
-    branches: commands.Branches, keys: Keys, succeeded: list[bool]
-) -> Iterator[commands.Step]:
+def _steps(branches: commands.Txn, keys: Keys, succeeded: list[bool]) -> Iterator[commands.Step]:
     holds = all(_holds(compare, keys) for compare in branches.compares)
     succeeded.append(holds)
     for step in branches.success if holds else branches.failure:
-        yield from _steps(step, keys, succeeded) if isinstance(step, commands.Branches) else [step]
+        yield from _steps(step, keys, succeeded) if isinstance(step, commands.Txn) else [step]
 
 
 def _holds(compare: commands.Compare, keys: Keys) -> bool:

@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import Any, Final, TypeAlias, TypeVar
 
-from raftudp.client import keyspace as api
-from raftudp.client.keyspace.transactions import command_of
+from raftudp.client import keys as api
+from raftudp.client.keys.transactions import command_of
 from raftudp.client.requests import Operation
 from raftudp.client.results import Replied, Value
 from raftudp.consensus.vocabulary import Cluster
@@ -25,7 +25,7 @@ from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 from raftudp.simulation.keyspace_model import Execution, Items, KeyspaceModel, select
-from raftudp.store.keyspace_commands import DeletePrefix
+from raftudp.store.keys.commands import DeletePrefix
 
 KEYS: Final = tuple(b"e%d" % number for number in range(6))
 RANGES: Final = ((b"e", b"f"), (b"e1", b"e4"), (b"e2", b""), (b"\0", b"\0"), (b"k", b"l"))

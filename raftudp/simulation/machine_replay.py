@@ -13,7 +13,7 @@ from raftudp.simulation.checks.violations import Violation, first_difference
 from raftudp.simulation.clients import Done
 from raftudp.simulation.tested_machine import TestedMachine
 from raftudp.store.commands import Call, CallAnswer, CallStatus
-from raftudp.store.machine_runner import WRONG_RESULT
+from raftudp.store.machines.runner import WRONG_RESULT
 
 
 class MachineReplay:

@@ -13,7 +13,7 @@ from raftudp.errors import MachineError
 from raftudp.simulation.checks.violations import Violation, first_difference
 from raftudp.simulation.machine_replay import MachineReplay
 from raftudp.simulation.tested_machine import TestedMachine
-from raftudp.store.machine_runner import MachineRunner
+from raftudp.store.machines.runner import MachineRunner
 
 COMMANDS: Final = 300
 MISTAKES: Final = frozenset(

@@ -43,9 +43,10 @@ from raftudp.simulation.simulated_storage import (
 )
 from raftudp.simulation.tested_machine import TestedMachine
 from raftudp.simulation.watched_server import WatchedServer
-from raftudp.store.change_history import HistoryLimits
-from raftudp.store.commands import Command, Item, Result
-from raftudp.store.machine_runner import MachineRunner
+from raftudp.store.commands import Command, Result
+from raftudp.store.keys.history import HistoryLimits
+from raftudp.store.keys.items import Item
+from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps
 

@@ -9,7 +9,7 @@ from raftudp.limits import ITERATION_SHARE_WORK
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.data_limit import UNLIMITED
 from raftudp.simulation.links import Link
-from raftudp.store.change_history import HistoryLimits
+from raftudp.store.keys.history import HistoryLimits
 
 FAULTS: Final = (
     "amnesia",

@@ -12,7 +12,7 @@ from raftudp.machines.loading import find_machine
 from raftudp.machines.numbers import machine_number
 from raftudp.machines.protocol import StateMachine
 from raftudp.store.commands import Call
-from raftudp.store.machine_runner import MachineRunner
+from raftudp.store.machines.runner import MachineRunner
 
 
 class TestedMachine(NamedTuple):

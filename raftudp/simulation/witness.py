@@ -26,7 +26,6 @@ from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import Done
 from raftudp.simulation.keyspace_model import KeyspaceModel
 from raftudp.simulation.watchers import Watched
-from raftudp.store.changes import KeyChange
 from raftudp.store.commands import (
     Call,
     Command,
@@ -44,7 +43,8 @@ from raftudp.store.commands import (
     Transaction,
     UseMachine,
 )
-from raftudp.store.keyspace_commands import (
+from raftudp.store.keys.changes import KeyChange
+from raftudp.store.keys.commands import (
     KEYSPACE_OPERATIONS,
     AdvanceEpoch,
     ExpireSharedLease,

@@ -72,7 +72,7 @@ from raftudp.simulation.transport import (
 )
 from raftudp.simulation.watchers import Watcher
 from raftudp.simulation.witness import Model, check_history, check_watch
-from raftudp.store.key_records import key_value_of
+from raftudp.store.keys.records import key_value_of
 from raftudp.timeline.page import Timeline
 from raftudp.wire.envelope import KeyRing
 

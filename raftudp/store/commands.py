@@ -4,12 +4,12 @@ from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.feature_level import KEYSPACE, LEASES, MACHINES, TRANSACTIONS
-from raftudp.store.keyspace_commands import (
+from raftudp.store.keys.commands import (
     KEYSPACE_OPERATIONS,
     AdvanceEpoch,
-    Branches,
     ExpireSharedLease,
     KeyspaceOperation,
+    Txn,
 )
 
 
@@ -164,7 +164,7 @@ def decoding_work(operation: Operation) -> int:
     """The work to decode the parts of a transaction (`store.work`); 0 for other operations."""
     if type(operation) is Transaction:
         return sum(map(len, operation))
-    return BRANCH_PART_WORK * operation.size if type(operation) is Branches else 0
+    return BRANCH_PART_WORK * operation.size if type(operation) is Txn else 0
 
 
 class Command(NamedTuple):
@@ -238,12 +238,3 @@ class Result(NamedTuple):
     outcome: Outcome
     revision: int
     """The index of the entry that first applied this command, whatever the outcome."""
-
-
-class Item(NamedTuple):
-    """A key with its value."""
-
-    key: bytes
-    value: bytes
-    revision: int
-    """The log index of the key's last change."""

@@ -10,7 +10,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple, TypeAlias
 
-from raftudp.store.revisions import Revisions
+from raftudp.store.keys.revisions import Revisions
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
 
 
 class FrozenSession(NamedTuple):
@@ -44,26 +45,6 @@ class CallResultsSlice(NamedTuple):
     revisions: Sequence[int]
     """The log indexes of the commands, in order."""
     results: Sequence[bytes]
-
-
-class RecordsSlice(NamedTuple):
-    """The next keys in order, with one record for each.
-
-    The store uses the same form (`key_records`), so a million of them need no conversion.
-    """
-
-    keys: Sequence[bytes]
-    records: Sequence[bytes]
-
-
-class LeasesSlice(NamedTuple):
-    """The next keys that have a time to live, in order. Only from feature level 2 on."""
-
-    latest_token: int
-    """The latest fencing token. The same in each slice."""
-    keys: Sequence[bytes]
-    records: Sequence[bytes]
-    """The log index of the latest renewal and the time to live in milliseconds, 8 bytes each."""
 
 
 class SharedLeasesSlice(NamedTuple):

@@ -12,13 +12,12 @@ from itertools import chain
 from typing import Final, assert_never
 
 from raftudp.feature_level import KEYSPACE, LEASES
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
 from raftudp.store.slices import (
     CallResultsSlice,
     FrozenSession,
-    LeasesSlice,
     MachineSlice,
     PartsSlice,
-    RecordsSlice,
     RevisionsSlice,
     SessionsSlice,
     SharedLeasesSlice,

@@ -28,7 +28,6 @@ from raftudp.limits import (
     SNAPSHOT_SLICE_BYTES,
     SNAPSHOT_SLICE_RESULTS,
 )
-from raftudp.store.change_history import ChangeHistory, HistoryLimits
 from raftudp.store.commands import (
     Call,
     CallAnswer,
@@ -39,7 +38,6 @@ from raftudp.store.commands import (
     CompareMachines,
     Delete,
     ExpireLease,
-    Item,
     OpenSession,
     Operation,
     Outcome,
@@ -53,20 +51,21 @@ from raftudp.store.commands import (
     decoding_work,
     level_of,
 )
-from raftudp.store.key_records import index_of
-from raftudp.store.key_value_store import KeyValueStore
-from raftudp.store.keyspace import KeyspaceExecutor
-from raftudp.store.keyspace_commands import AdvanceEpoch, ExpireSharedLease, is_keyspace_operation
-from raftudp.store.leases import Leases
-from raftudp.store.machine_runner import MachineOutOfMemory, MachineRunner
-from raftudp.store.own_machine import OwnMachine
+from raftudp.store.keys.commands import AdvanceEpoch, ExpireSharedLease, is_keyspace_operation
+from raftudp.store.keys.executor import KeyspaceExecutor
+from raftudp.store.keys.history import ChangeHistory, HistoryLimits
+from raftudp.store.keys.items import Item
+from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.leases import Leases
+from raftudp.store.keys.records import index_of
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.machines.own_machine import OwnMachine
+from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner
 from raftudp.store.sessions import Sessions
 from raftudp.store.slices import (
     CallResultsSlice,
-    LeasesSlice,
     MachineSlice,
     PartsSlice,
-    RecordsSlice,
     RevisionsSlice,
     SessionsSlice,
     SharedLeasesSlice,

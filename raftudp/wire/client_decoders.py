@@ -61,9 +61,10 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
     WATCH_WAIT_MS_MAXIMUM,
 )
-from raftudp.store.changes import Place
-from raftudp.store.commands import CallStatus, Item, Outcome
-from raftudp.store.keyspace_commands import StoredEvent
+from raftudp.store.commands import CallStatus, Outcome
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.commands import StoredEvent
+from raftudp.store.keys.items import Item
 from raftudp.wire import client_messages as wire
 from raftudp.wire.client_messages import (
     GetRequest,

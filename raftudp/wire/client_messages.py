@@ -11,9 +11,10 @@ from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.consensus.vocabulary import Cluster, Membership
-from raftudp.store.changes import Place
-from raftudp.store.commands import CallStatus, Item, Outcome
-from raftudp.store.keyspace_commands import Failure, Fetch, Page, StoredEvent
+from raftudp.store.commands import CallStatus, Outcome
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.commands import Failure, Page, Range, StoredEvent
+from raftudp.store.keys.items import Item
 
 
 class RefusalReason(IntEnum):
@@ -381,13 +382,13 @@ class LockTurn(NamedTuple):
 class RangeRequest(NamedTuple):
     """Request the first keys of one of etcd's ranges.
 
-    Revisions in this and the following messages are those of `store.revisions`. Versions before
-    0.5.0 don't know these messages and don't answer.
+    Revisions in this and the following messages are those of `store.keys.revisions`. Versions
+    before 0.5.0 don't know these messages and don't answer.
     """
 
     request: int
     stale: bool
-    fetch: Fetch
+    fetch: Range
     revision: int
     """0: the current one."""
     entries: int | None

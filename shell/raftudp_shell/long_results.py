@@ -11,7 +11,7 @@ from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp.client.results import Listing
 from raftudp.limits import LONG_PAGE_BYTES, LONG_PAGE_ITEMS
-from raftudp.store.commands import Item
+from raftudp.store.keys.items import Item
 from raftudp_shell.command_results import TableLayout
 from raftudp_shell.item_table import ROWS_PER_PAGE, Row, table_texts
 from raftudp_shell.reserved_keys import is_hidden

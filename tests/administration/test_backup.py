@@ -26,8 +26,9 @@ from raftudp.consensus.vocabulary import Cluster, Member, Membership, SnapshotHe
 from raftudp.encoding.snapshots import SnapshotEncoder
 from raftudp.errors import BackupError, BackupGone, ClientError, NoAnswer, NotDone
 from raftudp.feature_level import MACHINES
-from raftudp.store.commands import Item
-from raftudp.store.slices import LeasesSlice, MachineSlice, PartsSlice, RecordsSlice
+from raftudp.store.keys.items import Item
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.slices import MachineSlice, PartsSlice
 from raftudp.wire.client_messages import BackupBlock
 
 CLUSTER = Cluster(b"c" * 16, 2, b"e" * 16)

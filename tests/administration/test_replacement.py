@@ -18,7 +18,7 @@ from raftudp.administration.replacement import changes, new_name
 from raftudp.client.requests import ConditionalChange
 from raftudp.errors import BackupError
 from raftudp.marker.file_marker import FileMarker
-from raftudp.store.commands import Item
+from raftudp.store.keys.items import Item
 from tests.administration.test_backup import CLUSTER, ITEMS, Source, backed_up
 from tests.administration.test_restore import CREATED, Asked, Target, run_restore
 

@@ -22,8 +22,9 @@ from raftudp.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NoAnswer, NotDone
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.marker.file_marker import FileMarker
-from raftudp.store.commands import Item
-from raftudp.store.slices import LeasesSlice, MachineSlice
+from raftudp.store.keys.items import Item
+from raftudp.store.keys.slices import LeasesSlice
+from raftudp.store.slices import MachineSlice
 from raftudp.wire.client_messages import BackupBlock
 from tests.administration.fake_servers import Server
 from tests.administration.test_backup import CLUSTER, ITEMS, Source, backed_up, stream

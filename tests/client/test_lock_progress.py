@@ -27,8 +27,9 @@ from raftudp.client.results import Changes, Deleted, Found, Renewed, Swapped, Tr
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest, LockHeld, NoAnswer, NotDone
 from raftudp.limits import KEY_BYTES_MAXIMUM, LEASE_MS_MINIMUM, OWNER_BYTES_MAXIMUM
-from raftudp.store.changes import KeyChange
-from raftudp.store.commands import Delete, Item, PutLeased, RenewLease, Transaction
+from raftudp.store.commands import Delete, PutLeased, RenewLease, Transaction
+from raftudp.store.keys.changes import KeyChange
+from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import Admin
 from tests.client.world import CLUSTER, RECOVERED, SECOND, World, expect, for_kind
 

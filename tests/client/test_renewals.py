@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from raftudp.client.keyspace import Keyspace, Renewals
-from raftudp.client.keyspace.renewals import REQUESTS_MAXIMUM
+from raftudp.client.keys import Keyspace, Renewals
+from raftudp.client.keys.renewals import REQUESTS_MAXIMUM
 from raftudp.client.results import Replied
 from raftudp.encoding.keyspace import encode_result
 from raftudp.errors import NoAnswer
 from raftudp.store.commands import CallStatus
-from raftudp.store.keyspace_commands import Failure, KeepLease, Page, Receipt
-from raftudp.store.shared_leases import lease_id
+from raftudp.store.keys.commands import Failure, KeepLease, Page, Receipt
+from raftudp.store.keys.shared_leases import lease_id
 from raftudp.wire import client_messages as w
 
 ABSENT, EXPIRING = 404, 405

@@ -6,15 +6,15 @@ from functools import partial
 
 import pytest
 
-from raftudp.client.keyspace.watches import EventProgress
+from raftudp.client.keys.watches import EventProgress
 from raftudp.client.requests import ReadChanges
 from raftudp.client.results import Changes, Listing, Written
 from raftudp.client.watches.watch_progress import WatchProgress
 from raftudp.errors import ChangesLost, DecodeError, NoAnswer, NotDone
 from raftudp.limits import VALUE_BYTES_MAXIMUM
-from raftudp.store.changes import KeyChange
 from raftudp.store.commands import Delete, Put
-from raftudp.store.keyspace_commands import Failure
+from raftudp.store.keys.changes import KeyChange
+from raftudp.store.keys.commands import Failure
 from raftudp.wire.client_messages import (
     WAITS_FOR_LOCK,
     Answer,

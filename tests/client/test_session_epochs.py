@@ -13,7 +13,8 @@ from raftudp.client.results import Found, Listing, Swapped, Transacted, Written
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.records import decode_command
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
-from raftudp.store.commands import Item, Put, PutLeased
+from raftudp.store.commands import Put, PutLeased
+from raftudp.store.keys.items import Item
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import (
     Admin,

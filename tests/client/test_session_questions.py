@@ -8,7 +8,8 @@ from raftudp.client.requests import Administer, Get, ListKeys, Question
 from raftudp.client.results import Administered, Found, Listing
 from raftudp.errors import ClientError, DecodeError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.limits import KEY_BYTES_MAXIMUM, LIST_ITEMS_MAXIMUM
-from raftudp.store.commands import Item, Put
+from raftudp.store.commands import Put
+from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import (
     Admin,
     Answer,

@@ -12,7 +12,8 @@ from raftudp.client.session import request_transport
 from raftudp.encoding.records import decode_command
 from raftudp.errors import ClientError, InvalidRequest, NotDone
 from raftudp.limits import KEY_BYTES_MAXIMUM, MIB, SESSION_OUTSTANDING_MAXIMUM, VALUE_BYTES_MAXIMUM
-from raftudp.store.commands import CompareAndSet, Delete, Item, OpenSession, Outcome, Put
+from raftudp.store.commands import CompareAndSet, Delete, OpenSession, Outcome, Put
+from raftudp.store.keys.items import Item
 from raftudp.wire import client_messages as messages
 from raftudp.wire.client_messages import (
     Answer,

@@ -15,8 +15,8 @@ from raftudp.client.watches.watch_progress import (
 )
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, InvalidRequest
-from raftudp.store.changes import KeyChange
-from raftudp.store.commands import Item
+from raftudp.store.keys.changes import KeyChange
+from raftudp.store.keys.items import Item
 
 CLUSTER = Cluster(b"c" * 16, 3, b"e" * 16)
 A, B = Item(b"a", b"1", 4), Item(b"b", b"2", 6)

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from raftudp import AsyncClient, Client, InvalidRequest
-from raftudp.client.keyspace import Compare, DeleteRange, Keyspace, Relation, Target, Txn
+from raftudp.client.keys import Compare, DeleteRange, Keyspace, Relation, Target, Txn
 from raftudp.limits import NAME_BYTES_MAXIMUM, TRANSACTION_DEPTH_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
 
 Call = Callable[[Any], Any]

@@ -29,7 +29,7 @@ from raftudp.limits import (
     WATCH_ANSWER_BYTES,
 )
 from raftudp.store.commands import Command, Outcome, Put, UseMachine
-from raftudp.store.machine_runner import MachineRunner
+from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import (
     AddressAnswer,

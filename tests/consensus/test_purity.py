@@ -12,7 +12,7 @@ pytestmark = pytest.mark.thorough
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 CORE = sorted((ROOT / "raftudp" / "consensus").glob("*.py"))
-STORE = sorted((ROOT / "raftudp" / "store").glob("*.py"))
+STORE = sorted((ROOT / "raftudp" / "store").rglob("*.py"))
 MACHINES = [ROOT / "raftudp" / "machines" / name for name in ("numbers.py", "protocol.py")]
 CONGESTION = sorted((ROOT / "raftudp" / "congestion").glob("*.py"))
 PURE = [*CORE, *CONGESTION, *STORE, *MACHINES]
@@ -110,7 +110,7 @@ def test_nothing_impure_is_imported(path: Path) -> None:
         if module == "random":
             assert name == "Random"
         elif module.split(".")[0] == "raftudp":
-            own = f"raftudp.{path.parent.name}"
+            own = f"raftudp.{path.relative_to(ROOT).parts[1]}"
             # The native module does the same as the Python code of the store.
             is_native = (path.parent.name, module, name) == ("store", "raftudp", "native")
             assert is_native or module in {own, *SHARED} or module.startswith(f"{own}.")

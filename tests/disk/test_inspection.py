@@ -17,8 +17,9 @@ from raftudp.encoding.records import encode_command
 from raftudp.encoding.snapshots import SnapshotEncoder
 from raftudp.feature_level import KEYSPACE, MACHINES
 from raftudp.store.commands import Command, OpenSession, Put, Transaction, UseMachine
-from raftudp.store.keyspace_commands import DeletePrefix
-from raftudp.store.slices import MachineSlice, PartsSlice, RecordsSlice
+from raftudp.store.keys.commands import DeletePrefix
+from raftudp.store.keys.slices import RecordsSlice
+from raftudp.store.slices import MachineSlice, PartsSlice
 from tests.administration.test_backup import Source, backed_up
 from tests.command_runner import CommandRunner
 from tests.disk.written_instance import (

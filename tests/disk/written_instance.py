@@ -27,7 +27,8 @@ from raftudp.disk.log_records import writing_of
 from raftudp.disk.recovery import Recovery, recover
 from raftudp.disk.snapshot_file import SnapshotWriter
 from raftudp.encoding.snapshots import SnapshotEncoder
-from raftudp.store.slices import PartsSlice, RecordsSlice
+from raftudp.store.keys.slices import RecordsSlice
+from raftudp.store.slices import PartsSlice
 from tests.store.applying import empty_machine
 
 NAME = "ss-0"

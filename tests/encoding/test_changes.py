@@ -16,7 +16,7 @@ from raftudp.limits import (
     MESSAGE_BYTES_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.store.changes import KeyChange
+from raftudp.store.keys.changes import KeyChange
 from raftudp.wire.client_messages import WatchAnswer
 from raftudp.wire.codec import encode_answer
 

@@ -40,7 +40,7 @@ from raftudp.store.commands import (
     Transaction,
     UseMachine,
 )
-from raftudp.store.keyspace_commands import KeepLease, Target
+from raftudp.store.keys.commands import KeepLease, Target
 from tests.wire import strategies
 
 ID = b"i" * 16

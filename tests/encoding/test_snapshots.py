@@ -30,15 +30,14 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.store.commands import CallStatus, Outcome
-from raftudp.store.ordered_records import BLOCK_KEYS_MAXIMUM
-from raftudp.store.revisions import Revisions
+from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM
+from raftudp.store.keys.revisions import Revisions
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
 from raftudp.store.slices import (
     CallResultsSlice,
     FrozenSession,
-    LeasesSlice,
     MachineSlice,
     PartsSlice,
-    RecordsSlice,
     RevisionsSlice,
     SessionsSlice,
     Slice,

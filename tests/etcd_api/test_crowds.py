@@ -12,7 +12,7 @@ from google.protobuf.json_format import MessageToDict
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.client.keyspace import Event, Events, KeyValue, Range
+from raftudp.client.keys import Event, Events, KeyValue, Range
 from raftudp.errors import NoAnswer
 from raftudp.etcd import api, frames
 from raftudp.etcd.change_feed import LATE_BATCHES_MAXIMUM, ChangeFeed
@@ -23,7 +23,7 @@ from raftudp.etcd.lease_rights import LeaseRights
 from raftudp.etcd.messages import pb
 from raftudp.etcd.shared_reads import SharedReads
 from raftudp.gateway.turns import ITERATION_WORK, Share, Turns
-from raftudp.store.keyspace_commands import PlainAssign
+from raftudp.store.keys.commands import PlainPut
 from tests.client.test_renewals import settle
 from tests.etcd_api.test_connections import MEMBERS, Http2, framed, serve
 from tests.etcd_api.test_translation import BOUNDS, KEYS
@@ -229,7 +229,7 @@ def test_calls_beyond_the_limit_are_refused(world: World, monkeypatch: pytest.Mo
     server = serve(world)
 
     async def hold_puts(operation: object) -> None:
-        if isinstance(operation, PlainAssign):
+        if isinstance(operation, PlainPut):
             await asyncio.Event().wait()
         raise NoAnswer("no answer", "silent")
 

@@ -11,8 +11,9 @@ from raftudp.consensus.vocabulary import Cluster, Membership
 from raftudp.encoding.changes import encode_changes
 from raftudp.encoding.records import encode_command
 from raftudp.limits import INTEGER_MAXIMUM, PARTS_MAXIMUM, PARTS_MISSING_MAXIMUM
-from raftudp.store.changes import KeyChange
-from raftudp.store.commands import Command, CompareAndSet, Delete, Item, OpenSession, Outcome, Put
+from raftudp.store.commands import Command, CompareAndSet, Delete, OpenSession, Outcome, Put
+from raftudp.store.keys.changes import KeyChange
+from raftudp.store.keys.items import Item
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import encode_answer, encode_request
 

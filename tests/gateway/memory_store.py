@@ -23,7 +23,6 @@ from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import ClientError
 from raftudp.feature_level import LEASES
 from raftudp.limits import LIST_ITEMS_MAXIMUM
-from raftudp.store.changes import KeyChange
 from raftudp.store.commands import (
     Command,
     CompareAndSet,
@@ -35,6 +34,7 @@ from raftudp.store.commands import (
     RenewLease,
     Transaction,
 )
+from raftudp.store.keys.changes import KeyChange
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import LifetimeAnswer
 

@@ -15,7 +15,7 @@ from raftudp.administration import backup_file
 from raftudp.client.requests import ConditionalChange
 from raftudp.limits import TOKEN_MINIMUM_MAXIMUM
 from raftudp.marker.file_marker import FileMarker
-from raftudp.store.commands import Item
+from raftudp.store.keys.items import Item
 from tests.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
 
 pytestmark = pytest.mark.timeout(180)

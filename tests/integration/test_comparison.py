@@ -21,7 +21,7 @@ DAMAGE = f"""
 import sys
 
 if "{DIFFERENT}" in sys.orig_argv:
-    from raftudp.store.key_value_store import KeyValueStore
+    from raftudp.store.keys.key_value_store import KeyValueStore
 
     KeyValueStore.delete = lambda *_: False
 """

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from raftudp import AsyncClient, LocalCluster, NoAnswer, OutcomeUnknown
-from raftudp.client.keyspace import (
+from raftudp.client.keys import (
     Compacted,
     Compare,
     DeleteRange,
@@ -34,7 +34,7 @@ from raftudp.client.keyspace import (
 )
 from raftudp.client.requests import Operation, Question
 from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
-from raftudp.store.keyspace_commands import Failure
+from raftudp.store.keys.commands import Failure
 from raftudp.wire.client_messages import RangeRequest
 
 ALL = (b"\0", b"\0")

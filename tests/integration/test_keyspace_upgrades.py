@@ -13,7 +13,7 @@ from typing import TypeVar
 import pytest
 
 from raftudp import AsyncClient, NotDone
-from raftudp.client.keyspace import Compacted, Keyspace, KeyValue, PutKey, Range, Renewals
+from raftudp.client.keys import Compacted, Keyspace, KeyValue, PutKey, Range, Renewals
 from tests.integration.cluster_status import wait_for_voters
 from tests.integration.released_version import (
     BEFORE_KEYSPACE_COMMIT,

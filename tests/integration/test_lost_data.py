@@ -17,7 +17,7 @@ import pytest
 
 from raftudp import Client, ClientError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.client.results import Written
-from raftudp.store.commands import Item
+from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import StatusAnswer
 from tests.integration.cluster_status import answers, wait_for, wait_for_voters
 from tests.integration.commands import at_a_terminal, raftudp, shell

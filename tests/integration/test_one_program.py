@@ -109,7 +109,7 @@ def test_a_read_loads_only_what_it_needs(up: None, program: str) -> None:
     loaded = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
     assert done.returncode == 0 and "cbor2" in loaded
     assert not loaded & {"click", "rich", "readline", "raftudp.local"}
-    assert not loaded & {"raftudp.administration", "raftudp.store.change_history"}
+    assert not loaded & {"raftudp.administration", "raftudp.store.keys.history"}
     assert not loaded & {"asyncio", "raftudp.version", "raftudp.consensus.server"}
     assert not loaded & {"dataclasses", "importlib.metadata", "json", "logging", "structlog"}
 

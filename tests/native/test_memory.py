@@ -13,7 +13,7 @@ import pytest
 
 from raftudp.encoding.records import decode_command
 from raftudp.network.udp import UdpSocket
-from raftudp.store.change_history import HistoryLimits
+from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire import batches
 from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, Kind

@@ -19,7 +19,7 @@ from raftudp.encoding.records import decode_command
 from raftudp.marker.content import MarkerState
 from raftudp.marker.file_marker import FileMarker
 from raftudp.runtime.health import message_label
-from raftudp.store.commands import Item
+from raftudp.store.keys.items import Item
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.codec import (
     decode_answer,

@@ -22,7 +22,7 @@ from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest, RequestR
 from raftudp.replica.replica import Identity, Instance, Replica
 from raftudp.replica.storage import MemoryStorage
 from raftudp.store.commands import Command, Operation, Put
-from raftudp.store.machine_runner import MachineRunner
+from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import (
     Action,

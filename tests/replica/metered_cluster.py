@@ -33,11 +33,11 @@ from raftudp.replica.compaction import Compaction
 from raftudp.replica.data_limit import UNLIMITED
 from raftudp.replica.received import Origin, ReceivedRequest
 from raftudp.store.commands import Command, Operation, Put
-from raftudp.store.key_records import KeyValue, record_of
-from raftudp.store.key_value_store import KeyValueStore
-from raftudp.store.ordered_records import OrderedRecords
-from raftudp.store.shared_leases import lease_name
-from raftudp.store.slices import LeasesSlice
+from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.ordered_records import OrderedRecords
+from raftudp.store.keys.records import KeyValue, record_of
+from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.keys.slices import LeasesSlice
 from raftudp.store.untracked import untracked
 from raftudp.store.work import BYTES_PER_KEY
 from raftudp.wire import client_messages as w

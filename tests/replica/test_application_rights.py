@@ -12,8 +12,8 @@ from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.feature_level import KEYSPACE
 from raftudp.limits import KEY_BYTES_MAXIMUM, SYSTEM_PREFIX
 from raftudp.store import commands as c
-from raftudp.store import keyspace_commands as k
-from raftudp.store.changes import Place
+from raftudp.store.keys import commands as k
+from raftudp.store.keys.changes import Place
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import encode_request
 from tests.replica.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster, Node
@@ -42,7 +42,7 @@ def application(cluster: InMemoryCluster, client: InMemoryClient) -> InMemoryCli
     [
         c.Put(SECRET, b"x"),
         c.Delete(SECRET),
-        k.PlainAssign(SECRET, b"x"),
+        k.PlainPut(SECRET, b"x"),
         k.DeletePrefix(SECRET),
         k.DeletePrefix(LOCK_PREFIX),
         k.RestoreKey(b"k", None, b"x", 1, 1, 0),
@@ -191,10 +191,10 @@ def test_reads_of_etcd_are_answered_without_secrets(
     """Ranges, transactions and watches. The count does not reveal them either."""
     application.command(leader, w.RaiseLevel(KEYSPACE))
     application.execute(c.Put(b"mine", b"x"))
-    fetch = k.Fetch(key, end, None, False)
+    fetch = k.Range(key, end, None, False)
     page = application.ask(leader, w.RangeRequest(1, False, fetch, 0, None), w.RangeAnswer).page
     assert (page.total, list(page.keys)) == (len(visible), visible)
-    transaction = w.TxnRequest(2, False, encode_operation(k.Branches((), (fetch,), ())))
+    transaction = w.TxnRequest(2, False, encode_operation(k.Txn((), (fetch,), ())))
     assert [*decode_result(application.ask(leader, transaction, w.TxnAnswer)[1])[1]] == [page]
     watch = w.EventsRequest(3, key, end, Place(0), False, False, 0)
     assert [each.key for each in application.ask(leader, watch, w.EventsAnswer).events] == visible

@@ -19,10 +19,10 @@ from raftudp.replica.applier import Applier
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.received import ReceivedRequest
-from raftudp.store import keyspace_commands as k
-from raftudp.store.changes import Place
 from raftudp.store.commands import Operation, Put, Transaction
-from raftudp.store.shared_leases import lease_name
+from raftudp.store.keys import commands as k
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire import client_messages as w
 from tests.replica.in_memory_cluster import (
@@ -36,7 +36,7 @@ from tests.replica.in_memory_cluster import (
 
 SHARE = 32
 KEYS = [b"key-%03d" % number for number in range(200)]
-ALL_KEYS = k.Fetch(b"key", b"kez", None, False)
+ALL_KEYS = k.Range(b"key", b"kez", None, False)
 
 
 def small_shares(size: int = 1, compaction: Compaction = Compaction()) -> InMemoryCluster:  # noqa: B008  # immutable
@@ -150,7 +150,7 @@ READERS: dict[str, tuple[w.Request, Callable[[Any], Sequence[bytes]]]] = {
     ),
     "range": (w.RangeRequest(1, True, ALL_KEYS, 0, None), lambda answer: answer.page.records),
     "transaction": (
-        w.TxnRequest(1, True, encode_operation(k.Branches((), (ALL_KEYS,), ()))),
+        w.TxnRequest(1, True, encode_operation(k.Txn((), (ALL_KEYS,), ()))),
         lambda answer: decode_result(answer.result)[1][0].records,
     ),
 }
@@ -213,8 +213,8 @@ def test_a_lock_that_is_free_only_inside_a_command_is_not_offered() -> None:
     """The command deletes the key first, and writes it again last."""
     cluster = small_shares()
     client, leader, waiter = with_old_keys(cluster), cluster.leader(), InMemoryClient(cluster)
-    assigns = [k.Assign(key, b"new", 0, False, False) for key in reversed(KEYS)]
-    begin(client, k.Branches((), (k.Erase(KEYS[0], b""), *assigns), ()))
+    assigns = [k.PutKey(key, b"new", 0, False, False) for key in reversed(KEYS)]
+    begin(client, k.Txn((), (k.DeleteRange(KEYS[0], b""), *assigns), ()))
     assert state_of(leader).get(KEYS[0]) is None
     assert not waiter.send(leader, w.WatchRequest(w.WAITS_FOR_LOCK, KEYS[0], 0, 5_000))
     cluster.run(ELECTION_US // 10)
@@ -311,7 +311,7 @@ def test_a_snapshot_replaces_the_store_in_the_middle_of_work(activity: str) -> N
         client.execute(set_all(b"new"))
         iterate_until(cluster, lambda: state.is_half_applied)
     else:
-        reading = encode_operation(k.Branches((), (ALL_KEYS._replace(limit=0),) * 2_000, ()))
+        reading = encode_operation(k.Txn((), (ALL_KEYS._replace(limit=0),) * 2_000, ()))
         reader.send(follower, w.TxnRequest(1, True, reading))
     del cluster.nodes[follower.name]  # its process stands still
     fall_behind(client, follower)

@@ -30,10 +30,10 @@ from raftudp.limits import (
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.intake import SMALL_COMMAND_BYTES
 from raftudp.store import commands as c
-from raftudp.store import keyspace_commands as k
-from raftudp.store.changes import Place
 from raftudp.store.commands import Operation, Outcome
-from raftudp.store.shared_leases import lease_name
+from raftudp.store.keys import commands as k
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
 from raftudp.wire import client_messages as w
 from raftudp.wire.parts import parts_received
@@ -126,12 +126,12 @@ def receipts(results: Sequence[w.Called]) -> list[k.Receipt]:
     return [decode_result(result.data)[0] for result in results]
 
 
-def assign(name: bytes, *, keeps_value: bool = False) -> k.Assign:
-    return k.Assign(name, b"", 0, keeps_value, False)
+def assign(name: bytes, *, keeps_value: bool = False) -> k.PutKey:
+    return k.PutKey(name, b"", 0, keeps_value, False)
 
 
-def steps(*all_steps: k.Step | k.Branches) -> k.Branches:
-    return k.Branches((), all_steps, ())
+def steps(*all_steps: k.Step | k.Txn) -> k.Txn:
+    return k.Txn((), all_steps, ())
 
 
 def exists(name: bytes, end: bytes = b"") -> k.Compare:
@@ -262,7 +262,7 @@ def test_lists_of_many_pages(cluster: MeteredCluster) -> None:
 
 
 def range_of(start: bytes, end: bytes, revision: int = 0, limit: int | None = None) -> w.Request:
-    return w.RangeRequest(0, False, k.Fetch(start, end, limit, False), revision, None)
+    return w.RangeRequest(0, False, k.Range(start, end, limit, False), revision, None)
 
 
 @row(w.RangeRequest)
@@ -279,7 +279,7 @@ def test_ranges(cluster: MeteredCluster) -> None:
 def test_ranges_at_an_old_revision(cluster: MeteredCluster) -> None:
     """Before many changes in the range, and before the deletion of half the store."""
     revision = cluster.add_history(map(key, range(MANY)))
-    cluster.execute([steps(k.Erase(key(MANY), key(MANY + 100_000)))])
+    cluster.execute([steps(k.DeleteRange(key(MANY), key(MANY + 100_000)))])
     answers = each(cluster, range_of(key(7), b"", revision))
     assert {one.page.records[0][-len(VALUE) :] for one in answers} == {VALUE}
     answers = each(cluster, range_of(b"k", b"l", revision), FEW)
@@ -287,12 +287,12 @@ def test_ranges_at_an_old_revision(cluster: MeteredCluster) -> None:
 
 
 READING = {
-    "counts": steps(*[k.Fetch(*EVERYTHING, 0, False)] * PARTS),
-    "pages": steps(*[k.Fetch(b"k", b"l", None, True)] * PARTS),
-    "large values": steps(*[k.Fetch(LARGE_KEYS[0], b"", None, False)] * PARTS),
-    "comparisons": k.Branches(tuple(exists(key(211 * n)) for n in range(PARTS)), (), ()),
-    "compared keys": k.Branches((exists(key(0), key(limits.COMPARED_KEYS_MAXIMUM)),), (), ()),
-    "compared values": k.Branches(
+    "counts": steps(*[k.Range(*EVERYTHING, 0, False)] * PARTS),
+    "pages": steps(*[k.Range(b"k", b"l", None, True)] * PARTS),
+    "large values": steps(*[k.Range(LARGE_KEYS[0], b"", None, False)] * PARTS),
+    "comparisons": k.Txn(tuple(exists(key(211 * n)) for n in range(PARTS)), (), ()),
+    "compared keys": k.Txn((exists(key(0), key(limits.COMPARED_KEYS_MAXIMUM)),), (), ()),
+    "compared values": k.Txn(
         (k.Compare(b"large", b"large/1", k.Target.VALUE, k.Relation.EQUAL, LARGEST),), (), ()
     ),
 }
@@ -310,7 +310,7 @@ def test_transactions_that_read(start: Start, name: str) -> None:
 @row(w.TxnRequest)
 def test_small_transactions_that_read(cluster: MeteredCluster) -> None:
     """They are decoded for their estimate."""
-    transaction = encode_operation(steps(*[k.Fetch(b"a", b"", 0, False)] * 30))
+    transaction = encode_operation(steps(*[k.Range(b"a", b"", 0, False)] * 30))
     answers = each(cluster, w.TxnRequest(0, True, transaction))
     assert {len(decode_result(one.result)[1]) for one in answers} == {30}
 
@@ -448,11 +448,11 @@ def test_all_locks_are_released_at_once(start: Start) -> None:
 # ---- writes
 
 
-@row(w.Write, c.Put, k.PlainAssign, c.Delete)
+@row(w.Write, c.Put, k.PlainPut, c.Delete)
 def test_most_commands(cluster: MeteredCluster) -> None:
     """Full Writes, and a full batch of small ones."""
     keys = [key(977 * number) for number in range(COMMANDS_PER_REQUEST_MAXIMUM)]
-    for make in (lambda one: c.Put(one, b""), lambda one: k.PlainAssign(one, b""), c.Delete):
+    for make in (lambda one: c.Put(one, b""), lambda one: k.PlainPut(one, b""), c.Delete):
         operations = [*map(make, keys)]
         writes = [cluster.write(one, operations) for one in cluster.callers[:6]]
         assert Outcome.DONE in outcomes(cluster.ask(writes)) <= {Outcome.DONE, Outcome.ABSENT}
@@ -532,7 +532,7 @@ def test_transactions(cluster: MeteredCluster) -> None:
     assert outcomes(cluster.execute([small] * 32)) == {Outcome.DONE}
 
 
-def nested(depth: int) -> k.Branches:
+def nested(depth: int) -> k.Txn:
     own = [
         part for n in range(60) for part in (assign(key(60 * depth + n)), READING["counts"][1][0])
     ]
@@ -540,15 +540,17 @@ def nested(depth: int) -> k.Branches:
 
 
 WRITING = {
-    "puts": steps(*[k.Assign(key(211 * n), bytes(480), 0, False, False) for n in range(PARTS)]),
+    "puts": steps(*[k.PutKey(key(211 * n), bytes(480), 0, False, False) for n in range(PARTS)]),
     "kept values": steps(*[assign(one, keeps_value=True) for one in LARGE_KEYS[:15]]),
-    "deleted ranges": steps(*[k.Erase(key(200 * n), key(200 * n + 20)) for n in range(PARTS)]),
+    "deleted ranges": steps(
+        *[k.DeleteRange(key(200 * n), key(200 * n + 20)) for n in range(PARTS)]
+    ),
     "nested puts and counts": nested(limits.TRANSACTION_DEPTH_MAXIMUM),
     **{name: READING[name] for name in ("comparisons", "compared keys", "compared values")},
 }
 
 
-@row(k.Branches)
+@row(k.Txn)
 @pytest.mark.parametrize("name", WRITING)
 def test_transactions_of_etcd(start: Start, name: str) -> None:
     """With the application key, on a store near its limit, during a backup."""
@@ -557,20 +559,20 @@ def test_transactions_of_etcd(start: Start, name: str) -> None:
     assert {(one.failure, one.succeeded[0]) for one in receipts(results)} == {(0, True)}
 
 
-@row(k.Branches)
+@row(k.Txn)
 def test_small_transactions_of_etcd(cluster: MeteredCluster) -> None:
     """Each has as many parts as a command can have that never waits for its turn."""
     transaction = steps(*[steps()] * (SMALL_COMMAND_BYTES // 5 - 16))
     assert {one.failure for one in receipts(cluster.execute([transaction] * 32))} == {0}
-    transaction = k.Branches((exists(key(0)),), (assign(key(0)),), ())
+    transaction = k.Txn((exists(key(0)),), (assign(key(0)),), ())
     assert {one.failure for one in receipts(cluster.execute([transaction] * CROWD))} == {0}
 
 
-@row(k.Branches, c.Put)
+@row(k.Txn, c.Put)
 def test_writes_after_many_deleted_ranges_during_a_backup(start: Start) -> None:
     """The backup still needs these ranges."""
     cluster = in_trouble(start, CROWD)
-    ranges = [k.Erase(key(KEYS - 20 * n - 20), key(KEYS)) for n in range(PARTS)]
+    ranges = [k.DeleteRange(key(KEYS - 20 * n - 20), key(KEYS)) for n in range(PARTS)]
     assert sum(receipts(cluster.execute([steps(*ranges)]))[0].numbers) == 20 * PARTS
     assert cluster.store.is_frozen
     assert outcomes(cluster.execute([c.Put(one, b"") for one in names(b"n", CROWD)])) == {0}
@@ -635,7 +637,7 @@ def test_a_huge_lease_expires(start: Start) -> None:
 def test_a_huge_lease_whose_keys_were_just_deleted(start: Start) -> None:
     """Its index still has them."""
     cluster = with_huge_lease(start, HOUR_MS)
-    cluster.execute([steps(k.Erase(b"n", b"n/%07d" % (MANY - 1)))])
+    cluster.execute([steps(k.DeleteRange(b"n", b"n/%07d" % (MANY - 1)))])
     assert each(cluster, w.LeaseRequest(0, 1, b""), 1)[0].keys == (b"n/%07d" % (MANY - 1),)
     assert receipts(cluster.execute([k.RevokeLease(1)]))[0].failure is k.Failure.NONE
     assert len(cluster.store) == KEYS + len(LARGE_KEYS)
@@ -703,13 +705,13 @@ def test_a_snapshot_is_made_loaded_and_freed(start: Start) -> None:
     assert behind.keys_count == len(cluster.store)
 
 
-@row(k.Branches, w.TxnRequest, w.LeaseRequest)
+@row(k.Txn, w.TxnRequest, w.LeaseRequest)
 def test_the_largest_steps_together(start: Start) -> None:
     """Transactions are taken in, applied and read, with a full batch of renewals."""
     cluster = in_trouble(start, 4)
     leases = [lease_name(number + 1) for number in range(w.RENEWALS_MAXIMUM)]
     cluster.add_times(leases, HOUR_MS, are_shared=True)
-    reading = w.TxnRequest(0, True, encode_operation(steps(*[k.Fetch(b"", b"", 0, True)] * PARTS)))
+    reading = w.TxnRequest(0, True, encode_operation(steps(*[k.Range(b"", b"", 0, True)] * PARTS)))
     writing = [cluster.write(one, [READING["comparisons"]]) for one in cluster.callers]
     results = cluster.ask([*writing, *[reading] * 4, *[w.renewal_of(b"".join(leases))] * 248])
     assert [*map(type, results)] == [w.Called] * 4 + [w.TxnAnswer] * 4 + [w.RenewalAnswer] * 248

@@ -9,9 +9,9 @@ from raftudp.feature_level import KEYSPACE
 from raftudp.limits import KEY_BYTES_MAXIMUM, TOKEN_RECORD_PREFIX
 from raftudp.replica.keyspace_requests import RETRY_US, KeyspaceRequests, next_events
 from raftudp.replica.log_work import LogWork
-from raftudp.store import keyspace_commands as k
-from raftudp.store.changes import Place
 from raftudp.store.commands import Put, Transaction
+from raftudp.store.keys import commands as k
+from raftudp.store.keys.changes import Place
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import finish
 from raftudp.wire import client_messages as w
@@ -28,7 +28,7 @@ from tests.store.test_keyspace import enabled
 
 SECOND = 1_000_000
 GRANT = k.GrantLease(7, 10_000)
-LEASED = k.Branches((), tuple(k.Assign(key, b"", 7, False, False) for key in (b"a", b"b")), ())
+LEASED = k.Txn((), tuple(k.PutKey(key, b"", 7, False, False) for key in (b"a", b"b")), ())
 
 
 @pytest.fixture(autouse=True)
@@ -83,7 +83,7 @@ def test_a_new_leader_starts_a_lease_again(
 def test_a_repeated_command_gets_its_first_result(client: InMemoryClient, leader: Node) -> None:
     """Also the values that it read, although they have changed since."""
     client.execute(Put(b"a", b"first"))
-    read = k.Branches((), (k.Fetch(b"a", b"", None, False), k.Erase(b"a", b"")), ())
+    read = k.Txn((), (k.Range(b"a", b"", None, False), k.DeleteRange(b"a", b"")), ())
     first = client.ask(leader, client.write(leader, {50: read}), w.Called)
     client.execute(Put(b"a", b"second"))
     assert client.ask(leader, client.write(leader, {50: read}), w.Called) == first
@@ -106,10 +106,10 @@ def test_revisions_advance_after_a_recovery(
     """
     survivor = cluster.follower()
     cluster.cut_off.add(survivor.identity.name)
-    lost = max(client.result(k.PlainAssign(b"a", b"")).revision for _ in range(20))
+    lost = max(client.result(k.PlainPut(b"a", b"")).revision for _ in range(20))
     cluster.cut_off = set(cluster.nodes) - cluster.cut_off
     recover(client, survivor)
-    write = k.PlainAssign(b"b", b"")
+    write = k.PlainPut(b"b", b"")
     assert only(client.execute(write), w.WriteRefused).reason is w.RefusalReason.NOT_READY
     assert survivor.replica.last_applied < lost < client.result(write).revision
     watch = w.EventsRequest(1, b"a", b"", Place(lost), False, False, 0)
@@ -154,7 +154,7 @@ def test_a_watch_is_told_where_the_history_begins() -> None:
 def test_a_late_repetition_gets_no_values_of_a_later_state() -> None:
     """If the history no longer has what the command has read, its result lacks the page."""
     machine = enabled(SHORT_HISTORY)
-    read = k.Branches((), (k.Fetch(b"a", b"", None, False),), ())
+    read = k.Txn((), (k.Range(b"a", b"", None, False),), ())
     execute(machine, Put(b"a", b"first"), read)
     requests = KeyspaceRequests(machine, LogWork(1), int)
     first, (page,) = decode_result(finish(requests.result_of(read, 4)))
@@ -196,16 +196,16 @@ def test_a_full_store_refuses_only_what_adds_data() -> None:
     cluster = InMemoryCluster(1, data_bytes_maximum=100).create_cluster()
     client = cluster.connect()
     client.command(cluster.leader(), w.RaiseLevel(KEYSPACE))
-    for operation in (GRANT, LEASED, k.PlainAssign(b"a", b"")):
+    for operation in (GRANT, LEASED, k.PlainPut(b"a", b"")):
         assert only(client.execute(operation), w.WriteRefused).reason is w.RefusalReason.STORE_FULL
-    assert not receipt(client, k.Branches((), (k.Erase(b"a", b""),), LEASED.success)).failure
+    assert not receipt(client, k.Txn((), (k.DeleteRange(b"a", b""),), LEASED.success)).failure
     assert not receipt(client, k.DeletePrefix(b"a")).failure
     assert receipt(client, k.RevokeLease(7)).failure is k.Failure.LEASE_NOT_FOUND
 
 
 def test_a_read_can_not_write(client: InMemoryClient, leader: Node) -> None:
     """A transaction outside of the log would change only one replica."""
-    nested = k.Branches((), (), (k.Branches((), (k.Erase(b"a", b""),), ()),))
+    nested = k.Txn((), (), (k.Txn((), (k.DeleteRange(b"a", b""),), ()),))
     assert client.send(leader, w.TxnRequest(1, True, encode_operation(nested))) == []
     assert leader.replica.service.refusals == {"malformed": 1}
 

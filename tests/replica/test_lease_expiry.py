@@ -9,19 +9,19 @@ import pytest
 from raftudp.consensus.inputs import CommandsProposed, Input
 from raftudp.replica import lease_expiry
 from raftudp.replica.log_work import LogWork
-from raftudp.store import ordered_records
-from raftudp.store.change_history import HistoryLimits
 from raftudp.store.commands import (
     CompareAndSet,
     ExpireLease,
-    Item,
     Operation,
     Outcome,
     Put,
     PutLeased,
     RenewLease,
 )
-from raftudp.store.keyspace_commands import DeletePrefix
+from raftudp.store.keys import ordered_records
+from raftudp.store.keys.commands import DeletePrefix
+from raftudp.store.keys.history import HistoryLimits
+from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import (
     LifetimeAnswer,
     LifetimeRequest,

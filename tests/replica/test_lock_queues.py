@@ -16,8 +16,8 @@ from raftudp.replica.lock_queues import (
 )
 from raftudp.replica.received import Origin
 from raftudp.replica.watch_requests import NEVER_US, TICK_US
-from raftudp.store.change_history import HistoryLimits
 from raftudp.store.commands import Delete, Put, PutLeased
+from raftudp.store.keys.history import HistoryLimits
 from raftudp.wire.client_messages import (
     WAITS_FOR_LOCK,
     Answer,

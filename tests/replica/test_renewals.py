@@ -11,8 +11,8 @@ from raftudp.replica import read_requests
 from raftudp.replica.lease_expiry import SHARED_MARGIN_US, SharedLeaseExpiry
 from raftudp.replica.log_work import LogWork
 from raftudp.replica.received import ReceivedRequest
-from raftudp.store import keyspace_commands as k
-from raftudp.store.shared_leases import lease_name
+from raftudp.store.keys import commands as k
+from raftudp.store.keys.shared_leases import lease_name
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import decode_request, encode_answer, encode_request
 from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only

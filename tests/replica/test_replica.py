@@ -10,8 +10,8 @@ import pytest
 
 from raftudp.consensus.trace import Action
 from raftudp.replica.compaction import Compaction
-from raftudp.store import own_machine
 from raftudp.store.commands import Call, Put
+from raftudp.store.machines import own_machine
 from raftudp.wire.client_messages import (
     Admin,
     GetRequest,

@@ -10,7 +10,8 @@ from raftudp.replica import large_messages
 from raftudp.replica import read_requests as reads
 from raftudp.replica import write_requests as writes
 from raftudp.replica.admin_requests import CHALLENGE_VALID_US
-from raftudp.store.commands import CompareAndSet, Delete, Item, Outcome, Put
+from raftudp.store.commands import CompareAndSet, Delete, Outcome, Put
+from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import (
     AddressRequest,
     Admin,

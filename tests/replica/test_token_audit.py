@@ -8,7 +8,7 @@ from raftudp.feature_level import KEYSPACE
 from raftudp.gateway.access.tokens import record_key
 from raftudp.runtime.telemetry import LINES_PER_SECOND, Telemetry
 from raftudp.store.commands import CompareAndSet, Delete, Put, Transaction
-from raftudp.store.keyspace_commands import Assign, Branches, Erase
+from raftudp.store.keys.commands import DeleteRange, PutKey, Txn
 from raftudp.wire.client_messages import RaiseLevel
 from tests.replica.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node
 
@@ -55,8 +55,8 @@ def test_transactions_of_etcd_change_no_token_and_have_no_line(
     client.command(leader, RaiseLevel(KEYSPACE))
     client.execute(Put(KEY, b"hash"))
     assert len(audit_lines(cluster)) == 1
-    for step in (Assign(KEY, b"other", 0, False, False), Erase(KEY, b"")):
-        client.execute(Branches((), (step,), ()))
+    for step in (PutKey(KEY, b"other", 0, False, False), DeleteRange(KEY, b"")):
+        client.execute(Txn((), (step,), ()))
     assert (client.get(leader, KEY), audit_lines(cluster)) == (b"hash", [])
 
 

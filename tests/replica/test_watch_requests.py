@@ -10,8 +10,8 @@ from raftudp.limits import REPEATED_WITHIN_US, VALUE_BYTES_MAXIMUM, WATCHES_MAXI
 from raftudp.replica import watch_requests
 from raftudp.replica.received import Origin
 from raftudp.replica.watch_requests import NEVER_US, TICK_US
-from raftudp.store.change_history import HistoryLimits
 from raftudp.store.commands import Delete, Put
+from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import (
     Answer,

@@ -10,7 +10,7 @@ from raftudp.encoding.records import decode_command, encode_command
 from raftudp.replica.received import Origin
 from raftudp.replica.write_requests import WriteRequests
 from raftudp.store.commands import Command, OpenSession, RestoreMachine
-from raftudp.store.machine_runner import MachineRunner
+from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import Write
 from tests.client.world import Counter

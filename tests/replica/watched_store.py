@@ -8,8 +8,8 @@ from raftudp.replica.received import Origin
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.replica.turns import Turns
 from raftudp.replica.watch_requests import Watches
-from raftudp.store.change_history import HistoryLimits
 from raftudp.store.commands import Operation
+from raftudp.store.keys.history import HistoryLimits
 from raftudp.wire.client_messages import Answer, LeaderHint, RefusalReason, WatchRequest
 from tests.store.applying import execute, machine_with_session
 

@@ -8,7 +8,7 @@ import pytest
 
 from raftudp.limits import MIB
 from raftudp.runtime.machine_memory import default_data_bytes_maximum, memory_maximum
-from raftudp.store.change_history import default_history_bytes
+from raftudp.store.keys.history import default_history_bytes
 
 
 def tree(root: Path, files: dict[str, str]) -> Path:

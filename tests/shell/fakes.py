@@ -32,7 +32,7 @@ from raftudp.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.errors import ClientError, NoAnswer
 from raftudp.local.process_failure import ProcessFailure
-from raftudp.store.commands import Item
+from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import (
     DiagnosisAnswer,
     Figure,

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from raftudp.errors import NoAnswer
 from raftudp.limits import VALUE_BYTES_MAXIMUM
-from raftudp.store.commands import Item
+from raftudp.store.keys.items import Item
 from raftudp_shell.commands import key_import
 from raftudp_shell.key_files.formats import FORMATS, lines_in, read_keys
 from tests.shell.fakes import Captured, FakeCluster, run

@@ -9,7 +9,7 @@ import pytest
 
 from raftudp.client.locks.lock_progress import key_of
 from raftudp.errors import NoAnswer
-from raftudp.store.commands import Item
+from raftudp.store.keys.items import Item
 from raftudp_shell.command_results import ExitStatus, TableLayout
 from raftudp_shell.line_completion import complete
 from raftudp_shell.long_results import item_texts

@@ -12,7 +12,7 @@ import pytest
 
 from raftudp.administration.quorum_recovery import Recovered
 from raftudp.diagnosis.commands import Places
-from raftudp.store.commands import Item
+from raftudp.store.keys.items import Item
 from raftudp_shell.command_results import CommandResult, ExitStatus
 from raftudp_shell.line_runner import Runner
 from raftudp_shell.output import Output

@@ -7,7 +7,7 @@ from textwrap import dedent
 import pytest
 from rich.cells import cell_len
 
-from raftudp.store.commands import Item
+from raftudp.store.keys.items import Item
 from raftudp_shell.command_results import TableLayout
 from raftudp_shell.commands.server_status import duration
 from raftudp_shell.long_results import item_texts

@@ -18,7 +18,7 @@ from raftudp.simulation.operators import Operator
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.world import World
 from raftudp.store.commands import CallAnswer
-from raftudp.store.own_machine import OwnMachine
+from raftudp.store.machines.own_machine import OwnMachine
 from raftudp.wire.client_messages import SkipCommand
 from tests.simulation.test_own_machine import Counter
 

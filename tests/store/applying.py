@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from raftudp.encoding.records import decode_command, encode_command
-from raftudp.store.change_history import HistoryLimits
-from raftudp.store.changes import KeyChange
 from raftudp.store.commands import Command, OpenSession, Operation, Outcome, Result
-from raftudp.store.event_reads import read_changes
-from raftudp.store.key_intervals import prefix_end
-from raftudp.store.machine_runner import MachineRunner
+from raftudp.store.keys.changes import KeyChange
+from raftudp.store.keys.event_reads import read_changes
+from raftudp.store.keys.history import HistoryLimits
+from raftudp.store.keys.intervals import prefix_end
+from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.slices import Slice
 from raftudp.store.state_machine import FrozenState, ReplicatedState
 from raftudp.store.work import finish

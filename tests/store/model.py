@@ -9,7 +9,6 @@ from raftudp.store.commands import (
     CompareAndSet,
     Delete,
     ExpireLease,
-    Item,
     OpenSession,
     Operation,
     Outcome,
@@ -19,6 +18,7 @@ from raftudp.store.commands import (
     Result,
     Transaction,
 )
+from raftudp.store.keys.items import Item
 
 
 @dataclass

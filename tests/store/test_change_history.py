@@ -15,17 +15,18 @@ import pytest
 
 from raftudp.encoding.records import decode_command
 from raftudp.limits import MIB
-from raftudp.store import change_log, event_reads, keyspace_reads, ordered_records
-from raftudp.store.change_history import HistoryLimits, default_history_bytes
-from raftudp.store.change_log import ChangesMissing
-from raftudp.store.changes import KeyChange, Place
 from raftudp.store.commands import CompareAndSet, Delete, Put
-from raftudp.store.event_reads import read_changes, read_events
-from raftudp.store.key_intervals import Interval
-from raftudp.store.key_records import key_value_of
-from raftudp.store.key_value_store import KeyValueStore
-from raftudp.store.keyspace_commands import Fetch
-from raftudp.store.keyspace_reads import read_page
+from raftudp.store.keys import change_log, event_reads, ordered_records
+from raftudp.store.keys import range_reads as keyspace_reads
+from raftudp.store.keys.change_log import ChangesMissing
+from raftudp.store.keys.changes import KeyChange, Place
+from raftudp.store.keys.commands import Range
+from raftudp.store.keys.event_reads import read_changes, read_events
+from raftudp.store.keys.history import HistoryLimits, default_history_bytes
+from raftudp.store.keys.intervals import Interval
+from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.range_reads import read_page
+from raftudp.store.keys.records import key_value_of
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps, finish
 from tests.store.applying import SHORT_HISTORY, changes_of, execute, machine_with_session
@@ -129,7 +130,7 @@ def test_a_read_shows_one_revision(limits: HistoryLimits, may_miss: int) -> None
         revision = changing.random.choice([-1, changing.random.randrange(len(changing.states))])
         revision %= len(changing.states)
         (start, end), limit = changing.interval(), changing.random.choice([None, 0, 1, 3])
-        steps = read_page(changing.store, Fetch(start, end, limit, False), Place(revision), 10_000)
+        steps = read_page(changing.store, Range(start, end, limit, False), Place(revision), 10_000)
         page = changing.interrupted(steps)
         expected = sorted(one for one in changing.states[revision].items() if start <= one[0] < end)
         assert page.total == len(expected)
@@ -235,7 +236,7 @@ def test_a_search_costs_as_much_as_its_own_keys() -> None:
     for revision in range(1, 100_001):
         key = b"own" if revision % 25_000 == 0 else b"%d" % (revision * 7_919 % 50_000)
         store.put(key, b"%d" % revision, revision)
-    own, fetch = [(b"own", b"owo")], Fetch(b"own", b"", None, False)
+    own, fetch = [(b"own", b"owo")], Range(b"own", b"", None, False)
     assert len(finish(read_changes(store, own, 0, 1_000))[0]) == 4
     assert sum(read_changes(store, own, 0, 1_000)) < 100
     assert sum(read_page(store, fetch, Place(1), 1_000)) < 100

@@ -12,10 +12,12 @@ from hypothesis import strategies as st
 
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.limits import SESSION_OUTSTANDING_MAXIMUM
-from raftudp.store import ordered_records, state_machine
 from raftudp.store import sessions as sessions_module
+from raftudp.store import state_machine
 from raftudp.store.commands import Command, Delete, Outcome, Put, Result
-from raftudp.store.slices import LeasesSlice, PartsSlice, RecordsSlice, SessionsSlice, Slice
+from raftudp.store.keys import ordered_records
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.slices import PartsSlice, SessionsSlice, Slice
 from raftudp.store.state_digest import StateDigest
 from raftudp.store.state_machine import ReplicatedState
 from tests.store.applying import (

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from raftudp.store import ordered_records
-from raftudp.store.commands import Item
-from raftudp.store.key_value_store import KeyValueStore
+from raftudp.store.keys import ordered_records
+from raftudp.store.keys.items import Item
+from raftudp.store.keys.key_value_store import KeyValueStore
 
 keys = st.text("ab\x00\xff", max_size=4).map(lambda text: text.encode("latin-1"))
 changes = st.lists(st.tuples(keys, st.none() | st.binary(max_size=3)), max_size=40)

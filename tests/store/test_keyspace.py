@@ -24,18 +24,19 @@ from raftudp.limits import (
 )
 from raftudp.simulation.keyspace_model import select
 from raftudp.simulation.witness import Model
-from raftudp.store import keyspace, ordered_records
-from raftudp.store import keyspace_commands as k
-from raftudp.store.change_history import HistoryLimits
-from raftudp.store.change_log import ChangesMissing
-from raftudp.store.changes import Place
 from raftudp.store.commands import Delete, Operation, Outcome, Put, PutLeased
-from raftudp.store.event_reads import read_events
-from raftudp.store.key_intervals import visible_intervals
-from raftudp.store.key_records import KeyValue, key_value_of
-from raftudp.store.key_value_store import KeyValueStore
-from raftudp.store.keyspace_reads import read_page
-from raftudp.store.revisions import STEP, Revisions, revision_at
+from raftudp.store.keys import commands as k
+from raftudp.store.keys import executor as keyspace
+from raftudp.store.keys import ordered_records
+from raftudp.store.keys.change_log import ChangesMissing
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.event_reads import read_events
+from raftudp.store.keys.history import HistoryLimits
+from raftudp.store.keys.intervals import visible_intervals
+from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.range_reads import read_page
+from raftudp.store.keys.records import KeyValue, key_value_of
+from raftudp.store.keys.revisions import STEP, Revisions, revision_at
 from raftudp.store.slices import Slice
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import finish
@@ -58,19 +59,19 @@ keys = st.sampled_from([bytes([letter]) for letter in b"abcdefghst"])
 values = st.binary(max_size=2)
 leases = st.sampled_from([0, 1, -2])
 ends = keys | st.sampled_from([b"", b"\0"])
-assigns = st.builds(k.Assign, keys, values, leases, st.just(False), st.just(False))
-steps = st.lists(assigns | st.builds(k.Erase, keys, ends), max_size=4).map(tuple)
+assigns = st.builds(k.PutKey, keys, values, leases, st.just(False), st.just(False))
+steps = st.lists(assigns | st.builds(k.DeleteRange, keys, ends), max_size=4).map(tuple)
 compares = st.builds(
     k.Compare, keys, ends, st.just(k.Target.VERSION), st.sampled_from(k.Relation), st.integers(0, 2)
 )
-fill = k.Branches((), tuple(k.Assign(bytes([b]), b"", 0, False, False) for b in b"abcdefgh"), ())
+fill = k.Txn((), tuple(k.PutKey(bytes([b]), b"", 0, False, False) for b in b"abcdefgh"), ())
 operations: st.SearchStrategy[Operation] = st.one_of(
     st.just(fill),
     st.builds(Put, keys | st.just(LOCK_PREFIX), values),
-    st.builds(k.PlainAssign, keys, values),
+    st.builds(k.PlainPut, keys, values),
     st.builds(Delete, keys),
     st.builds(PutLeased, keys, values, st.just(1_000), st.none(), st.none()),
-    st.builds(k.Branches, st.lists(compares, max_size=1).map(tuple), steps, steps),
+    st.builds(k.Txn, st.lists(compares, max_size=1).map(tuple), steps, steps),
     st.builds(k.GrantLease, leases.filter(bool), st.just(1_000)),
     st.builds(k.RevokeLease, leases),
     st.builds(k.AdvanceEpoch, st.just(0), st.just(2)),
@@ -118,7 +119,7 @@ def cleaned(machine: ReplicatedState) -> ReplicatedState:
     return machine
 
 
-def page_of(store: KeyValueStore, fetch: k.Fetch, place: Place, bytes_maximum: int) -> k.Page:
+def page_of(store: KeyValueStore, fetch: k.Range, place: Place, bytes_maximum: int) -> k.Page:
     return finish(read_page(store, fetch, place, bytes_maximum))
 
 
@@ -183,7 +184,7 @@ def test_the_history_has_earlier_states_and_all_changes(
         machine = ReplicatedState(decode_command, TINY)
         apply_up_to(machine, log, len(log))
     for since, _, held in model.moments:
-        page = page_of(machine.store, k.Fetch(key, end, 3, False), Place(since), 1_000)
+        page = page_of(machine.store, k.Range(key, end, 3, False), Place(since), 1_000)
         expected = select(held, key, end)
         assert (page.total, *map(key_value_of, page.keys, page.records)) == (
             len(expected),
@@ -238,8 +239,8 @@ def test_an_earlier_state_is_not_read_without_the_previous_values() -> None:
     execute(machine, Put(b"b", b""), Delete(b"a"), Delete(b"b"))
     cleaned(machine)
     with pytest.raises(ChangesMissing):
-        page_of(machine.store, k.Fetch(*ALL, None, False), Place(3), 1_000)
-    page = page_of(machine.store, k.Fetch(b"b", b"\0", None, False), Place(3), 1_000)
+        page_of(machine.store, k.Range(*ALL, None, False), Place(3), 1_000)
+    page = page_of(machine.store, k.Range(b"b", b"\0", None, False), Place(3), 1_000)
     assert page.keys == (b"b",)
 
 
@@ -248,8 +249,8 @@ def test_watches_get_all_changes_before_a_range_that_is_not_kept() -> None:
     machine = enabled(HistoryLimits(size_bytes=2_500, single_deletions=1))
     for number in range(10):
         machine.store.records.put(b"k%d" % number, (2).to_bytes(8))
-    steps = (k.Assign(b"b", b"", 0, False, False), k.Erase(b"k", b"l"))
-    execute(machine, Put(b"a", b""), k.Branches((), steps, ()))
+    steps = (k.PutKey(b"b", b"", 0, False, False), k.DeleteRange(b"k", b"l"))
+    execute(machine, Put(b"a", b""), k.Txn((), steps, ()))
     store = cleaned(machine).store
     assert changes_of(machine, b"", 2) == ([(b"a", b"", 3)], 3)
     events, place = events_of(store, ALL, Place(2), with_previous=False, bytes_maximum=1_000)
@@ -263,7 +264,7 @@ def test_only_the_latest_receipts_are_kept(monkeypatch: pytest.MonkeyPatch) -> N
     monkeypatch.setattr(keyspace, "RECEIPT_NUMBERS_KEPT", 10)
     machine = enabled()
     for index in range(3, 40):
-        execute(machine, k.Branches((), (), ()))
+        execute(machine, k.Txn((), (), ()))
         latest = range(max(3, index - 4), index + 1)
         assert not any(machine.keyspace.receipt_at(each).failure for each in latest)
     assert machine.keyspace.receipt_at(3).failure is k.Failure.FORGOTTEN
@@ -273,7 +274,7 @@ def test_only_the_latest_receipts_are_kept(monkeypatch: pytest.MonkeyPatch) -> N
 def test_a_write_can_keep_the_time_to_live_of_a_key(keeps_lease: bool) -> None:
     """For etcd's clients, the time to live of a single key is like a lease."""
     machine = enabled()
-    write_again = k.Branches((), (k.Assign(b"a", b"new", 0, False, keeps_lease),), ())
+    write_again = k.Txn((), (k.PutKey(b"a", b"new", 0, False, keeps_lease),), ())
     execute(machine, PutLeased(b"a", b"old", 1_000, None, None), write_again)
     assert items_of(machine)[b"a"].value == b"new"
     assert machine.leases.get(b"a") == ((4, 1_000) if keeps_lease else None)
@@ -302,7 +303,7 @@ def test_a_restored_key_replaces_the_expected_one(
 def test_a_repeated_command_is_not_executed_again_after_a_snapshot() -> None:
     """Only its receipt is lost."""
     machine = enabled()
-    command = write(1, k.Branches((), (k.Assign(b"a", b"", 0, False, False),), ()))
+    command = write(1, k.Txn((), (k.PutKey(b"a", b"", 0, False, False),), ()))
     first = apply(machine, command)
     restored = through_stream(read_all(machine.freeze()), 3, KEYSPACE)
     assert apply(restored, command) == first == (Outcome.DONE, 3)
@@ -320,12 +321,12 @@ def test_a_snapshot_below_the_level_has_no_long_records() -> None:
 
 def test_the_depth_of_a_transaction_is_limited() -> None:
     """At the limit it is decoded, and one level deeper it is not."""
-    nested = k.Branches((), (), ())
+    nested = k.Txn((), (), ())
     for _ in range(TRANSACTION_DEPTH_MAXIMUM - 1):
-        nested = k.Branches((), (nested,), ())
+        nested = k.Txn((), (nested,), ())
     assert decode_command(encode_command(write(1, nested))).operation == nested
     with pytest.raises(DecodeError):
-        decode_command(encode_command(write(1, k.Branches((), (), (nested,)))))
+        decode_command(encode_command(write(1, k.Txn((), (), (nested,)))))
 
 
 def test_revisions_advance_whatever_the_clock_says() -> None:
@@ -345,7 +346,7 @@ def test_no_command_compacts_a_negative_revision() -> None:
     assert copy.digest() == machine.digest()
 
 
-def receipt_of(before: list[Operation], transaction: k.Branches) -> k.Receipt:
+def receipt_of(before: list[Operation], transaction: k.Txn) -> k.Receipt:
     machine, log = ReplicatedState(decode_command), log_of([], [*before, transaction])
     apply_up_to(machine, log, len(log))
     return machine.keyspace.receipt_at(len(log))
@@ -359,8 +360,8 @@ def test_comparisons_look_at_a_limited_number_of_keys(
     """Otherwise one small command could stop all replicas for minutes. No branch runs then."""
     puts: list[Operation] = [Put(b"%d" % number, bytes(size)) for number in range(keys_count)]
     exists = k.Compare(*ALL, k.Target.VERSION, k.Relation.GREATER, 0)
-    erase = (k.Erase(*ALL),)
-    receipt = receipt_of(puts, k.Branches((exists,) * count, erase, erase))
+    erase = (k.DeleteRange(*ALL),)
+    receipt = receipt_of(puts, k.Txn((exists,) * count, erase, erase))
     assert (receipt.failure, receipt.revision == receipt.before) == (failure, bool(failure))
 
 
@@ -371,8 +372,8 @@ def test_writes_keep_a_limited_size_of_values(
 ) -> None:
     """Each kept value is copied into the history, so a small command could fill the memory."""
     large = bytes(VALUE_BYTES_MAXIMUM)
-    first = (k.Assign(b"a", large, 0, False, False),) * is_new_value
-    transaction = k.Branches((), (*first, *[k.Assign(b"a", b"", 0, True, False)] * count), ())
+    first = (k.PutKey(b"a", large, 0, False, False),) * is_new_value
+    transaction = k.Txn((), (*first, *[k.PutKey(b"a", b"", 0, True, False)] * count), ())
     assert receipt_of([Put(b"a", b"" if is_new_value else large)], transaction).failure is failure
 
 
@@ -381,8 +382,8 @@ def test_many_ranges_of_a_transaction_are_not_deleted_key_by_key() -> None:
     machine = enabled()
     for number in range(10_000):
         machine.store.put(b"%04d" % number, b"", 2)
-    ranges = [k.Erase(b"%d" % digit, b"%d~" % digit) for digit in range(10)]
+    ranges = [k.DeleteRange(b"%d" % digit, b"%d~" % digit) for digit in range(10)]
     with mock.patch.object(machine.store, "delete", wraps=machine.store.delete) as delete:
-        execute(machine, k.Branches((), tuple(ranges), ()))
+        execute(machine, k.Txn((), tuple(ranges), ()))
     assert delete.call_count == 2_000 and machine.keyspace.receipt_at(3).numbers == (1_000,) * 10
     assert not cleaned(machine).size_bytes

@@ -29,9 +29,9 @@ from raftudp.store.commands import (
     Result,
     UseMachine,
 )
-from raftudp.store.machine_journal import BYTES_MINIMUM
-from raftudp.store.machine_runner import MachineOutOfMemory, MachineRunner
-from raftudp.store.own_machine import COMMANDS_UNTIL_RETRY
+from raftudp.store.machines.journal import BYTES_MINIMUM
+from raftudp.store.machines.own_machine import COMMANDS_UNTIL_RETRY
+from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner
 from raftudp.store.state_machine import ReplicatedState
 from tests.store.applying import apply, loaded_from, opening, read_all
 

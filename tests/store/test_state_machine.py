@@ -22,17 +22,14 @@ from raftudp.limits import (
     LIST_ITEMS_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.store import ordered_records
 from raftudp.store import sessions as sessions_module
 from raftudp.store import state_machine as state_machine_module
-from raftudp.store.change_history import HistoryLimits
 from raftudp.store.commands import (
     Command,
     CommandKey,
     CompareAndSet,
     Delete,
     ExpireLease,
-    Item,
     OpenSession,
     Operation,
     Outcome,
@@ -42,6 +39,9 @@ from raftudp.store.commands import (
     Result,
     Transaction,
 )
+from raftudp.store.keys import ordered_records
+from raftudp.store.keys.history import HistoryLimits
+from raftudp.store.keys.items import Item
 from raftudp.store.state_machine import APPLIER, ReplicatedState
 from tests.store.applying import apply, changes_of, execute, machine_with_session, write
 from tests.store.model import Model

@@ -38,8 +38,9 @@ from raftudp.limits import (
     WATCH_WAIT_MS_MAXIMUM,
 )
 from raftudp.store import commands as c
-from raftudp.store import keyspace_commands as k
-from raftudp.store.changes import Place
+from raftudp.store.keys import commands as k
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.items import Item
 from raftudp.wire import client_messages as w
 
 integers = st.one_of(st.integers(0, 30), st.integers(0, INTEGER_MAXIMUM), st.just(INTEGER_MAXIMUM))
@@ -190,21 +191,21 @@ def transactions(draw: st.DrawFn) -> c.Transaction:
 signed = st.integers(-INTEGER_MAXIMUM - 1, INTEGER_MAXIMUM)
 leases = signed.filter(bool)
 revisions = st.integers(1, 2**52)
-fetches = st.builds(k.Fetch, keys, keys, st.none() | integers, st.booleans())
+fetches = st.builds(k.Range, keys, keys, st.none() | integers, st.booleans())
 compares = st.one_of(
     st.builds(k.Compare, keys, keys, st.just(k.Target.VALUE), st.sampled_from(k.Relation), values),
     st.builds(k.Compare, keys, keys, st.just(k.Target.LEASE), st.sampled_from(k.Relation), signed),
 )
 
 
-def branches(steps: st.SearchStrategy[k.Step | k.Branches]) -> st.SearchStrategy[k.Branches]:
-    return st.builds(k.Branches, tuples_of(compares, 2), tuples_of(steps, 2), tuples_of(steps, 2))
+def branches(steps: st.SearchStrategy[k.Step | k.Txn]) -> st.SearchStrategy[k.Txn]:
+    return st.builds(k.Txn, tuples_of(compares, 2), tuples_of(steps, 2), tuples_of(steps, 2))
 
 
 steps = st.one_of(
     fetches,
-    st.builds(k.Assign, keys, values, signed, st.booleans(), st.booleans()),
-    st.builds(k.Erase, keys, keys),
+    st.builds(k.PutKey, keys, values, signed, st.booleans(), st.booleans()),
+    st.builds(k.DeleteRange, keys, keys),
     st.just(k.Refuse(k.Failure.COMPACTED)),
 )
 failures = st.sampled_from(k.Failure)
@@ -212,7 +213,7 @@ places = st.builds(Place, integers, integers, st.none() | keys)
 records = values.map(lambda value: bytes(8) + value)
 keyspace_writes = st.one_of(
     branches(steps | branches(steps)),
-    st.builds(k.PlainAssign, keys, values),
+    st.builds(k.PlainPut, keys, values),
     st.builds(k.DeletePrefix, keys),
     st.builds(k.GrantLease, leases, times_to_live),
     st.builds(k.KeepLease, signed),
@@ -358,7 +359,7 @@ answers = st.one_of(
         w.ListAnswer,
         integers,
         integers,
-        tuples_of(st.builds(c.Item, keys, values, integers)),
+        tuples_of(st.builds(Item, keys, values, integers)),
         st.booleans(),
     ),
     parts_arrived,
@@ -366,7 +367,7 @@ answers = st.one_of(
         w.ListPage,
         integers,
         integers,
-        tuples_of(st.builds(c.Item, keys, values, integers)),
+        tuples_of(st.builds(Item, keys, values, integers)),
         st.booleans(),
         st.none() | keys,
         st.booleans(),

@@ -34,7 +34,8 @@ from raftudp.limits import (
     SNAPSHOT_PIECES_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.store.commands import Item, Outcome
+from raftudp.store.commands import Outcome
+from raftudp.store.keys.items import Item
 from raftudp.wire import client_messages as w
 from raftudp.wire.client_decoders import ANSWERS, REQUESTS
 from raftudp.wire.codec import (

@@ -61,7 +61,8 @@ from raftudp.limits import (
     STATUS_TEXT_BYTES_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.store.commands import Command, CompareAndSet, Item
+from raftudp.store.commands import Command, CompareAndSet
+from raftudp.store.keys.items import Item
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import encode_answer, encode_message, encode_request
 from raftudp.wire.envelope import DatagramEncryptor, KeyRing, Kind

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from raftudp.client.locks.lock_progress import Holder
     from raftudp.client.results import Change, ServerReport
     from raftudp.diagnosis.reports import Explanation
-    from raftudp.store.commands import Item
+    from raftudp.store.keys.items import Item
 
 JsonObject: TypeAlias = dict[str, Any]
 

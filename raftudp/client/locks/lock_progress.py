@@ -31,7 +31,8 @@ from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest
 from raftudp.limits import KEY_BYTES_MAXIMUM, LEASE_MS_MINIMUM, OWNER_BYTES_MAXIMUM
 from raftudp.limits import LOCK_PREFIX as LOCK_PREFIX  # noqa: PLC0414  # exported
-from raftudp.store.commands import Item, PutLeased, RenewLease, Transaction
+from raftudp.store.commands import PutLeased, RenewLease, Transaction
+from raftudp.store.keys.items import Item
 
 RENEWALS_PER_TTL: Final = 3
 RETRY_US: Final = 100_000

@@ -27,7 +27,7 @@ from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.changes import decode_changes
 from raftudp.errors import ChangesLost, NoAnswer, NotDone
 from raftudp.limits import INTEGER_MAXIMUM, WATCH_WAIT_MS_MAXIMUM
-from raftudp.store.keyspace_commands import Failure
+from raftudp.store.keys.commands import Failure
 from raftudp.wire.client_messages import (
     WAITS_FOR_LOCK,
     Answer,

@@ -24,7 +24,8 @@ from raftudp.common.quick import new_tuple
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.encoding.records import encode_put
 from raftudp.limits import BODY_BYTES_MINIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
-from raftudp.store.commands import Item, Outcome, Put
+from raftudp.store.commands import Outcome, Put
+from raftudp.store.keys.items import Item
 from raftudp.wire import client_messages as messages
 from raftudp.wire.client_messages import Answer, GetRequest, Read, ReadAnswer
 

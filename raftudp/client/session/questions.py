@@ -34,7 +34,7 @@ from raftudp.limits import (
     LONG_CALLS_AT_A_TIME,
     SHORT_READ_KEYS,
 )
-from raftudp.store.commands import Item
+from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import (
     Answer,
     AskAnswer,

@@ -15,7 +15,7 @@ from raftudp.client.results import Changes, Listing, Value
 from raftudp.client.session.timers import Timer, Timers
 from raftudp.errors import ClientError, NoAnswer
 from raftudp.limits import KEY_MEMORY_BYTES, KIB, MIB
-from raftudp.store.changes import KeyChange
+from raftudp.store.keys.changes import KeyChange
 
 CHECK_US: Final = 250_000
 """How often it is checked whether a consumer has stopped asking."""

@@ -53,7 +53,7 @@ from raftudp.store.commands import (
     UseMachine,
     level_of,
 )
-from raftudp.store.keyspace_commands import KeepLease, is_keyspace_operation
+from raftudp.store.keys.commands import KeepLease, is_keyspace_operation
 from raftudp.wire import client_messages as messages
 from raftudp.wire.client_messages import Called, RefusalReason, WriteRefused, WriteResult
 
@@ -133,7 +133,7 @@ class PendingWrite(PendingOperation):
         """The result for the caller."""
         if isinstance(self.operation, Put):  # the most frequent, and faster than a pattern
             return new_tuple(Written, (result.revision, self.request_id))
-        if is_keyspace_operation(self.operation):  # a Called answers all but PlainAssign
+        if is_keyspace_operation(self.operation):  # a Called answers all but PlainPut
             return new_tuple(Written, (result.revision, self.request_id))
         match self.operation:
             case PutLeased(expected=None):

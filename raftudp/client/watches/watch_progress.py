@@ -21,8 +21,8 @@ from raftudp.client.results import Change, Changes, Listing
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, InvalidRequest
 from raftudp.limits import INTEGER_MAXIMUM
-from raftudp.store.changes import KeyChange
-from raftudp.store.commands import Item
+from raftudp.store.keys.changes import KeyChange
+from raftudp.store.keys.items import Item
 
 BUSY_WAIT_MS: Final = 100
 """Replaces `WAIT_MS` after a change, so that a lost answer does not delay the next ones long."""

@@ -29,13 +29,14 @@ from raftudp.simulation.schedules.crowd_schedules import (
     snapshots_under_crowds,
     watches_resume_late,
 )
-from raftudp.store import event_reads, keyspace_reads
-from raftudp.store.change_history import _DELETED, ChangeHistory
-from raftudp.store.change_log import ChangesMissing
-from raftudp.store.changes import Place
-from raftudp.store.key_intervals import Interval
-from raftudp.store.key_value_store import KeyValueStore
-from raftudp.store.ordered_records import OrderedRecords
+from raftudp.store.keys import event_reads
+from raftudp.store.keys import range_reads as keyspace_reads
+from raftudp.store.keys.change_log import ChangesMissing
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.history import _DELETED, ChangeHistory
+from raftudp.store.keys.intervals import Interval
+from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.ordered_records import OrderedRecords
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps
 

@@ -7,12 +7,12 @@ from typing import Final
 from raftudp.replica.keyspace_requests import KeyspaceRequests
 from raftudp.replica.lease_expiry import SharedLeaseExpiry
 from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
-from raftudp.store.change_history import ChangeHistory
-from raftudp.store.changes import Place
-from raftudp.store.key_intervals import ABOVE_ALL_KEYS
-from raftudp.store.key_value_store import KeyValueStore
-from raftudp.store.leases import Lease
-from raftudp.store.slices import RecordsSlice
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.history import ChangeHistory
+from raftudp.store.keys.intervals import ABOVE_ALL_KEYS
+from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.leases import Lease
+from raftudp.store.keys.slices import RecordsSlice
 
 QUIET: Final = SHORT._replace(faults=(), uses_keyspace=True)
 _load = KeyValueStore.load

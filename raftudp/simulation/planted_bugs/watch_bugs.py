@@ -11,7 +11,7 @@ from raftudp.consensus import replication
 from raftudp.errors import ClientError
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, do_nothing, replaces
 from raftudp.simulation.schedules import part_schedules
-from raftudp.store.key_value_store import KeyValueStore
+from raftudp.store.keys.key_value_store import KeyValueStore
 
 _finish = PendingRequest.finish
 _next_request = WatchProgress.next_request

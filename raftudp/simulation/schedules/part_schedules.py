@@ -15,7 +15,7 @@ from raftudp.encoding.records import decode_command
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.disk import SimulatedFiles
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, ScriptedCluster, opened
-from raftudp.store.commands import Item
+from raftudp.store.keys.items import Item
 from raftudp.store.state_machine import ReplicatedState
 
 

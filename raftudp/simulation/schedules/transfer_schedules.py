@@ -12,7 +12,8 @@ from raftudp.consensus.vocabulary import ServerId
 from raftudp.errors import NotDone
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.schedules.scripted_cluster import BODY_BYTES, CLUSTER
-from raftudp.store.commands import Item, Outcome, Put
+from raftudp.store.commands import Outcome, Put
+from raftudp.store.keys.items import Item
 from raftudp.wire import client_messages as wire
 from raftudp.wire.parts import PartReceiver
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.errors import NotDone, RaftudpError
-from raftudp.store.commands import Item
+from raftudp.store.keys.items import Item
 from raftudp_shell.arguments import WrongUsage
 from raftudp_shell.command_results import CommandResult, FailedCommand, LongResult
 from raftudp_shell.context import CommandContext

@@ -9,10 +9,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from operator import itemgetter
 
-from raftudp.client.keyspace.types import Range, RangeResult
+from raftudp.client.keys.types import Range, RangeResult
 from raftudp.limits import KEY_BYTES_MAXIMUM
-from raftudp.store.key_records import KeyValue
-from raftudp.store.keyspace_commands import FIELDS, Fetch, Target
+from raftudp.store.keys import commands
+from raftudp.store.keys.commands import FIELDS, Target
+from raftudp.store.keys.records import KeyValue
 
 
 def bounds(key: bytes, end: bytes) -> tuple[bytes, bytes]:
@@ -20,11 +21,13 @@ def bounds(key: bytes, end: bytes) -> tuple[bytes, bytes]:
     return key[: KEY_BYTES_MAXIMUM + 1], end[: KEY_BYTES_MAXIMUM + 1]
 
 
-def fetch_of(wanted: Range) -> Fetch:
+def fetch_of(wanted: Range) -> commands.Range:
     """The keys that are needed for the result."""
     limit = wanted.limit if wanted.limit > 0 and not _needs_all(wanted) else None
     keys_only = wanted.keys_only and wanted.sort_by != Target.VALUE
-    return Fetch(*bounds(wanted.key, wanted.end), 0 if wanted.count_only else limit, keys_only)
+    return commands.Range(
+        *bounds(wanted.key, wanted.end), 0 if wanted.count_only else limit, keys_only
+    )
 
 
 def result_of(wanted: Range, revision: int, items: Sequence[KeyValue], total: int) -> RangeResult:

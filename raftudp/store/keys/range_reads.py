@@ -12,14 +12,14 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from raftudp.limits import LIST_ITEMS_MAXIMUM, RESERVED_PREFIX, SMALL_WORK
-from raftudp.store.change_history import RANGE_KEY
-from raftudp.store.change_log import Block, ChangesMissing
-from raftudp.store.changes import Place
-from raftudp.store.key_intervals import visible_intervals
-from raftudp.store.key_records import head_bytes, index_of
-from raftudp.store.key_value_store import KeyValueStore
-from raftudp.store.keyspace_commands import Fetch, Page
-from raftudp.store.ordered_records import BLOCK_KEYS_MAXIMUM
+from raftudp.store.keys.change_log import Block, ChangesMissing
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.commands import Page, Range
+from raftudp.store.keys.history import RANGE_KEY
+from raftudp.store.keys.intervals import visible_intervals
+from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM
+from raftudp.store.keys.records import head_bytes, index_of
 from raftudp.store.work import PASSED_PER_KEY, Steps, work_of
 
 ITEM_OVERHEAD_BYTES: Final = 24
@@ -39,7 +39,7 @@ class Window(NamedTuple):
     """These are all keys below this one."""
 
 
-def read_page(store: KeyValueStore, fetch: Fetch, place: Place, bytes_maximum: int) -> Steps[Page]:
+def read_page(store: KeyValueStore, fetch: Range, place: Place, bytes_maximum: int) -> Steps[Page]:
     """The first keys of a range at a place in the history. Raises ChangesMissing.
 
     The page has no keys if the first one is larger than `bytes_maximum`.
@@ -74,7 +74,7 @@ def read_page(store: KeyValueStore, fetch: Fetch, place: Place, bytes_maximum: i
     return Page(total, tuple(keys), tuple(records))
 
 
-def estimate_page(store: KeyValueStore, fetch: Fetch, place: Place) -> int:
+def estimate_page(store: KeyValueStore, fetch: Range, place: Place) -> int:
     """About how much work `read_page` is. Up to two blocks of keys are counted for it."""
     if not fetch.end:
         return work_of(1, len(store.records.get(fetch.key) or b""))

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from raftudp.limits import REVISION_BYTES
-from raftudp.store.frozen_keys import FrozenKeys
-from raftudp.store.ordered_records import OrderedRecords
-from raftudp.store.slices import LeasesSlice
+from raftudp.store.keys.frozen_keys import FrozenKeys
+from raftudp.store.keys.ordered_records import OrderedRecords
+from raftudp.store.keys.slices import LeasesSlice
 
 
 class Lease(NamedTuple):

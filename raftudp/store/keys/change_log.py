@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from raftudp.store.key_records import index_of
+from raftudp.store.keys.records import index_of
 from raftudp.store.work import PASSED_PER_KEY, STEP_WORK, work_of
 
 CHANGE_OVERHEAD_BYTES: Final = 128

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from itertools import islice
 from operator import itemgetter
 
-from raftudp.store.key_intervals import Interval
-from raftudp.store.ordered_records import BLOCK_KEYS_MAXIMUM, OrderedRecords
-from raftudp.store.slices import RecordsSlice
+from raftudp.store.keys.intervals import Interval
+from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM, OrderedRecords
+from raftudp.store.keys.slices import RecordsSlice
 
 _ABSENT = b""
 """Saved for a key that did not exist at the freeze. A real record is never empty."""

@@ -1,7 +1,7 @@
 """The calls that etcd's API needs, for `raftudp.etcd`. They are not a public interface."""
 
-from raftudp.client.keyspace.calls import Keyspace, RangeWatch
-from raftudp.client.keyspace.failures import (
+from raftudp.client.keys.calls import Keyspace, RangeWatch
+from raftudp.client.keys.failures import (
     Compacted,
     FutureRevision,
     KeyNotFound,
@@ -9,8 +9,8 @@ from raftudp.client.keyspace.failures import (
     LeaseNotFound,
     ReservedKey,
 )
-from raftudp.client.keyspace.renewals import Renewals
-from raftudp.client.keyspace.types import (
+from raftudp.client.keys.renewals import Renewals
+from raftudp.client.keys.types import (
     DeleteRange,
     DeleteResult,
     Event,
@@ -25,8 +25,8 @@ from raftudp.client.keyspace.types import (
     TxnResult,
 )
 from raftudp.errors import StoreFull
-from raftudp.store.key_records import KeyValue
-from raftudp.store.keyspace_commands import Compare, Relation, Target
+from raftudp.store.keys.commands import Compare, Relation, Target
+from raftudp.store.keys.records import KeyValue
 
 __all__ = [
     "Compacted",

@@ -24,7 +24,7 @@ from raftudp.limits import (
 )
 from raftudp.machines.protocol import Rejected, StateMachine
 from raftudp.store.commands import CHANGED, RESTORED, CallAnswer, CallStatus, UseMachine
-from raftudp.store.machine_journal import MachineJournal
+from raftudp.store.machines.journal import MachineJournal
 
 CHANGE_VERSION: Final = "use_version"
 """The optional method of machines that can also execute the commands of earlier versions."""

@@ -19,35 +19,35 @@ from raftudp.limits import (
     RESERVED_PREFIX,
     SINGLY_DELETED_KEYS_MAXIMUM,
 )
-from raftudp.store.changes import Place
-from raftudp.store.key_intervals import Interval, deletable_intervals, visible_intervals
-from raftudp.store.key_records import KeyValue, head_bytes, key_value_of, lease_of
-from raftudp.store.key_value_store import KeyValueStore
-from raftudp.store.keyspace_commands import (
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.commands import (
     FIELDS,
     AdvanceEpoch,
     AdvanceRevision,
-    Assign,
-    Branches,
     Compact,
     Compare,
     DeletePrefix,
-    Erase,
+    DeleteRange,
     ExpireSharedLease,
     Failure,
     GrantLease,
     KeepLease,
     KeyspaceOperation,
-    PlainAssign,
+    PlainPut,
+    PutKey,
     Receipt,
     Refuse,
     RestoreKey,
     RevokeLease,
     Step,
     Target,
+    Txn,
 )
-from raftudp.store.keyspace_reads import SEEK_WORK, window_at
-from raftudp.store.shared_leases import lease_name
+from raftudp.store.keys.intervals import Interval, deletable_intervals, visible_intervals
+from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.range_reads import SEEK_WORK, window_at
+from raftudp.store.keys.records import KeyValue, head_bytes, key_value_of, lease_of
+from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.work import BYTES_PER_KEY, CHANGE_WORK, STEP_WORK, Steps, finish, work_of
 
 _RELATIONS: Final[tuple[Any, ...]] = (operator.eq, operator.gt, operator.lt, operator.ne)
@@ -74,7 +74,7 @@ class _Comparisons:
 
     @classmethod
     def choose(
-        cls, store: KeyValueStore, branches: Branches
+        cls, store: KeyValueStore, branches: Txn
     ) -> Steps[tuple[list[Step], tuple[bool, ...]]]:
         """The steps to execute, and the outcome of each transaction on the way. The only step is a
         refusal if the comparisons must look at too many keys.
@@ -85,7 +85,7 @@ class _Comparisons:
             return [Refuse(Failure.TOO_LARGE)], ()
         return steps, tuple(comparisons._succeeded)
 
-    def _steps_of(self, branches: Branches) -> Steps[list[Step]]:
+    def _steps_of(self, branches: Txn) -> Steps[list[Step]]:
         succeeds = True
         for compare in branches.compares:
             if not (succeeds := (yield from self.holds(compare))):
@@ -93,7 +93,7 @@ class _Comparisons:
         self._succeeded.append(succeeds)
         steps: list[Step] = []
         for step in branches.success if succeeds else branches.failure:
-            if isinstance(step, Branches):
+            if isinstance(step, Txn):
                 steps += yield from self._steps_of(step)
             else:
                 steps.append(step)
@@ -138,10 +138,10 @@ class KeyspaceExecutor:
 
     def execute(self, operation: KeyspaceOperation, index: int) -> Steps[None]:
         """Execute the command at this log index. Nothing else may change the store meanwhile."""
-        if isinstance(operation, PlainAssign):
+        if isinstance(operation, PlainPut):
             self.store.put(operation.key, operation.value, index)
             return
-        if isinstance(operation, Branches):
+        if isinstance(operation, Txn):
             receipt = yield from self._transact(operation, index)
         else:
             before = self.store.revision
@@ -160,9 +160,9 @@ class KeyspaceExecutor:
     def growth_of(self, operation: KeyspaceOperation) -> int:
         """At most how much memory the operation would add if it was executed now."""
         match operation:
-            case PlainAssign(key, value) | RestoreKey(key=key, value=value):
+            case PlainPut(key, value) | RestoreKey(key=key, value=value):
                 return self.store.growth_of_put(key, value)
-            case Branches():
+            case Txn():
                 return self._growth_of_branches(operation, operation.size <= FORESEEN_PARTS_MAXIMUM)
             case GrantLease():
                 return KEY_MEMORY_BYTES
@@ -172,7 +172,7 @@ class KeyspaceExecutor:
     def work_of(self, operation: KeyspaceOperation) -> int:
         """An estimate of the work if the operation was executed now, without its bytes."""
         match operation:
-            case Branches():
+            case Txn():
                 return self._work_of_branches(operation)
             case DeletePrefix():
                 return self._work_of_erase(deletable_intervals(operation.prefix))
@@ -181,16 +181,16 @@ class KeyspaceExecutor:
             case _:
                 return CHANGE_WORK
 
-    def _work_of_branches(self, branches: Branches) -> int:
+    def _work_of_branches(self, branches: Txn) -> int:
         work, records = 0, self.store.records
         for element in (*branches.compares, *branches.success, *branches.failure):
-            if isinstance(element, Branches):
+            if isinstance(element, Txn):
                 work += self._work_of_branches(element)
             elif isinstance(element, Compare) and element.end:
                 intervals = visible_intervals(element.key, element.end)
                 count = sum(records.count_roughly(*interval) for interval in intervals)
                 work += min(count, COMPARED_KEYS_MAXIMUM)
-            elif isinstance(element, Erase) and element.end:
+            elif isinstance(element, DeleteRange) and element.end:
                 work += self._work_of_erase(visible_intervals(*element))
             if (work := work + CHANGE_WORK) > COMPARED_KEYS_MAXIMUM:
                 break  # that is long enough for all decisions
@@ -200,7 +200,7 @@ class KeyspaceExecutor:
         count = sum(self.store.records.count_roughly(*interval) for interval in intervals)
         return CUT_WORK + CHANGE_WORK * min(count, SINGLY_DELETED_KEYS_MAXIMUM)
 
-    def _growth_of_branches(self, branches: Branches, may_compare: bool) -> int:
+    def _growth_of_branches(self, branches: Txn, may_compare: bool) -> int:
         """Comparisons of ranges take too long here, and so do those of a very large transaction.
         Either branch may follow them.
         """
@@ -216,16 +216,16 @@ class KeyspaceExecutor:
             sum([self._growth_of_step(one, may_compare) for one in steps]) for steps in possible
         )
 
-    def _growth_of_step(self, step: Step | Branches, may_compare: bool) -> int:
-        if isinstance(step, Branches):
+    def _growth_of_step(self, step: Step | Txn, may_compare: bool) -> int:
+        if isinstance(step, Txn):
             return self._growth_of_branches(step, may_compare)
-        if isinstance(step, Assign) and not step.keeps_value:
+        if isinstance(step, PutKey) and not step.keeps_value:
             return self.store.growth_of_put(step.key, step.value)
         return 0
 
     # ---- transactions
 
-    def read_only(self, branches: Branches) -> Steps[Receipt]:
+    def read_only(self, branches: Txn) -> Steps[Receipt]:
         """The receipt of a transaction that only reads, at the revision of its first step. Raises
         ChangesMissing.
         """
@@ -235,7 +235,7 @@ class KeyspaceExecutor:
             return Receipt(failure, revision, revision)
         return Receipt(failure, revision, revision, succeeded, *[(0,) * len(steps)] * 2)
 
-    def _transact(self, branches: Branches, index: int) -> Steps[Receipt]:
+    def _transact(self, branches: Txn, index: int) -> Steps[Receipt]:
         """Execute a transaction completely, or not at all."""
         store, before = self.store, self.store.revision
         steps, succeeded = yield from _Comparisons.choose(store, branches)
@@ -245,9 +245,9 @@ class KeyspaceExecutor:
         changes, numbers, first = [], [], store.history.changes.end
         for step in steps:
             deleted = 0
-            if isinstance(step, Assign):
+            if isinstance(step, PutKey):
                 yield self._assign(step, index)
-            elif isinstance(step, Erase):
+            elif isinstance(step, DeleteRange):
                 deleted = yield from self._erase(visible_intervals(*step), index)
             numbers.append(deleted)
             changes.append(store.history.changes.end - first)
@@ -256,7 +256,7 @@ class KeyspaceExecutor:
     def _failures(self, steps: list[Step]) -> Iterator[Failure]:
         """In the order in which etcd checks: first all writes, then all reads."""
         for step in steps:
-            if isinstance(step, Assign):
+            if isinstance(step, PutKey):
                 if step.key.startswith(RESERVED_PREFIX):
                     yield Failure.RESERVED_KEY
                 if (step.keeps_value or step.keeps_lease) and not self.store.records.get(step.key):
@@ -272,13 +272,13 @@ class KeyspaceExecutor:
         written: dict[bytes, bytes] = {}
         size_bytes = 0
         for step in steps:
-            if isinstance(step, Assign) and step.keeps_value:
+            if isinstance(step, PutKey) and step.keeps_value:
                 size_bytes += len(written.get(step.key, self.store.records.get(step.key) or b""))
-            elif isinstance(step, Assign):
+            elif isinstance(step, PutKey):
                 written[step.key] = step.value
         return size_bytes
 
-    def _assign(self, step: Assign, index: int) -> int:
+    def _assign(self, step: PutKey, index: int) -> int:
         """Returns the work."""
         store = self.store
         key, value, lease, keeps_value, keeps_lease = step
@@ -326,7 +326,7 @@ class KeyspaceExecutor:
                     store.advance_revision(index, minimum, epoch)
             case RestoreKey():
                 return self._restore(operation, index), 0
-            case Branches() | PlainAssign():
+            case Txn() | PlainPut():
                 raise AssertionError("`execute` handles these")
             case _:
                 assert_never(operation)

@@ -19,12 +19,12 @@ from raftudp.limits import (
     REVISION_BYTES,
     SINGLY_DELETED_KEYS_MAXIMUM,
 )
-from raftudp.store.change_log import ChangeLog, ChangesMissing
-from raftudp.store.changes import Place
-from raftudp.store.deleted_ranges import DeletedRange
-from raftudp.store.key_intervals import ABOVE_ALL_KEYS, Interval
-from raftudp.store.key_records import index_of
-from raftudp.store.ordered_records import OrderedRecords
+from raftudp.store.keys.change_log import ChangeLog, ChangesMissing
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.deleted_ranges import DeletedRange
+from raftudp.store.keys.intervals import ABOVE_ALL_KEYS, Interval
+from raftudp.store.keys.ordered_records import OrderedRecords
+from raftudp.store.keys.records import index_of
 
 RANGE_KEY: Final = ABOVE_ALL_KEYS
 """The key of an entry that stands for a whole deleted range. Compare it with `is`."""

@@ -6,7 +6,7 @@ from typing import Final
 
 from raftudp.errors import ClientError, InvalidRequest, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.limits import RESERVED_PREFIX
-from raftudp.store.keyspace_commands import Failure
+from raftudp.store.keys.commands import Failure
 
 
 class Compacted(NotDone):

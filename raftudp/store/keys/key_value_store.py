@@ -7,11 +7,13 @@ from typing import Final
 
 from raftudp.common.quick import new_tuple
 from raftudp.limits import KEY_MEMORY_BYTES, REVISION_BYTES
-from raftudp.store.change_history import ChangeHistory, HistoryLimits
-from raftudp.store.commands import Item
-from raftudp.store.deleted_ranges import DeletedRange, Leftovers
-from raftudp.store.frozen_keys import FrozenKeys
-from raftudp.store.key_records import (
+from raftudp.store.keys.deleted_ranges import DeletedRange, Leftovers
+from raftudp.store.keys.frozen_keys import FrozenKeys
+from raftudp.store.keys.history import ChangeHistory, HistoryLimits
+from raftudp.store.keys.items import Item
+from raftudp.store.keys.leases import Leases
+from raftudp.store.keys.ordered_records import OrderedRecords
+from raftudp.store.keys.records import (
     LONG_FLAG,
     LONG_HEAD_BYTES,
     KeyValue,
@@ -21,11 +23,9 @@ from raftudp.store.key_records import (
     next_record,
     record_of,
 )
-from raftudp.store.leases import Leases
-from raftudp.store.ordered_records import OrderedRecords
-from raftudp.store.revisions import Revisions
-from raftudp.store.shared_leases import SharedLeases
-from raftudp.store.slices import RecordsSlice
+from raftudp.store.keys.revisions import Revisions
+from raftudp.store.keys.shared_leases import SharedLeases
+from raftudp.store.keys.slices import RecordsSlice
 from raftudp.store.work import PASSED_PER_KEY
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TypeAlias, assert_never
 
-from raftudp.client.keyspace import ranges
-from raftudp.client.keyspace.types import (
+from raftudp.client.keys import ranges
+from raftudp.client.keys.types import (
     DeleteRange,
     DeleteResult,
     PartResult,
@@ -19,24 +19,21 @@ from raftudp.client.keyspace.types import (
     TxnResult,
 )
 from raftudp.errors import InvalidRequest
-from raftudp.store.key_records import KeyValue
-from raftudp.store.keyspace_commands import (
-    Assign,
-    Branches,
+from raftudp.store.keys import commands
+from raftudp.store.keys.commands import (
     Compare,
-    Erase,
     Failure,
-    Fetch,
     Receipt,
     Refuse,
     Step,
     Target,
 )
+from raftudp.store.keys.records import KeyValue
 
 Earlier: TypeAlias = Mapping[Range, RangeResult | Failure]
 """The outcomes of the reads at earlier revisions, which are made before the command."""
 Fetched: TypeAlias = tuple[Sequence[KeyValue], int]
-"""The keys of a Fetch, and the number of all keys in its range."""
+"""The keys of a read, and the number of all keys in its range."""
 
 
 def earlier_reads(txn: Txn) -> Iterator[Range]:
@@ -48,9 +45,9 @@ def earlier_reads(txn: Txn) -> Iterator[Range]:
             yield part
 
 
-def command_of(txn: Txn, earlier: Earlier) -> Branches:
+def command_of(txn: Txn, earlier: Earlier) -> commands.Txn:
     """The command for the replicas."""
-    return Branches(
+    return commands.Txn(
         tuple(map(_checked, txn.compares)),
         tuple([step for part in txn.success for step in _steps_of(part, earlier)]),
         tuple([step for part in txn.failure for step in _steps_of(part, earlier)]),
@@ -64,7 +61,7 @@ def _checked(compare: Compare) -> Compare:
     return Compare(*ranges.bounds(key, end), target, relation, operand)
 
 
-def _steps_of(part: TxnPart, earlier: Earlier) -> Iterator[Step | Branches]:
+def _steps_of(part: TxnPart, earlier: Earlier) -> Iterator[Step | commands.Txn]:
     """Previous values are read by a step before the change."""
     match part:
         case Txn():
@@ -76,21 +73,21 @@ def _steps_of(part: TxnPart, earlier: Earlier) -> Iterator[Step | Branches]:
             yield ranges.fetch_of(part)
         case PutKey(key, value, lease, with_previous, ignore_value, ignore_lease):
             if with_previous:
-                yield Fetch(*ranges.bounds(key, b""), None, False)
-            yield Assign(key, value, lease, ignore_value, ignore_lease)
+                yield commands.Range(*ranges.bounds(key, b""), None, False)
+            yield commands.PutKey(key, value, lease, ignore_value, ignore_lease)
         case DeleteRange(key, end, with_previous):
             if with_previous:
-                yield Fetch(*ranges.bounds(key, end), None, False)
-            yield Erase(*ranges.bounds(key, end))
+                yield commands.Range(*ranges.bounds(key, end), None, False)
+            yield commands.DeleteRange(*ranges.bounds(key, end))
         case _:
             assert_never(part)
 
 
-def fetches_of(command: Branches, receipt: Receipt) -> list[tuple[Fetch, int]]:
-    """Each Fetch that was executed, with the number of the command's changes before it."""
+def fetches_of(command: commands.Txn, receipt: Receipt) -> list[tuple[commands.Range, int]]:
+    """Each read that was executed, with the number of the command's changes before it."""
     outcomes = iter(receipt.succeeded)
     steps = zip(command.steps(lambda _: next(outcomes)), receipt.changes, strict=True)
-    return [(step, entries) for step, entries in steps if isinstance(step, Fetch)]
+    return [(step, entries) for step, entries in steps if isinstance(step, commands.Range)]
 
 
 class Results:

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias
 
-from raftudp.store.key_records import KeyValue
-from raftudp.store.keyspace_commands import Compare, Target
+from raftudp.store.keys.commands import Compare, Target
+from raftudp.store.keys.records import KeyValue
 
 
 class Range(NamedTuple):

@@ -8,10 +8,10 @@ from contextlib import nullcontext
 from typing import Final, Protocol, TypeVar
 
 from raftudp.client.calls import ValueT, call_timeout, value_or_raise
-from raftudp.client.keyspace import ranges, transactions
-from raftudp.client.keyspace.failures import Compacted, FutureRevision, LeaseExists, error_of
-from raftudp.client.keyspace.transactions import Fetched
-from raftudp.client.keyspace.types import (
+from raftudp.client.keys import ranges, transactions
+from raftudp.client.keys.failures import Compacted, FutureRevision, LeaseExists, error_of
+from raftudp.client.keys.transactions import Fetched
+from raftudp.client.keys.types import (
     DeleteRange,
     DeleteResult,
     Events,
@@ -24,7 +24,7 @@ from raftudp.client.keyspace.types import (
     Txn,
     TxnResult,
 )
-from raftudp.client.keyspace.watches import EventProgress
+from raftudp.client.keys.watches import EventProgress
 from raftudp.client.requests import Operation, Question, check_limits, is_long
 from raftudp.client.results import Replied, Value, Written
 from raftudp.client.slots import Slots
@@ -39,10 +39,10 @@ from raftudp.limits import (
     SHARED_LEASE_MS_MAXIMUM,
     SHORT_READ_KEYS,
 )
-from raftudp.store import keyspace_commands as commands
-from raftudp.store.key_records import key_value_of
-from raftudp.store.keyspace_commands import Branches, Failure, Fetch, Page, Receipt
-from raftudp.store.shared_leases import lease_name
+from raftudp.store.keys import commands
+from raftudp.store.keys.commands import Failure, Page, Receipt
+from raftudp.store.keys.records import key_value_of
+from raftudp.store.keys.shared_leases import lease_name
 from raftudp.wire import client_messages as wire
 
 STARTS_MAXIMUM: Final = 3
@@ -50,8 +50,8 @@ STARTS_MAXIMUM: Final = 3
 VERY_LONG_READS_MAXIMUM: Final = 2
 VERY_LONG_READ_PAGES: Final = 8
 """Reads with more pages wait for each other, because each keeps all its keys in memory."""
-_NOTHING: Final = Branches((), (), ())
-_NO_KEYS: Final = Fetch(b"", b"", 0, False)
+_NOTHING: Final = commands.Txn((), (), ())
+_NO_KEYS: Final = commands.Range(b"", b"", 0, False)
 
 AnswerT = TypeVar("AnswerT", wire.RangeAnswer, wire.LeaseAnswer, wire.LeasesAnswer)
 
@@ -138,7 +138,7 @@ class Keyspace:
             assert isinstance(result, PutResult)
             return result
         timeout_s = call_timeout(timeout, self._client._timeout_s)
-        written = await self._client._result_of(commands.PlainAssign(key, value), timeout_s)
+        written = await self._client._result_of(commands.PlainPut(key, value), timeout_s)
         if isinstance(written, Written):
             return PutResult(written.revision, None)
         raise written if isinstance(written, ClientError) else error_of(Failure.FORGOTTEN)
@@ -188,7 +188,7 @@ class Keyspace:
         except FutureRevision:
             return Failure.FUTURE_REVISION
 
-    async def _read_only(self, command: Branches, stale: bool, timeout: float | None) -> bytes:
+    async def _read_only(self, command: commands.Txn, stale: bool, timeout: float | None) -> bytes:
         check_limits(command)
         question = Question(wire.TxnRequest(0, stale, encode_operation(command)))
         async with self._long_comparisons if is_long(command) else nullcontext():
@@ -389,7 +389,7 @@ def _decoded(data: bytes) -> tuple[Receipt, tuple[Page | None, ...]]:
     return receipt, pages
 
 
-def _is_very_long(fetch: Fetch, first: Page) -> bool:
+def _is_very_long(fetch: commands.Range, first: Page) -> bool:
     count = first.total if fetch.limit is None else min(first.total, fetch.limit)
     return count > VERY_LONG_READ_PAGES * max(len(first.keys), 1)
 

@@ -16,14 +16,14 @@ from raftudp.limits import (
     TRANSACTION_KEYS_MAXIMUM,
     WATCH_ANSWER_BYTES,
 )
-from raftudp.store.change_history import RANGE_KEY, ChangeHistory, range_overlaps
-from raftudp.store.change_log import Block, ChangeLog, ChangesMissing
-from raftudp.store.changes import KeyChange, Place
-from raftudp.store.key_intervals import Interval
-from raftudp.store.key_records import head_bytes, index_of
-from raftudp.store.key_value_store import KeyValueStore
-from raftudp.store.keyspace_commands import StoredEvent
-from raftudp.store.keyspace_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, window_at
+from raftudp.store.keys.change_log import Block, ChangeLog, ChangesMissing
+from raftudp.store.keys.changes import KeyChange, Place
+from raftudp.store.keys.commands import StoredEvent
+from raftudp.store.keys.history import RANGE_KEY, ChangeHistory, range_overlaps
+from raftudp.store.keys.intervals import Interval
+from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.range_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, window_at
+from raftudp.store.keys.records import head_bytes, index_of
 from raftudp.store.work import PASSED_PER_KEY, STEP_WORK, Steps, work_of
 
 REVISION_BYTES_MAXIMUM: Final = 4 * WATCH_ANSWER_BYTES

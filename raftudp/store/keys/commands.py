@@ -1,6 +1,6 @@
 """The commands of the feature level `KEYSPACE`, which etcd's API needs, and their results.
 
-A range is given as in etcd: a key and an end. Revisions are those of `store.revisions`.
+A range is given as in etcd: a key and an end. Revisions are those of `store.keys.revisions`.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class Compare(NamedTuple):
     """Bytes for `Target.VALUE`."""
 
 
-class Fetch(NamedTuple):
+class Range(NamedTuple):
     """Read a range. It sees the changes of earlier steps."""
 
     key: bytes
@@ -80,7 +80,7 @@ class Fetch(NamedTuple):
     keys_only: bool
 
 
-class Assign(NamedTuple):
+class PutKey(NamedTuple):
     """Write a key."""
 
     key: bytes
@@ -90,7 +90,7 @@ class Assign(NamedTuple):
     keeps_lease: bool
 
 
-class Erase(NamedTuple):
+class DeleteRange(NamedTuple):
     """Delete a range."""
 
     key: bytes
@@ -107,21 +107,21 @@ class Refuse(NamedTuple):
     failure: Failure
 
 
-Step: TypeAlias = Fetch | Assign | Erase | Refuse
+Step: TypeAlias = Range | PutKey | DeleteRange | Refuse
 
 
-class Branches(NamedTuple):
+class Txn(NamedTuple):
     """etcd's transaction. All comparisons, also nested ones, see the state before it."""
 
     compares: tuple[Compare, ...]
-    success: tuple[Step | Branches, ...]
-    failure: tuple[Step | Branches, ...]
+    success: tuple[Step | Txn, ...]
+    failure: tuple[Step | Txn, ...]
 
     @property
     def may_write(self) -> bool:
         """Whether any branch changes keys."""
         return any(
-            step.may_write if isinstance(step, Branches) else isinstance(step, Assign | Erase)
+            step.may_write if isinstance(step, Txn) else isinstance(step, PutKey | DeleteRange)
             for step in (*self.success, *self.failure)
         )
 
@@ -129,19 +129,19 @@ class Branches(NamedTuple):
     def size(self) -> int:
         """The number of its comparisons and steps, in all branches."""
         steps = (*self.success, *self.failure)
-        nested = sum([step.size for step in steps if isinstance(step, Branches)])
+        nested = sum([step.size for step in steps if isinstance(step, Txn)])
         return len(self.compares) + len(steps) + nested
 
-    def steps(self, succeeds: Callable[[Branches], bool]) -> Iterator[Step]:
+    def steps(self, succeeds: Callable[[Txn], bool]) -> Iterator[Step]:
         """The steps that are executed. `succeeds` is called for each transaction on the way."""
         for step in self.success if succeeds(self) else self.failure:
-            if isinstance(step, Branches):
+            if isinstance(step, Txn):
                 yield from step.steps(succeeds)
             else:
                 yield step
 
 
-class PlainAssign(NamedTuple):
+class PlainPut(NamedTuple):
     """Like a Put, but its result has a revision in place of a log index."""
 
     key: bytes
@@ -213,8 +213,8 @@ class RestoreKey(NamedTuple):
 
 
 KeyspaceWrite: TypeAlias = (
-    Branches
-    | PlainAssign
+    Txn
+    | PlainPut
     | DeletePrefix
     | GrantLease
     | KeepLease
@@ -256,7 +256,7 @@ class Page(NamedTuple):
     """The number of keys in the whole range."""
     keys: tuple[bytes, ...]
     records: tuple[bytes, ...]
-    """See `store.key_records`."""
+    """See `store.keys.records`."""
 
 
 class StoredEvent(NamedTuple):

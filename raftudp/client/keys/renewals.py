@@ -7,9 +7,9 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
-from raftudp.client.keyspace.calls import Keyspace
-from raftudp.client.keyspace.failures import LeaseNotFound
-from raftudp.client.keyspace.types import LeaseInfo
+from raftudp.client.keys.calls import Keyspace
+from raftudp.client.keys.failures import LeaseNotFound
+from raftudp.client.keys.types import LeaseInfo
 from raftudp.wire.client_messages import RENEWALS_MAXIMUM
 
 REQUESTS_MAXIMUM: Final = 32

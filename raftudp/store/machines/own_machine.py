@@ -23,7 +23,7 @@ from raftudp.store.commands import (
     RestoreMachine,
     UseMachine,
 )
-from raftudp.store.machine_runner import MachineOutOfMemory, MachineRunner, described
+from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner, described
 from raftudp.store.slices import MachineSlice
 
 COMMANDS_UNTIL_RETRY: Final = 1_000

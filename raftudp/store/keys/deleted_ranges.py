@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
-from raftudp.store.ordered_records import OrderedRecords
+from raftudp.store.keys.ordered_records import OrderedRecords
 
 
 class DeletedRange:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.client.keyspace import ranges
-from raftudp.client.keyspace.types import Event, Events
+from raftudp.client.keys import ranges
+from raftudp.client.keys.types import Event, Events
 from raftudp.client.requests import WAIT_MS, ReadChanges
 from raftudp.client.watches.watch_progress import BUSY_WAIT_MS
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.store.changes import Place
-from raftudp.store.key_records import KeyValue, key_value_of
-from raftudp.store.keyspace_commands import StoredEvent
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.commands import StoredEvent
+from raftudp.store.keys.records import KeyValue, key_value_of
 from raftudp.wire.client_messages import EventsAnswer, EventsRequest
 
 

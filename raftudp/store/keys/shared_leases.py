@@ -6,10 +6,10 @@ from itertools import islice
 from typing import Final
 
 from raftudp.limits import LEASE_ID_BYTES
-from raftudp.store.key_intervals import ABOVE_ALL_KEYS
-from raftudp.store.key_records import lease_of
-from raftudp.store.leases import Lease, Leases
-from raftudp.store.ordered_records import OrderedRecords
+from raftudp.store.keys.intervals import ABOVE_ALL_KEYS
+from raftudp.store.keys.leases import Lease, Leases
+from raftudp.store.keys.ordered_records import OrderedRecords
+from raftudp.store.keys.records import lease_of
 
 
 def lease_name(lease: int) -> bytes:

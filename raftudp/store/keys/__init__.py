@@ -1,0 +1,1 @@
+"""Keys: their records, ranges, history and leases, and the executor of their commands."""

@@ -1,0 +1,24 @@
+"""The parts of a snapshot that have keys. `store.slices` has the others, and their order."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+
+class RecordsSlice(NamedTuple):
+    """The next keys in order, with one record for each.
+
+    The store uses the same form (`records`), so a million of them need no conversion.
+    """
+
+    keys: Sequence[bytes]
+    records: Sequence[bytes]
+
+
+class LeasesSlice(NamedTuple):
+    """The next keys that have a time to live, in order. Only from feature level 2 on."""
+
+    latest_token: int
+    """The latest fencing token. The same in each slice."""
+    keys: Sequence[bytes]
+    records: Sequence[bytes]
+    """The log index of the latest renewal and the time to live in milliseconds, 8 bytes each."""
