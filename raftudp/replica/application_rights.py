@@ -12,14 +12,18 @@ from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.store import commands
 from raftudp.store.commands import Operation
 from raftudp.store.keys import commands as keyspace
-from raftudp.store.keys.intervals import deletable_intervals
 from raftudp.store.keys.items import Item
+from raftudp.store.keys.visibility import (
+    APPLICATION_KEYS,
+    RESTORE_LOCK,
+    application_may_change,
+    deletable_intervals,
+)
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire import client_messages as messages
 from raftudp.wire.client_messages import RefusalReason, Request, StatusAnswer
 
-_RESTORE_LOCK: Final = b"raftudp/lock/raftudp-restore"
-"""An application that changes this lock could prevent a restore, or let two run at once."""
+_is_visible: Final = APPLICATION_KEYS.shows
 _AFTER_SYSTEM_KEYS: Final = SYSTEM_PREFIX + b"\xff" * KEY_BYTES_MAXIMUM
 
 
@@ -49,7 +53,7 @@ class ApplicationRights:
     def _permitted_gets(self, origin: Origin, read: messages.Read) -> messages.Read | None:
         permitted = []
         for get in read.gets:
-            if is_visible(get.key):
+            if _is_visible(get.key):
                 permitted.append(get)
             else:
                 self._refuse(origin, "read", get.request)
@@ -70,7 +74,7 @@ def _may_ask(request: Request) -> bool:
             | messages.WatchRequest(prefix=key)
             | messages.LifetimeRequest(key=key)
         ):
-            return is_visible(key)
+            return _is_visible(key)
         case messages.Hello() | messages.Status() | messages.Ask() | messages.ChallengeRequest():
             return True
         case _ if isinstance(request, messages.KeyspaceRead | messages.EventsRequest):
@@ -92,15 +96,17 @@ def may_run(operation: Operation) -> bool:
             | commands.RenewLease()
             | keyspace.PlainPut()
         ):
-            return _may_change(operation.key)
+            return application_may_change(operation.key)
         case commands.Transaction(expected, puts, deletes):
             changed = (*(key for key, _ in puts), *deletes)
-            return all(is_visible(key) for key, _ in expected) and all(map(_may_change, changed))
+            return all(_is_visible(key) for key, _ in expected) and all(
+                map(application_may_change, changed)
+            )
         case keyspace.DeletePrefix(prefix):
             has_lock = any(
-                start <= _RESTORE_LOCK < end for start, end in deletable_intervals(prefix)
+                start <= RESTORE_LOCK < end for start, end in deletable_intervals(prefix)
             )
-            return is_visible(prefix) and not has_lock
+            return _is_visible(prefix) and not has_lock
         case (
             commands.OpenSession()
             | commands.Call()
@@ -115,22 +121,13 @@ def may_run(operation: Operation) -> bool:
             return False
 
 
-def _may_change(key: bytes) -> bool:
-    return is_visible(key) and key != _RESTORE_LOCK
-
-
-def is_visible(key: bytes) -> bool:
-    """Whether applications may read this key."""
-    return not key.startswith(SYSTEM_PREFIX)
-
-
 def visible_page(store: ReplicatedState, request: messages.List) -> tuple[tuple[Item, ...], bool]:
     """One page of keys without those of the system, and whether more follow.
 
     The page does not depend on the names, the number or the size of the hidden keys.
     """
     items, more = store.list(request.prefix, request.after, request.limit)
-    hidden_at = next((at for at, item in enumerate(items) if not is_visible(item.key)), None)
+    hidden_at = next((at for at, item in enumerate(items) if not _is_visible(item.key)), None)
     if hidden_at is None:
         return items, more
     if hidden_at == 0:

@@ -37,11 +37,11 @@ from raftudp.store.keys.commands import (
     Txn,
 )
 from raftudp.store.keys.event_reads import read_events
-from raftudp.store.keys.intervals import visible_intervals
 from raftudp.store.keys.range_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, estimate_page, read_page
 from raftudp.store.keys.records import LONG_HEAD_BYTES, lease_of
 from raftudp.store.keys.revisions import revision_at
 from raftudp.store.keys.shared_leases import lease_id, lease_name
+from raftudp.store.keys.visibility import USER_KEYS
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps, work_of
 from raftudp.wire.client_messages import (
@@ -251,7 +251,7 @@ def next_events(state_machine: ReplicatedState, request: EventsRequest) -> Steps
     try:
         events, reached = yield from read_events(
             store,
-            visible_intervals(key, end),
+            USER_KEYS.of_range(key, end),
             place._replace(after=place.after - offset),
             with_previous=with_previous,
             bytes_maximum=WATCH_ANSWER_BYTES,

@@ -7,7 +7,8 @@ from raftudp.replica.received import Origin, RequestReport
 from raftudp.store import commands
 from raftudp.store.commands import CommandKey, Operation
 from raftudp.store.keys.commands import DeletePrefix, PlainPut, RestoreKey
-from raftudp.store.keys.intervals import deletable_intervals, prefix_end
+from raftudp.store.keys.intervals import prefix_end
+from raftudp.store.keys.visibility import deletable_intervals
 from raftudp.store.state_machine import ReplicatedState
 
 

@@ -20,7 +20,6 @@ from raftudp.encoding.changes import encode_changes
 from raftudp.limits import (
     LIST_ITEMS_MAXIMUM,
     MESSAGE_BYTES_MAXIMUM,
-    SYSTEM_PREFIX,
     WATCH_ANSWER_BYTES,
     WATCHES_MAXIMUM,
 )
@@ -32,7 +31,8 @@ from raftudp.replica.turns import Turns
 from raftudp.store.keys.change_log import ChangesMissing
 from raftudp.store.keys.changes import Place
 from raftudp.store.keys.event_reads import read_changes
-from raftudp.store.keys.intervals import common_prefix, prefix_end, without
+from raftudp.store.keys.intervals import common_prefix
+from raftudp.store.keys.visibility import view_of
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY, Steps, work_of
 from raftudp.wire.client_messages import (
@@ -314,7 +314,7 @@ class Watches:
     def _read(self, prefix: bytes, after: int, is_application: bool) -> Steps[_Found]:
         """Raises ChangesMissing, also if a revision has deleted too many keys for one answer."""
         store, applied = self._state_machine.store, self._state_machine.last_applied
-        intervals = without((prefix, prefix_end(prefix)), [SYSTEM_PREFIX] * is_application)
+        intervals = view_of(is_application=is_application).of_prefix(prefix)
         changed_at = store.changed_at
         changes, revision = yield from read_changes(store, intervals, after, WATCH_ANSWER_BYTES)
         encoded = encode_changes(changes) if changes else b""

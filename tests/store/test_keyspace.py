@@ -32,11 +32,11 @@ from raftudp.store.keys.change_log import ChangesMissing
 from raftudp.store.keys.changes import Place
 from raftudp.store.keys.event_reads import read_events
 from raftudp.store.keys.history import HistoryLimits
-from raftudp.store.keys.intervals import visible_intervals
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.range_reads import read_page
 from raftudp.store.keys.records import KeyValue, key_value_of
 from raftudp.store.keys.revisions import STEP, Revisions, revision_at
+from raftudp.store.keys.visibility import USER_KEYS
 from raftudp.store.slices import Slice
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import finish
@@ -126,7 +126,7 @@ def page_of(store: KeyValueStore, fetch: k.Range, place: Place, bytes_maximum: i
 def events_of(
     store: KeyValueStore, key_range: tuple[bytes, bytes], place: Place, **options: Any
 ) -> tuple[list[k.StoredEvent], Place]:
-    return finish(read_events(store, visible_intervals(*key_range), place, **options))
+    return finish(read_events(store, USER_KEYS.of_range(*key_range), place, **options))
 
 
 def through_stream(slices: list[Slice], index: int, level: int) -> ReplicatedState:

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from raftudp.client.udp_client import Client
 from raftudp.errors import ConfigurationError, NotDone
-from raftudp.gateway.access.rights import RESERVED_PREFIX, KeySet, Right, Rights
+from raftudp.gateway.access.rights import KeySet, Right, Rights
 from raftudp.gateway.access.tokens import (
     ADMINISTRATOR,
     NAME,
@@ -26,6 +26,7 @@ from raftudp.limits import (
     TOKEN_PREFIXES_MAXIMUM,
     TOKEN_RECORD_PREFIX,
 )
+from raftudp.store.keys.visibility import USER_KEYS
 
 
 def rights_from(read: Sequence[str], write: Sequence[str], others: Iterable[Right]) -> Rights:
@@ -56,7 +57,7 @@ def _prefix(text: str) -> bytes:
             f"{text!r} looks like a pattern, but a prefix is plain text. Write only the beginning"
             f" of the keys: {text.partition('*')[0]!r}"
         )
-    if prefix.startswith(RESERVED_PREFIX):
+    if not USER_KEYS.shows(prefix):
         raise ConfigurationError(
             "tokens can't use keys that begin with raftudp/. To allow a lock, write --write NAME"
         )

@@ -6,10 +6,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from raftudp.limits import SYSTEM_PREFIX
-
-RESERVED_PREFIX: Final = b"raftudp/"
-"""Locks and the keys of the system are below it. No prefix of a token reaches these keys."""
+from raftudp.store.keys.visibility import APPLICATION_KEYS, USER_KEYS
 
 
 class Right(StrEnum):
@@ -31,7 +28,7 @@ class KeySet:
     """The keys that begin with one of some prefixes, and not with another one."""
 
     prefixes: tuple[bytes, ...]
-    excluded: bytes = RESERVED_PREFIX
+    excluded: bytes = USER_KEYS.hidden[0]
 
     def __contains__(self, key: bytes) -> bool:
         return key.startswith(self.prefixes) and not key.startswith(self.excluded)
@@ -70,6 +67,6 @@ class Rights:
         }
 
 
-_ALL_KEYS: Final = KeySet((b"",), SYSTEM_PREFIX)
+_ALL_KEYS: Final = KeySet((b"",), *APPLICATION_KEYS.hidden)
 ALL_RIGHTS: Final = Rights(_ALL_KEYS, _ALL_KEYS, frozenset(Right))
 """The rights of the administrator."""

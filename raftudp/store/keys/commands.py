@@ -149,7 +149,7 @@ class PlainPut(NamedTuple):
 
 
 class DeletePrefix(NamedTuple):
-    """Delete the keys that begin with `prefix` (`key_intervals.deletable_intervals`)."""
+    """Delete the keys that begin with `prefix` (`visibility.deletable_intervals`)."""
 
     prefix: bytes
 

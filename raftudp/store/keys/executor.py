@@ -16,7 +16,6 @@ from raftudp.limits import (
     KEPT_VALUES_BYTES_MAXIMUM,
     KEY_MEMORY_BYTES,
     RECEIPT_NUMBERS_KEPT,
-    RESERVED_PREFIX,
     SINGLY_DELETED_KEYS_MAXIMUM,
 )
 from raftudp.store.keys.changes import Place
@@ -43,11 +42,12 @@ from raftudp.store.keys.commands import (
     Target,
     Txn,
 )
-from raftudp.store.keys.intervals import Interval, deletable_intervals, visible_intervals
+from raftudp.store.keys.intervals import Interval
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.range_reads import SEEK_WORK, window_at
 from raftudp.store.keys.records import KeyValue, head_bytes, key_value_of, lease_of
 from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.keys.visibility import USER_KEYS, deletable_intervals
 from raftudp.store.work import BYTES_PER_KEY, CHANGE_WORK, STEP_WORK, Steps, finish, work_of
 
 _RELATIONS: Final[tuple[Any, ...]] = (operator.eq, operator.gt, operator.lt, operator.ne)
@@ -106,7 +106,7 @@ class _Comparisons:
         # One byte more than the operand has decides each relation. The rest is not copied.
         value_bytes = len(operand) + 1 if isinstance(operand, bytes) else 0
         yield COMPARISON_WORK
-        for first, last in visible_intervals(key, end):
+        for first, last in USER_KEYS.of_range(key, end):
             start = first
             while start < last:
                 items, start = yield from window_at(self._store, start, last, self._place)
@@ -187,11 +187,11 @@ class KeyspaceExecutor:
             if isinstance(element, Txn):
                 work += self._work_of_branches(element)
             elif isinstance(element, Compare) and element.end:
-                intervals = visible_intervals(element.key, element.end)
+                intervals = USER_KEYS.of_range(element.key, element.end)
                 count = sum(records.count_roughly(*interval) for interval in intervals)
                 work += min(count, COMPARED_KEYS_MAXIMUM)
             elif isinstance(element, DeleteRange) and element.end:
-                work += self._work_of_erase(visible_intervals(*element))
+                work += self._work_of_erase(USER_KEYS.of_range(*element))
             if (work := work + CHANGE_WORK) > COMPARED_KEYS_MAXIMUM:
                 break  # that is long enough for all decisions
         return work
@@ -248,7 +248,7 @@ class KeyspaceExecutor:
             if isinstance(step, PutKey):
                 yield self._assign(step, index)
             elif isinstance(step, DeleteRange):
-                deleted = yield from self._erase(visible_intervals(*step), index)
+                deleted = yield from self._erase(USER_KEYS.of_range(*step), index)
             numbers.append(deleted)
             changes.append(store.history.changes.end - first)
         return Receipt(failure, before, store.revision, succeeded, tuple(changes), tuple(numbers))
@@ -257,7 +257,7 @@ class KeyspaceExecutor:
         """In the order in which etcd checks: first all writes, then all reads."""
         for step in steps:
             if isinstance(step, PutKey):
-                if step.key.startswith(RESERVED_PREFIX):
+                if not USER_KEYS.shows(step.key):
                     yield Failure.RESERVED_KEY
                 if (step.keeps_value or step.keeps_lease) and not self.store.records.get(step.key):
                     yield Failure.KEY_NOT_FOUND

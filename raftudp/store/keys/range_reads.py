@@ -11,15 +11,15 @@ from collections.abc import Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
-from raftudp.limits import LIST_ITEMS_MAXIMUM, RESERVED_PREFIX, SMALL_WORK
+from raftudp.limits import LIST_ITEMS_MAXIMUM, SMALL_WORK
 from raftudp.store.keys.change_log import Block, ChangesMissing
 from raftudp.store.keys.changes import Place
 from raftudp.store.keys.commands import Page, Range
 from raftudp.store.keys.history import RANGE_KEY
-from raftudp.store.keys.intervals import visible_intervals
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM
 from raftudp.store.keys.records import head_bytes, index_of
+from raftudp.store.keys.visibility import USER_KEYS
 from raftudp.store.work import PASSED_PER_KEY, Steps, work_of
 
 ITEM_OVERHEAD_BYTES: Final = 24
@@ -46,7 +46,7 @@ def read_page(store: KeyValueStore, fetch: Range, place: Place, bytes_maximum: i
     """
     limit = LIST_ITEMS_MAXIMUM if fetch.limit is None else min(fetch.limit, LIST_ITEMS_MAXIMUM)
     if not fetch.end and place.after >= store.changed_at:  # the most frequent read
-        found = None if fetch.key.startswith(RESERVED_PREFIX) else store.records.get(fetch.key)
+        found = store.records.get(fetch.key) if USER_KEYS.shows(fetch.key) else None
         if found is None:
             return Page(0, (), ())
         size_bytes = len(fetch.key) + len(found) + ITEM_OVERHEAD_BYTES
@@ -56,7 +56,7 @@ def read_page(store: KeyValueStore, fetch: Range, place: Place, bytes_maximum: i
     total, room = 0, bytes_maximum
     keys: list[bytes] = []
     records: list[bytes] = []
-    for first, end in visible_intervals(fetch.key, fetch.end):
+    for first, end in USER_KEYS.of_range(fetch.key, fetch.end):
         start = first
         while start < end and len(keys) < limit and room >= 0:
             items, start = yield from window_at(store, start, end, place, limit - len(keys))
@@ -80,7 +80,7 @@ def estimate_page(store: KeyValueStore, fetch: Range, place: Place) -> int:
         return work_of(1, len(store.records.get(fetch.key) or b""))
     limit = LIST_ITEMS_MAXIMUM if fetch.limit is None else min(fetch.limit, LIST_ITEMS_MAXIMUM)
     if limit > SMALL_WORK:
-        intervals = visible_intervals(fetch.key, fetch.end)
+        intervals = USER_KEYS.of_range(fetch.key, fetch.end)
         limit = min(limit, sum(store.records.count(*interval) for interval in intervals))
     return limit + max(0, store.changed_at - place.after) // PASSED_PER_KEY
 

@@ -1,0 +1,73 @@
+"""Who may see and change which keys.
+
+raftudp keeps its own keys below `raftudp/`: locks, and the keys of the system. A view hides some of
+them. Commands use the views too, so a change here can change what a log means.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.limits import LOCK_PREFIX, RESERVED_PREFIX, SYSTEM_PREFIX
+from raftudp.store.keys.intervals import ABOVE_ALL_KEYS, NO_END, Interval, prefix_end
+
+RESTORE_LOCK: Final = LOCK_PREFIX + b"raftudp-restore"
+"""An application that changes this lock could prevent a restore, or let two run at once."""
+
+
+class View:
+    """All keys, except those with some prefixes."""
+
+    __slots__ = ("_gaps", "hidden")
+
+    def __init__(self, *hidden: bytes) -> None:
+        self.hidden: Final = hidden
+        self._gaps: Final = [(prefix, prefix_end(prefix)) for prefix in sorted(hidden)]
+
+    def shows(self, key: bytes) -> bool:
+        """Whether the key is in this view. For a prefix: whether any key with it is."""
+        return not key.startswith(self.hidden)
+
+    def of_range(self, key: bytes, end: bytes) -> list[Interval]:
+        """The intervals of one of etcd's ranges. An empty `end` means only `key`."""
+        if not end:
+            return [] if key.startswith(self.hidden) else [(key, key + b"\0")]
+        return self.between(key, ABOVE_ALL_KEYS if end == NO_END else end)
+
+    def of_prefix(self, prefix: bytes) -> list[Interval]:
+        """The intervals of the keys that begin with `prefix`."""
+        return self.between(prefix, prefix_end(prefix))
+
+    def between(self, start: bytes, end: bytes) -> list[Interval]:
+        """The intervals of the keys from `start` up to before `end`, in order. None is empty."""
+        parts = []
+        for first_hidden, first_shown in self._gaps:
+            parts.append((start, min(end, first_hidden)))
+            start = max(start, first_shown)
+        return [(first, last) for first, last in (*parts, (start, end)) if first < last]
+
+
+ALL_KEYS: Final = View()
+"""For a client with the cluster key."""
+APPLICATION_KEYS: Final = View(SYSTEM_PREFIX)
+"""For a client with the application key, and for the administrator's token."""
+USER_KEYS: Final = View(RESERVED_PREFIX)
+"""For etcd's API, and for all other tokens. Only these keys can have a shared lease."""
+
+
+def view_of(*, is_application: bool) -> View:
+    """What a client sees with the application key, or else with the cluster key."""
+    return APPLICATION_KEYS if is_application else ALL_KEYS
+
+
+def application_may_change(key: bytes) -> bool:
+    """Whether a client with the application key may write or delete this key."""
+    return not key.startswith(APPLICATION_KEYS.hidden) and key != RESTORE_LOCK
+
+
+def deletable_intervals(prefix: bytes) -> list[Interval]:
+    """The keys that are deleted with a prefix. Locks and the keys of the system are left out,
+    unless the prefix names them: a deleted lock may get a second holder.
+    """
+    kept = [each for each in (LOCK_PREFIX, SYSTEM_PREFIX) if not prefix.startswith(each)]
+    return View(*kept).of_prefix(prefix)
