@@ -118,7 +118,10 @@ class Turns:
         while order and done < allowance:
             self._done, _, key = heappop(order)
             queue = self._queues[key]
-            work = self._take_turn(key, queue, min(SMALL_WORK, allowance - done), now_us)
+            # A small job must end in its turn, or it waits for all other queues a second time. Its
+            # estimate does not have the work to find its keys.
+            turn = min(SMALL_WORK, allowance - done) if key[1] else 2 * SMALL_WORK
+            work = self._take_turn(key, queue, turn, now_us)
             done += work
             if queue.jobs:
                 heappush(order, (self._done + work, next(self._numbers), key))

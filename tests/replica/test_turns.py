@@ -139,3 +139,11 @@ def test_clearing_drops_all_jobs_and_frees_their_room() -> None:
     jobs.turns.clear()
     assert (jobs.turns.run(1_000, 0), jobs.dropped) == (0, ["first"])
     assert jobs.add("a", "first")
+
+
+def test_a_small_job_ends_in_its_first_turn() -> None:
+    """Also if little is left of the allowance. Otherwise it would wait for all others again."""
+    jobs = Jobs()
+    jobs.add("small", "small", SMALL_WORK)
+    jobs.turns.run(1, 0)
+    assert jobs.ended == ["small"]
