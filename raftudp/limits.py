@@ -298,6 +298,8 @@ RECEIPT_NUMBERS_KEPT = 65_536
 """Receipts of the latest commands are kept for at least this many commands and steps."""
 REVISION_MINIMUM_MAXIMUM = 2**52
 """A revision that a command can demand. Later ones must stay below 2^53, for JSON."""
+ADVANCES_KEPT = 64
+"""The store remembers so many advances of the revisions, for watches and repeated writes."""
 LEASE_ID_BYTES = 8
 SHARED_LEASE_MS_MAXIMUM = 9_000_000_000_000
 """As in etcd."""

@@ -21,8 +21,8 @@ From feature level 2 on, there are also these, between keys and parts:
 From feature level 5 on, records of keys may be long (`store.keys.records`), and these follow:
 
     8  shared     an array of the IDs of shared leases in 8 bytes each, and an array as in 5
-    9  revisions  an array with the fields of `Revisions`, and the index of the current revision;
-                  exactly once
+    9  revisions  an array with `Revisions.numbers`, and the index of the current revision; exactly
+                  once. The array has four numbers at level 5, and more from level 6 on
 
 The decoder accepts bytes as they arrive and returns slices for a new state machine. It accepts only
 what a store can contain, in the store's order.
@@ -41,8 +41,9 @@ from raftudp.encoding.fields import array, array_up_to, each, identifier, intege
 from raftudp.encoding.fields import key as key_from
 from raftudp.encoding.records import cluster_from, machine_from, membership_from
 from raftudp.errors import DecodeError
-from raftudp.feature_level import KEYSPACE, LEASES, LEVEL_SUPPORTED
+from raftudp.feature_level import KEYSPACE, LEASES, LEVEL_SUPPORTED, ONE_REVISION
 from raftudp.limits import (
+    ADVANCES_KEPT,
     CALL_BYTES_MAXIMUM,
     CALL_RESULT_BYTES_MAXIMUM,
     COMMAND_BYTES_MAXIMUM,
@@ -116,8 +117,8 @@ class SnapshotEncoder:
                 return self._record((_LEASES, *content))
             case SharedLeasesSlice():
                 return self._record((_SHARED_LEASES, *content))
-            case RevisionsSlice():
-                return self._record((_REVISIONS, *content))
+            case RevisionsSlice(revisions, changed_at):
+                return self._record((_REVISIONS, revisions.numbers(), changed_at))
             case PartsSlice():
                 return self._record((_PARTS, *content))
             case MachineSlice():
@@ -243,8 +244,7 @@ class SnapshotDecoder:
                 raise DecodeError("not the ID of a lease")
             return SharedLeasesSlice(names, records)
         revisions, changed_at = array(fields, 2)
-        numbers = map(integer, array(revisions, len(Revisions._fields)))
-        return RevisionsSlice(Revisions(*numbers), integer(changed_at, head.index))
+        return RevisionsSlice(_revisions_from(revisions, head), integer(changed_at, head.index))
 
     def _sessions_from(self, fields: tuple[object, ...], index: int) -> SessionsSlice:
         sessions = tuple([_session_from(session, index) for session in fields])
@@ -339,6 +339,15 @@ def _head_from(fields: tuple[object, ...]) -> SnapshotHead:
     if head.membership_index > head.index or head.membership_term > head.term:
         raise DecodeError("the membership is newer than the snapshot")
     return head
+
+
+def _revisions_from(value: object, head: SnapshotHead) -> Revisions:
+    if head.level < ONE_REVISION:
+        return Revisions.from_numbers([*map(integer, array(value, 4))])
+    numbers = each(integer, value, 5 + 2 * ADVANCES_KEPT)
+    if len(numbers) < 5 or not len(numbers) % 2 or not 1 <= numbers[4] <= head.index:
+        raise DecodeError("invalid record of revisions")
+    return Revisions.from_numbers(numbers)
 
 
 def _session_from(value: object, index: int) -> FrozenSession:

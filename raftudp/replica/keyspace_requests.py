@@ -188,7 +188,7 @@ class KeyspaceRequests:
         store, page = self._state_machine.store, _NO_PAGE
         wanted = (request.revision or store.revision) - store.revisions.offset
         yield estimate_page(store, request.fetch, Place(wanted))
-        _, offset, floor, compacted = store.revisions
+        _, offset, floor, compacted, *_ = store.revisions
         current = store.revision
         revision = request.revision or current
         if not failure and revision > current:
@@ -243,7 +243,7 @@ def next_events(state_machine: ReplicatedState, request: EventsRequest) -> Steps
     """The changes that a watch does not have yet. There may be none."""
     store = state_machine.store
     number, key, end, place, with_previous, is_new, _ = request
-    (_, offset, floor, compacted), current = store.revisions, store.revision
+    (_, offset, floor, compacted, *_), current = store.revisions, store.revision
     if not store.counts_versions:
         return EventsAnswer(number, Failure.NOT_ENABLED, 0, place, ())
     if place.after < floor or (is_new and place.after + 1 < compacted):

@@ -43,7 +43,7 @@ from raftudp.store.keys.commands import Range
 from raftudp.store.keys.intervals import prefix_end
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.range_reads import SEEK_WORK, estimate_page
-from raftudp.store.keys.records import head_bytes, index_of
+from raftudp.store.keys.records import head_bytes
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import (
     BYTES_PER_KEY,
@@ -300,7 +300,7 @@ class Reads:
         command, only renewals are answered.
         """
         due, records, work = self._due, self._state_machine.store.records, 0
-        applied, allowance = self._state_machine.last_applied, max(self._budget.share // 2, 1)
+        revision, allowance = self._state_machine.revision, max(self._budget.share // 2, 1)
         while self._due_renewals and work < allowance:
             work += self._begin(*self._due_renewals.popleft(), now_us)
         allowance = 0 if self._state_machine.is_half_applied else allowance + work
@@ -309,19 +309,20 @@ class Reads:
             if type(one) is not GetRequest:
                 work += self._begin(origin, one, now_us)
             elif (record := records.get(one.key)) is None or len(record) <= SMALL_VALUE_BYTES:
-                work += self._answer_get(origin, one.request, record, applied)
+                work += self._answer_get(origin, one.request, record, revision)
             else:
                 work += self._add_turn(origin, one, self._large_get(origin, one), now_us)
         self._budget.answers -= work
 
-    def _answer_get(self, origin: Origin, request: int, record: bytes | None, applied: int) -> int:
-        """Returns the work."""
+    def _answer_get(self, origin: Origin, request: int, record: bytes | None, revision: int) -> int:
+        """`revision` is the current one. Returns the work."""
         self.served += 1
         if record is None:
-            self._responses.add_value(origin, applied, new_tuple(GetResult, (request, None, 0)))
+            self._responses.add_value(origin, revision, new_tuple(GetResult, (request, None, 0)))
             return GET_WORK
-        result = new_tuple(GetResult, (request, record[head_bytes(record) :], index_of(record)))
-        self._responses.add_value(origin, applied, result)
+        modified = self._state_machine.store.revisions.of_record(record)
+        result = new_tuple(GetResult, (request, record[head_bytes(record) :], modified))
+        self._responses.add_value(origin, revision, result)
         return GET_WORK + len(record) // BYTES_PER_KEY
 
     def _begin(self, origin: Origin, one: ReadItem, now_us: int) -> int:
@@ -366,7 +367,7 @@ class Reads:
         yield work_of(1, len(machine.store.records.get(one.key) or b""))
         if self._large_messages.accepts(origin, one.request, self._turns.now_us):
             record = machine.store.records.get(one.key)
-            return self._answer_get(origin, one.request, record, machine.last_applied)
+            return self._answer_get(origin, one.request, record, machine.revision)
         return 0
 
     def _read(self, origin: Origin, one: KeyspaceRead | List | Ask, now_us: int) -> Steps[int]:
@@ -395,7 +396,7 @@ class Reads:
         machine = self._state_machine
         fetch = Range(max(one.prefix, one.after or b""), prefix_end(one.prefix), one.limit, False)
         yield estimate_page(machine.store, fetch, Place(machine.last_applied))
-        answer = ListAnswer(one.request, machine.last_applied, *self._page(origin, one))
+        answer = ListAnswer(one.request, machine.revision, *self._page(origin, one))
         size_bytes = sum([len(key) + len(value) for key, value, _ in answer.items])
         yield work_of(2 * SEEK_WORK + len(answer.items), size_bytes)
         return answer
@@ -430,7 +431,7 @@ class Reads:
             keys_left -= len(items)
             bytes_left -= sum([len(key) + len(value) for key, value, _ in items])
             is_last = not (items and more and keys_left > 0 and bytes_left > 0)
-            yield ListPage(request, self._state_machine.last_applied, items, more, after, is_last)
+            yield ListPage(request, self._state_machine.revision, items, more, after, is_last)
             if is_last:
                 return
             after = items[-1].key

@@ -49,7 +49,7 @@ TICK_US: Final = 50_000
 SHARED_RESULTS_MAXIMUM: Final = 16
 
 _Found: TypeAlias = tuple[int, bytes]
-"""The revision up to which the changes are complete, and the encoded changes."""
+"""The log index up to which the changes are complete, and the encoded changes."""
 
 
 @dataclass(slots=True, eq=False)
@@ -98,7 +98,7 @@ class Watches:
         """Watches that wait for a turn, by prefix. They have no changes up to this revision."""
         self._ends: dict[int, list[_Watch]] = {}
         """By time: watches whose waiting ends then."""
-        self._shared: dict[tuple[bytes, int, bool], _Found] = {}
+        self._shared: dict[tuple[bytes, int, bool, int], _Found] = {}
         """The latest results for prefixes. They are dropped when the store changes."""
         self._now_us = 0
         self._refusal: RefusalReason | None = None
@@ -131,7 +131,8 @@ class Watches:
                 return
             offset = self._state_machine.store.revisions.offset
             if isinstance(request, WatchRequest):
-                prefix, after = request.prefix, request.after
+                prefix, after = request.prefix, self._index_after(request)
+                after = min(after, self._state_machine.last_applied)
             else:
                 prefix, after = (
                     common_prefix(request.key, request.end),
@@ -268,7 +269,10 @@ class Watches:
                 self._let_wait(watch)
                 break
             refusal = self._refusal
-            if isinstance(request, WatchRequest) and watch.after > machine.last_applied:
+            if (
+                isinstance(request, WatchRequest)
+                and self._index_after(request) > machine.last_applied
+            ):
                 refusal = refusal or RefusalReason.NOT_READY
             if is_quiet and refusal is not None:
                 self._refuse(watch, refusal)
@@ -292,24 +296,31 @@ class Watches:
 
     def _changes(self, watch: _Watch, request: WatchRequest) -> Steps[tuple[WatchAnswer, bool]]:
         """The same for a watch of a prefix."""
-        machine, after = self._state_machine, watch.after
-        wanted = (watch.prefix, after, watch.origin.is_application)
+        machine, after = self._state_machine, max(watch.after, self._index_after(request))
+        wanted = (watch.prefix, after, watch.origin.is_application, machine.level)
         if (found := self._shared.get(wanted)) is None:
             try:
-                found = yield from self._read(*wanted)
+                found = yield from self._read(*wanted[:3])
             except ChangesMissing as missing:
-                begins_after = max(machine.history.begins_after, missing.index)
-                return WatchAnswer(request.request, begins_after, after, True, b""), False
+                begins_after = machine.revision_at(max(machine.history.begins_after, missing.index))
+                return WatchAnswer(request.request, begins_after, request.after, True, b""), False
             if found[1]:
                 if len(self._shared) >= SHARED_RESULTS_MAXIMUM:
                     self._shared.clear()
                 self._shared[wanted] = found
-        revision, changes = found
-        watch.after = after if changes else revision
+        index, changes = found
+        watch.after = min(after if changes else index, machine.last_applied)
         # The client takes a later beginning for a loss. But none of its changes were dropped.
-        begins_after = min(machine.history.begins_after, request.after)
-        more = revision < machine.last_applied
+        begins_after = min(machine.revision_at(machine.history.begins_after), request.after)
+        revision, more = (
+            max(machine.revision_at(index), request.after),
+            index < machine.last_applied,
+        )
         return WatchAnswer(request.request, begins_after, revision, more, changes), not changes
+
+    def _index_after(self, request: WatchRequest) -> int:
+        """The log index of the client's position. If this replica is behind, that may change."""
+        return self._state_machine.store.revisions.index_of(request.after)
 
     def _read(self, prefix: bytes, after: int, is_application: bool) -> Steps[_Found]:
         """Raises ChangesMissing, also if a revision has deleted too many keys for one answer."""
@@ -317,10 +328,15 @@ class Watches:
         intervals = view_of(is_application=is_application).of_prefix(prefix)
         changed_at = store.changed_at
         changes, revision = yield from read_changes(store, intervals, after, WATCH_ANSWER_BYTES)
+        if store.revisions.advances:
+            of_index = store.revisions.of_index
+            changes = [change._replace(revision=of_index(change.revision)) for change in changes]
         encoded = encode_changes(changes) if changes else b""
         yield work_of(len(changes) // 2, len(encoded))
         if len(encoded) > MESSAGE_BYTES_MAXIMUM - ANSWER_OVERHEAD_BYTES:
-            raise ChangesMissing(changes[0].revision)  # one deletion of long keys
+            raise ChangesMissing(
+                store.revisions.index_of(changes[0].revision)
+            )  # one deletion of long keys
         return max(revision, applied) if revision >= changed_at else revision, encoded
 
     # ---- ending

@@ -364,7 +364,8 @@ class WriteRequests:
             for key in keys:
                 self._audit.end(key, "done")
         take_pending, add = self._pending.pop, self._responses.add_written
-        served, offset = self.served, self._state_machine.store.revisions.offset
+        served, revisions = self.served, self._state_machine.store.revisions
+        offset, is_for_all = revisions.offset, revisions.since > 0
         for position, key in enumerate(keys, index):
             pending = take_pending(key, None)
             if pending is None:
@@ -372,7 +373,7 @@ class WriteRequests:
             origin, received_us, _, wants_revision = pending
             client_id, _, sequence = key
             served += 1
-            revision = position + offset if wants_revision else position
+            revision = position + offset if is_for_all or wants_revision else position
             add(origin, client_id, new_tuple(WriteResult, (sequence, Outcome.DONE, revision)))
             duration_us = now_us - received_us
             self.durations.note(duration_us)
@@ -405,22 +406,26 @@ class WriteRequests:
         """Returns the work for the bytes of the answer."""
         self.served += 1
         client_id, _, sequence = key
-        outcome, revision = result
+        outcome, index = result
         if outcome is Outcome.ANSWERED:
-            return self._answer_call(origin, key, revision)
+            return self._answer_call(origin, key, index)
+        # The result of an OpenSession is the session's `opened_at`, and no revision.
+        revision = self._state_machine.revision_at(index) if sequence else index
         if outcome is Outcome.DONE and is_keyspace_operation(operation):
             revisions = self._state_machine.store.revisions
-            # The offset of a write from before the latest advance is not known any more.
-            if type(operation) is not PlainPut or revision + revisions.offset <= revisions.floor:
-                data = self._keyspace.result_of(operation, revision)
-                called = Called(client_id, sequence, revision, CallStatus.DONE, b"")
+            if type(operation) is PlainPut and index + revisions.offset > revisions.floor:
+                revision = index + revisions.offset  # also below the level ONE_REVISION
+            elif type(operation) is not PlainPut or not revisions.since:
+                data = self._keyspace.result_of(operation, index)
+                # Only a DeletePrefix shows this number. It must be unique for large answers.
+                number = revision if type(operation) is DeletePrefix else index
+                called = Called(client_id, sequence, number, CallStatus.DONE, b"")
                 if isinstance(data, bytes):
                     self._responses.add(origin, called._replace(data=data))
                 else:  # if there is no room for it, the client repeats the command
                     steps = self._answer_later(origin, called, data)
                     self._turns.add((origin.process, Called), (origin, key), steps, now_us)
                 return 0
-            revision += revisions.offset
         written = new_tuple(WriteResult, (sequence, outcome, revision))
         self._responses.add_written(origin, client_id, written)
         if sequence == 0 and (level := self._state_machine.level):  # a session was opened

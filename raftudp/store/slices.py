@@ -56,7 +56,7 @@ class SharedLeasesSlice(NamedTuple):
 
 
 class RevisionsSlice(NamedTuple):
-    """The revisions that etcd's clients see. Only from feature level 5 on."""
+    """How log indexes become revisions. Only from feature level 5 on."""
 
     revisions: Revisions
     changed_at: int

@@ -63,7 +63,7 @@ class StateDigest:
             case SharedLeasesSlice(names, records):
                 self._keyspace.update(b"".join(_framed(*chain(*zip(names, records, strict=True)))))
             case RevisionsSlice(revisions, changed_at):
-                self._keyspace.update(b"".join(_framed(*revisions, changed_at)))
+                self._keyspace.update(b"".join(_framed(*revisions.numbers(), changed_at)))
             case PartsSlice(parts_term, parts_bytes, joined):
                 self._parts.update(b"".join(_framed(parts_term, parts_bytes, joined)))
             case _:

@@ -16,7 +16,7 @@ from typing import Any, Final, assert_never
 from raftudp import native
 from raftudp.common.quick import new_tuple
 from raftudp.errors import DecodeError
-from raftudp.feature_level import KEYSPACE, LEASES, MACHINES
+from raftudp.feature_level import KEYSPACE, LEASES, MACHINES, ONE_REVISION
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     KEY_MEMORY_BYTES,
@@ -57,7 +57,6 @@ from raftudp.store.keys.history import ChangeHistory, HistoryLimits
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.leases import Leases
-from raftudp.store.keys.records import index_of
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
 from raftudp.store.machines.own_machine import OwnMachine
 from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner
@@ -134,7 +133,7 @@ class ReplicatedState:
         many were applied. Without the native module it is always 0.
 
         An entry is a tuple of its term, its kind and its bytes. `kind` is that of whole commands.
-        Their keys are appended to `applied`. Each has the outcome DONE, and its index as revision.
+        Their keys are appended to `applied`. Each has the outcome DONE.
         """
         is_frozen = self._store.unfrozen_records is None
         if APPLIER is None or is_frozen or self._parts_term or self._sessions.call_results:
@@ -224,7 +223,25 @@ class ReplicatedState:
         if self._level < KEYSPACE <= level:
             # Older snapshots don't say when the latest change was.
             self._store.counts_versions, self._store.changed_at = True, index
+        if self._level < ONE_REVISION <= level:
+            # Clients hold log indexes up to here. None of them may become a future revision.
+            self._store.revisions = self._store.revisions.unified(index)
+            self._store.changed_at = index
         self._level = max(self._level, level)
+
+    @property
+    def revision(self) -> int:
+        """The revision that the answer to a read names."""
+        return self._store.revision if self._level >= ONE_REVISION else self.last_applied
+
+    def revision_at(self, index: int) -> int:
+        """The revision that names the keys as they were at this log index. It is never above the
+        current one. Below the level `ONE_REVISION` it is the index itself.
+        """
+        store = self._store
+        if self._level < ONE_REVISION:
+            return index
+        return store.revisions.of_index(min(index, store.changed_at))
 
     def read_command(self, data: bytes) -> tuple[CommandKey, Operation | None]:
         """Check the bytes of a command. Returns its key, and its operation. That is None if the
@@ -565,6 +582,8 @@ class ReplicatedState:
     def _put_leased(self, operation: PutLeased, index: int) -> Outcome:
         key, value, ttl_ms, expected, token_minimum = operation
         if expected is not None and not self._is_met(key, expected):
+            if token_minimum is not None and self._level >= ONE_REVISION:
+                self._store.changed_at = index  # this revision is its place in the lock's queue
             return Outcome.DIFFERENT
         if token_minimum is not None:
             value = b"%d %b" % (self.leases.next_token(token_minimum), value)
@@ -576,8 +595,7 @@ class ReplicatedState:
         """Whether a key has the expected value or revision."""
         if not isinstance(expected, int):
             return self._store.has_value(key, expected)
-        record = self._store.records.get(key)
-        return expected == (0 if record is None else index_of(record))
+        return self._store.revisions.is_of(expected, self._store.records.get(key))
 
 
 def _call_results_slices(results: dict[int, bytes]) -> Iterator[CallResultsSlice]:

@@ -15,7 +15,7 @@ from raftudp.encoding import cbor
 from raftudp.encoding import snapshots as module
 from raftudp.encoding.snapshots import FORMAT_VERSION, SnapshotDecoder, SnapshotEncoder
 from raftudp.errors import DecodeError
-from raftudp.feature_level import KEYSPACE, LEASES, LEVEL_SUPPORTED, MACHINES
+from raftudp.feature_level import KEYSPACE, LEASES, LEVEL_SUPPORTED, MACHINES, ONE_REVISION
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     INTEGER_MAXIMUM,
@@ -126,7 +126,8 @@ def test_split_anywhere_it_is_decoded_equal(
 ):
     """Head and slices are decoded correctly, wherever the stream is split."""
     if head.level >= KEYSPACE:
-        slices.insert(-1, RevisionsSlice(Revisions(2, 3, 4, 5), INDEX))
+        later = (INDEX, ((6, 7), (8, 9))) if head.level >= ONE_REVISION else ()
+        slices.insert(-1, RevisionsSlice(Revisions(2, 3, 4, 5, *later), INDEX))
     stream = stream_of(slices, head)
     cuts = data.draw(st.lists(st.integers(0, len(stream)), max_size=5))
     decoder, decoded = decode(stream, cuts)
@@ -211,7 +212,7 @@ def with_parts(parts_bytes: int, joined: int) -> bytes:
 
 BOUNDS: dict[str, tuple[Callable[[int], bytes], int]] = {
     "format": (
-        lambda n: records_as((0, n, *HEAD[:-1]), (9, Revisions(), 1), PARTS_FIELDS),
+        lambda n: records_as((0, n, *HEAD[:-1]), (9, (1, 0, 0, 0, 1), 1), PARTS_FIELDS),
         FORMAT_VERSION + LEVEL_SUPPORTED,
     ),
     "index": (lambda n: with_head(index=n), INTEGER_MAXIMUM),
@@ -309,7 +310,7 @@ def test_a_state_machine_comes_back_equal_while_it_is_restored():
     assert plain(decode(stream_of(slices, HEAD._replace(level=MACHINES)))[1]) == plain(slices)
 
 
-REVISIONS = (9, Revisions(), 1)
+REVISIONS = (9, Revisions().numbers(), 1)
 
 
 @pytest.mark.parametrize(

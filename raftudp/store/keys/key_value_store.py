@@ -18,7 +18,6 @@ from raftudp.store.keys.records import (
     LONG_HEAD_BYTES,
     KeyValue,
     head_bytes,
-    index_of,
     lease_of,
     next_record,
     record_of,
@@ -70,7 +69,7 @@ class KeyValueStore:
 
     @property
     def revision(self) -> int:
-        """The current revision, as etcd's clients see it."""
+        """The current revision."""
         return self.changed_at + self.revisions.offset
 
     def memory_of(self, key: bytes) -> int:
@@ -87,7 +86,7 @@ class KeyValueStore:
     def get(self, key: bytes) -> Item | None:
         """Return the item of `key`, or None if it is absent."""
         record = self.records.get(key)
-        return None if record is None else _item(key, record)
+        return None if record is None else self._item(key, record)
 
     def has_value(self, key: bytes, value: bytes | None) -> bool:
         """Whether `key` has this value. None means that it is absent.
@@ -222,12 +221,12 @@ class KeyValueStore:
             page_bytes += len(key) + len(record) - head_bytes(record)
             if len(page) >= limit or (page and page_bytes > limit_bytes):
                 return tuple(page), True
-            page.append(_item(key, record))
+            page.append(self._item(key, record))
         return tuple(page), False
 
     def items(self) -> Iterator[Item]:
         """All items in key order."""
-        return (_item(key, record) for key, record in self.records.items())
+        return (self._item(key, record) for key, record in self.records.items())
 
     def all_records(self) -> RecordsSlice:
         """All keys in order, with their records."""
@@ -287,6 +286,6 @@ class KeyValueStore:
             return self.records.keys_from(prefix, inclusive=True)
         return self.records.keys_from(after, inclusive=False)
 
-
-def _item(key: bytes, record: bytes) -> Item:
-    return new_tuple(Item, (key, record[head_bytes(record) :], index_of(record)))
+    def _item(self, key: bytes, record: bytes) -> Item:
+        value = record[head_bytes(record) :]
+        return new_tuple(Item, (key, value, self.revisions.of_record(record)))

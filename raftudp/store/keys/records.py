@@ -19,6 +19,7 @@ from raftudp.limits import REVISION_BYTES
 LONG_FLAG: Final = 0x40
 """In the first byte. The history of changes uses the bit above it."""
 _LONG_HEAD: Final = struct.Struct(">QQQQq")
+_NUMBER: Final = struct.Struct(">Q")
 LONG_HEAD_BYTES: Final = _LONG_HEAD.size
 _LONG_BIT: Final = LONG_FLAG << 8 * (REVISION_BYTES - 1)
 _INDEX_MASK: Final = _LONG_BIT - 1
@@ -77,6 +78,12 @@ def head_bytes(record: bytes) -> int:
 def index_of(record: bytes) -> int:
     """The log index of the change."""
     return int.from_bytes(record[:REVISION_BYTES]) & _INDEX_MASK
+
+
+def revision_of(record: bytes) -> int:
+    """The revision of the change."""
+    revision: int = _NUMBER.unpack_from(record, REVISION_BYTES if record[0] & LONG_FLAG else 0)[0]
+    return revision
 
 
 def lease_of(record: bytes) -> int:

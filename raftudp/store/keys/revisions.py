@@ -1,14 +1,20 @@
-"""The revisions that etcd's clients see: the log index of a change, plus an offset.
+"""Revisions: the log index of a change, plus an offset. Only this module translates between them.
 
 Log indexes can fall: a recovery may lose the latest entries, and a new cluster begins at 1. After
-such an event the offset is raised, so that revisions don't fall. See raftudp/store/README.md.
+such an event the offset is raised, so that revisions don't fall.
+
+Below the feature level `ONE_REVISION` only etcd's API has the offset, and all other requests name
+log indexes. See raftudp/store/README.md#revisions.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from itertools import chain
 from typing import Final, NamedTuple
 
-from raftudp.limits import REVISION_MINIMUM_MAXIMUM
+from raftudp.limits import ADVANCES_KEPT, REVISION_MINIMUM_MAXIMUM
+from raftudp.store.keys.records import index_of, revision_of
 
 STEP: Final = 1 << 20
 """Revisions advance by at least this much for each event, also if the leader's clock is wrong."""
@@ -29,12 +35,74 @@ class Revisions(NamedTuple):
     """The revisions up to here are from before the latest advance."""
     compacted: int = 0
     """Clients have given up the revisions below this one."""
+    since: int = 0
+    """The log index of the entry that raised the level to `ONE_REVISION`; 0 before."""
+    advances: tuple[tuple[int, int], ...] = ()
+    """From that level on: the log index and the new offset of the latest advances, oldest first."""
 
     def advanced(self, index: int, minimum: int, epoch: int) -> Revisions:
         """After an advance at this log index. Its own revision is at least `minimum`."""
         stepped = index + self.offset + STEP * max(1, epoch - self.epoch)
         revision = max(stepped, minimum)
-        return Revisions(max(epoch, self.epoch), revision - index, revision - 1, revision)
+        offset = revision - index
+        advances = (*self.advances, (index, offset))[-ADVANCES_KEPT:] if self.since else ()
+        return Revisions(
+            max(epoch, self.epoch), offset, revision - 1, revision, self.since, advances
+        )
+
+    def unified(self, index: int) -> Revisions:
+        """After the entry at this log index has raised the level to `ONE_REVISION`."""
+        # Clients still hold log indexes up to here. No translated number may be one of them.
+        first = self.floor + 1 - self.offset if self.floor >= index else index
+        return self._replace(since=index, advances=((first, self.offset),) if self.offset else ())
+
+    # ---- the numbers in requests and answers. Below `ONE_REVISION` they are log indexes.
+
+    def of_record(self, record: bytes) -> int:
+        """The revision of a key."""
+        return revision_of(record) if self.since else index_of(record)
+
+    def is_of(self, revision: int, record: bytes | None) -> bool:
+        """Whether a key has the expected revision. 0 means that it is absent.
+
+        A key that was last written before `since` also has its log index, which clients were told.
+        A later key does not: after a recovery, its log index may be that of a lost write.
+        """
+        if record is None:
+            return not revision
+        return revision == self.of_record(record) or revision == index_of(record) < self.since
+
+    def of_index(self, index: int) -> int:
+        """The revision of a change at this log index."""
+        for first, offset in reversed(self.advances):
+            if index >= first:
+                return index + offset
+        return index
+
+    def index_of(self, revision: int) -> int:
+        """The last log index whose revision is not above this one. A log index from before `since`
+        stays as it is. For a future revision, ask again later: there may be an advance before it.
+        """
+        last = revision
+        for first, offset in reversed(self.advances):
+            if revision >= first + offset:
+                return min(revision - offset, last)
+            last = first - 1
+        return revision if revision < self.since else min(revision, last)
+
+    # ---- in snapshots and digests
+
+    def numbers(self) -> tuple[int, ...]:
+        """All fields in a row. Below `ONE_REVISION` these are the four of version 0.5.0."""
+        first = (self.epoch, self.offset, self.floor, self.compacted)
+        return (*first, self.since, *chain(*self.advances)) if self.since else first
+
+    @classmethod
+    def from_numbers(cls, numbers: Sequence[int]) -> Revisions:
+        """The reverse of `numbers`."""
+        epoch, offset, floor, compacted, *rest = numbers
+        advances = tuple(zip(rest[1::2], rest[2::2], strict=True))
+        return cls(epoch, offset, floor, compacted, rest[0] if rest else 0, advances)
 
 
 def revision_at(time_of_day_us: int) -> int:

@@ -1,0 +1,75 @@
+"""The translation between log indexes and revisions."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from raftudp.limits import ADVANCES_KEPT
+from raftudp.store.keys.records import next_record
+from raftudp.store.keys.revisions import STEP, Revisions
+
+HIGH = 10**12
+
+
+def record_at(index: int, revisions: Revisions) -> bytes:
+    return next_record(None, b"value", index, revisions.offset, 0)
+
+
+def test_below_the_level_numbers_are_log_indexes() -> None:
+    """Also after an advance, as in version 0.5.0."""
+    revisions = Revisions().advanced(10, HIGH, 2)
+    record = record_at(12, revisions)
+    assert (revisions.of_record(record), revisions.of_index(12), revisions.index_of(12)) == (
+        (12,) * 3
+    )
+    assert revisions.is_of(12, record) and not revisions.is_of(HIGH + 2, record)
+
+
+def test_log_indexes_from_before_the_level_stay_valid() -> None:
+    """Clients hold them in expectations and positions. The log index of a later write is not."""
+    before = Revisions().advanced(10, HIGH, 2)
+    revisions = before.unified(20)
+    earlier, later = record_at(12, before), record_at(22, revisions)
+    assert revisions.of_record(earlier) == revisions.of_index(12) == HIGH + 2
+    assert revisions.is_of(12, earlier) and revisions.is_of(HIGH + 2, earlier)
+    assert revisions.is_of(HIGH + 12, later) and not revisions.is_of(22, later)
+    assert revisions.index_of(12) == revisions.index_of(HIGH + 2) == 12
+
+
+def test_a_small_offset_does_not_make_positions_ambiguous() -> None:
+    """With a wrong clock, the log can be longer than the offset."""
+    revisions = Revisions().advanced(10, 0, 2).unified(3 * STEP)
+    for index in (11, STEP + 11, 3 * STEP - 1, 3 * STEP):
+        assert revisions.index_of(revisions.of_index(index)) == index
+
+
+@pytest.mark.parametrize("revisions", [Revisions(), Revisions().unified(5)])
+def test_revision_0_means_absent(revisions: Revisions) -> None:
+    """At every level."""
+    assert revisions.is_of(0, None) and not revisions.is_of(3, None)
+    assert not revisions.is_of(0, record_at(3, revisions))
+
+
+@given(st.lists(st.tuples(st.integers(1, 5), st.integers(0, HIGH)), max_size=5), st.integers(0, 5))
+def test_positions_survive_advances(advances: list[tuple[int, int]], unified_at: int) -> None:
+    """Revisions rise with the log, and each number in a gap belongs to the entry before the gap."""
+    revisions, index = Revisions(), 1
+    for number, (distance, minimum) in enumerate([*advances, (1, 0)]):
+        if number == min(unified_at, len(advances)):
+            revisions = revisions.unified(index := index + 1)
+        revisions = revisions.advanced(index := index + distance, minimum, 1)
+    assert Revisions.from_numbers(revisions.numbers()) == revisions
+    for each in range(index + 2):
+        revision, following = revisions.of_index(each), revisions.of_index(each + 1)
+        assert revision < following
+        assert revisions.index_of(revision) == revisions.index_of(following - 1) == each
+
+
+def test_the_table_of_advances_is_limited() -> None:
+    """The oldest ones are dropped."""
+    revisions = Revisions().unified(1)
+    for index in range(2, ADVANCES_KEPT + 3):
+        revisions = revisions.advanced(index, 0, 1)
+    assert [index for index, _ in revisions.advances] == [*range(3, ADVANCES_KEPT + 3)]
