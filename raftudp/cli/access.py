@@ -26,12 +26,12 @@ from raftudp.common.program import (
     together,
 )
 from raftudp.errors import OutcomeUnknown
-from raftudp.gateway.access import management
-from raftudp.gateway.access.rights import GRANTABLE, Right
-from raftudp.gateway.access.token_file import read_token_file
-from raftudp.gateway.access.tokens import TokenHash, TokenRecord
 from raftudp.gateway.gateway_settings import PORT
 from raftudp.gateway.sign_in_link import request_link
+from raftudp.serving.access import management
+from raftudp.serving.access.rights import GRANTABLE, Right
+from raftudp.serving.access.token_file import read_token_file
+from raftudp.serving.access.tokens import TokenHash, TokenRecord
 from raftudp_shell.entry import client_addresses
 from raftudp_shell.texts import visible
 

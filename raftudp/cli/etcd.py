@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from raftudp.cli.gateway_command import FILE, gateway_options, gateway_settings, run_gateway
+from raftudp.cli.serving_command import FILE, run_server, server_options, server_settings
 from raftudp.common.program import examples, option
 from raftudp.common.start import loading
 from raftudp.errors import ConfigurationError
@@ -21,7 +21,7 @@ from raftudp_shell.entry import WrongSettings
     short_help="Serve etcd's v3 API, for programs that were written for etcd.",
     epilog=examples("raftudp etcd --servers 10.0.0.1:6000 --key-file key --token-file token"),
 )
-@gateway_options(PORT)
+@server_options(PORT)
 @option(
     "--anonymous-token",
     metavar="NAME",
@@ -62,10 +62,10 @@ def etcd(
         raise WrongSettings("--tls-client-ca-file needs --tls-certificate-file and --tls-key-file")
     try:
         own = parse_etcd_settings(anonymous_token, advertise_urls)
-        settings = gateway_settings(options)
+        settings = server_settings(options)
         with loading():
             api = etcd_api(own)
         settings = replace(settings, tls_client_ca_file=tls_client_ca_file, has_http2=True)
-        run_gateway(settings, options, other_api=api)
+        run_server(settings, api, options)
     except ConfigurationError as error:
         raise WrongSettings(str(error)) from error

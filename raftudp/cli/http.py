@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any
 
 import click
 
-from raftudp.cli.gateway_command import gateway_options, gateway_settings, run_gateway
+from raftudp.cli.serving_command import run_server, server_options, server_settings
 from raftudp.common.program import examples, option
 from raftudp.errors import ConfigurationError
 from raftudp.gateway.dashboard.live_page import live_page
-from raftudp.gateway.gateway_settings import PORT, parse_token_limits
+from raftudp.gateway.gateway_settings import PORT
+from raftudp.gateway.loading import gateway_api
+from raftudp.serving.settings import parse_token_limits
 from raftudp_shell.entry import WrongSettings
 
 
@@ -19,7 +20,7 @@ from raftudp_shell.entry import WrongSettings
     short_help="Run an HTTP gateway, for browsers and other languages.",
     epilog=examples("raftudp http --servers 10.0.0.1:6000 --key-file key --token-file token"),
 )
-@gateway_options(PORT)
+@server_options(PORT)
 @option(
     "--waiting-locks-per-token",
     default="",
@@ -37,7 +38,7 @@ def http(*, waiting_locks_per_token: str, **options: Any) -> None:
     """
     try:
         limits = parse_token_limits("--waiting-locks-per-token", waiting_locks_per_token)
-        settings = replace(gateway_settings(options), waiting_locks_per_token=limits)
-        run_gateway(settings, options, more_routes=live_page())
+        settings = server_settings(options)
+        run_server(settings, gateway_api(live_page(), limits), options)
     except ConfigurationError as error:
         raise WrongSettings(str(error)) from error

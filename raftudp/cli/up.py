@@ -23,10 +23,9 @@ from raftudp.errors import ConfigurationError, FoundingError, RaftudpError
 from raftudp.etcd.etcd_settings import PORT as ETCD_PORT
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.loading import etcd_api
-from raftudp.gateway.access.tokens import ADMINISTRATOR
 from raftudp.gateway.dashboard.live_page import live_page
 from raftudp.gateway.gateway_settings import PORT as GATEWAY_PORT
-from raftudp.gateway.local_gateway import TOKEN_FILE, LocalGateway
+from raftudp.gateway.local_gateway import LocalGateway
 from raftudp.limits import VOTERS_MAXIMUM
 from raftudp.local.kept_directory import BASE_PORT, REPLICAS, KeptDirectory
 from raftudp.local.local_cluster import LocalCluster
@@ -36,6 +35,8 @@ from raftudp.local.temporary_directory import TemporaryDirectory, remove_abandon
 from raftudp.machines.loading import find_machine
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.marker.file_marker import FileMarker
+from raftudp.serving.access.tokens import ADMINISTRATOR
+from raftudp.serving.local_server import TOKEN_FILE, LocalServer
 from raftudp_shell.command_results import ExitStatus
 from raftudp_shell.entry import EXIT_STATUS_HELP, WrongSettings, reading_options
 from raftudp_shell.output import Output
@@ -375,7 +376,7 @@ def _start_gateway(cluster: LocalCluster, port: int, until_end: ExitStack, outpu
 def _start_etcd(cluster: LocalCluster, port: int, until_end: ExitStack, output: Output) -> None:
     """Serve etcd's API in the background. Raises ConfigurationError."""
     api = etcd_api(EtcdSettings(ADMINISTRATOR))
-    server = until_end.enter_context(LocalGateway(cluster, port=port, other_api=api, name="etcd"))
+    server = until_end.enter_context(LocalServer(cluster, api, port=port, name="etcd"))
     if port not in (0, server.port):  # clients would use the other program without noticing it
         raise ConfigurationError(
             f"etcd's API can't be served: port {port} is not free. Stop the program that uses it,"

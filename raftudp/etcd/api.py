@@ -30,16 +30,17 @@ from raftudp.etcd.lease_rights import LeaseRights
 from raftudp.etcd.methods import BY_JSON_PATH, Method, grpc_method, unimplemented
 from raftudp.etcd.shared_reads import SharedReads
 from raftudp.etcd.streams import MessageStream
-from raftudp.gateway.app import Application
-from raftudp.gateway.connections import CONNECTION
-from raftudp.gateway.proxies import public_url
-from raftudp.gateway.quota import Quota
-from raftudp.gateway.request_input import header
-from raftudp.gateway.responses import HttpError, json_response
-from raftudp.gateway.routing import WithoutToken, address_of, route
-from raftudp.gateway.shared_state import Gateway
-from raftudp.gateway.turns import CALL_WORK, Share, Turns
 from raftudp.limits import ETCD_SERVER_CALLS_MAXIMUM, ETCD_STREAMS_MAXIMUM, ETCD_WATCHES_MAXIMUM
+from raftudp.serving.api_server import ApiServer
+from raftudp.serving.application import Application
+from raftudp.serving.connections import CONNECTION
+from raftudp.serving.probes import Gauges
+from raftudp.serving.proxies import public_url
+from raftudp.serving.quota import Quota
+from raftudp.serving.requests import address_of, header
+from raftudp.serving.responses import HttpError, json_response
+from raftudp.serving.routes import open_route
+from raftudp.serving.turns import CALL_WORK, Share, Turns
 
 HEALTH_TIMEOUT_S: Final = 2.0
 INTERVAL_S: Final = 1.0
@@ -52,36 +53,38 @@ CATCH_UPS_MAXIMUM: Final = 128
 
 
 class EtcdApi(Application):
-    """etcd's API on a gateway. It has the gateway's probes, and none of its other routes."""
+    """etcd's API in gRPC and in JSON."""
 
-    own_routes = ()
-
-    def __init__(self, gateway: Gateway, settings: EtcdSettings) -> None:
-        self.gateway = gateway
+    def __init__(self, server: ApiServer, settings: EtcdSettings) -> None:
         self._settings = settings
-        self._space = Keyspace(gateway.client)
-        self._feed = ChangeFeed(self._space, Share(gateway.urgent_turns))
+        self._space = Keyspace(server.client)
+        self._feed = ChangeFeed(self._space, Share(server.urgent_turns))
         self._renewals = Renewals(self._space)
         self._lease_rights = LeaseRights(self._space)
         self._catch_up_slots = asyncio.Semaphore(CATCH_UPS_MAXIMUM)
         self._calls = 0
         self._answers = Share(Turns())
         """Calls that are done have a budget of their own, so that new ones never delay them."""
+        self._lease_turns = Turns()
+        """For renewals. One connection may need more than an equal part of the others."""
         self._streams = Quota(
             ETCD_STREAMS_MAXIMUM, "streams", token_maximum=ETCD_STREAMS_MAXIMUM * 3 // 4
         )
-        # Here a watch needs no connection of its own, so there can be more of them.
-        gateway.watch_quota = Quota(
+        self.watch_quota = Quota(
             ETCD_WATCHES_MAXIMUM,
             "watches",
-            gateway.settings.watches_per_token,
+            server.settings.watches_per_token,
             ETCD_WATCHES_MAXIMUM // 2,
         )
         self._reads = SharedReads(self._space)
         routes = [Route(path, _JsonEndpoint(self), methods=["POST"]) for path in BY_JSON_PATH]
-        routes.append(route("/version", GET=WithoutToken(self._version)))
-        routes.append(route("/health", GET=WithoutToken(self._health_of_cluster)))
-        super().__init__(gateway, routes)
+        routes.append(open_route("/version", GET=self._version))
+        routes.append(open_route("/health", GET=self._health_of_cluster))
+        super().__init__(server, routes, Gauges(watches=lambda: self.watch_quota.used))
+
+    def is_urgent(self, scope: Scope) -> bool:
+        """Renewals are urgent too."""
+        return scope["path"].endswith("/lease/keepalive") or super().is_urgent(scope)
 
     async def answer_grpc(self, call: GrpcCall, origin: Origin) -> EtcdError | None:
         """Answer a call. Returns the error with which it ends, if any."""
@@ -127,7 +130,7 @@ class EtcdApi(Application):
     ) -> None:
         state["route"] = method.path
         caller = EtcdCaller(
-            self.gateway,
+            self.server,
             self._settings,
             self._space,
             self._feed,
@@ -135,6 +138,8 @@ class EtcdApi(Application):
             self._renewals,
             self._lease_rights,
             self._catch_up_slots,
+            self.watch_quota,
+            self._lease_turns,
             origin,
         )
         if method.needs_token:
@@ -178,7 +183,7 @@ class EtcdApi(Application):
             failure = error
         else:
             message = "A request failed because of a bug."
-            self.gateway.log.error("http_failed", message=message, exc_info=error)
+            self.server.log.error("http_failed", message=message, exc_info=error)
             return EtcdError(Code.INTERNAL, "raftudp: a bug. Report it with the server's log")
         if failure.is_worth_logging:
             reason = str(error.__cause__ or error)
@@ -212,7 +217,7 @@ class EtcdApi(Application):
             except ClientError as error:
                 if str(error) != told:
                     message = "The cluster does not serve etcd's API yet."
-                    self.gateway.log.warning("etcd_waiting", message=message, error=str(error))
+                    self.server.log.warning("etcd_waiting", message=message, error=str(error))
                 told = str(error)
                 await asyncio.sleep(INTERVAL_S)
             else:
@@ -222,7 +227,7 @@ class EtcdApi(Application):
         """Watches get their events sooner from the leader. Only reads and writes search for it."""
         while True:
             await asyncio.sleep(INTERVAL_S)
-            if self.gateway.watch_quota.used:
+            if self.watch_quota.used:
                 with suppress(ClientError):
                     await self._space.revision()
 

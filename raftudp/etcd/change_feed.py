@@ -10,7 +10,7 @@ from typing import Final, Protocol
 from raftudp.client.keys import Event, Events, Keyspace
 from raftudp.errors import ClientError
 from raftudp.etcd.key_ranges import NO_END, KeyRange, RangeIndex
-from raftudp.gateway.turns import PIECE_WORK, Share, pieces
+from raftudp.serving.turns import PIECE_WORK, Share, pieces
 
 _FIRST_KEY: Final = b"\0"
 LATE_BATCHES_MAXIMUM: Final = 64

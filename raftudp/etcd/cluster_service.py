@@ -9,7 +9,7 @@ from raftudp.diagnosis.advice import STORE_FULL
 from raftudp.etcd.etcd_caller import MEMBER_ID, EtcdCaller
 from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.messages import Proto, pb
-from raftudp.gateway.access.rights import Right
+from raftudp.serving.access.rights import Right
 
 VERSION: Final = "3.5.16"
 """The tests compare raftudp with this etcd. Clients choose their features by this number."""
@@ -31,7 +31,7 @@ async def status(caller: EtcdCaller, _request: Proto) -> Proto:
     """Maintenance.Status. The figures of the cluster need the right `status`."""
     response = caller.response(pb.StatusResponse, await caller.space.revision(stale=True))
     response.version = VERSION
-    client = caller.gateway.client
+    client = caller.server.client
     answers = {report.server: report.answer for report in await client.status() if report.answer}
     address = next((each for each, answer in answers.items() if answer.role == "leader"), None)
     if address is None:
@@ -53,6 +53,6 @@ async def alarm(caller: EtcdCaller, request: Proto) -> Proto:
         raise EtcdError(Code.UNIMPLEMENTED, "raftudp: alarms begin and end by themselves")
     response = caller.response(pb.AlarmResponse, await caller.space.revision())
     if request.action == pb.AlarmAction.GET:
-        if (await caller.gateway.client.explain()).cause == STORE_FULL.cause:
+        if (await caller.server.client.explain()).cause == STORE_FULL.cause:
             response.alarms.add(memberID=MEMBER_ID, alarm=pb.AlarmType.NOSPACE)
     return response

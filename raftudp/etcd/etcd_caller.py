@@ -17,13 +17,14 @@ from raftudp.etcd.key_ranges import covers
 from raftudp.etcd.lease_rights import LeaseRights
 from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.shared_reads import SharedReads
-from raftudp.gateway.access.rights import KeySet
-from raftudp.gateway.authentication import ValidToken
-from raftudp.gateway.caller import Caller
-from raftudp.gateway.connections import Connection
-from raftudp.gateway.responses import HttpError
-from raftudp.gateway.shared_state import Gateway
-from raftudp.gateway.turns import Share
+from raftudp.serving.access.rights import KeySet
+from raftudp.serving.api_server import ApiServer
+from raftudp.serving.authentication import ValidToken
+from raftudp.serving.connections import Connection
+from raftudp.serving.known_caller import KnownCaller
+from raftudp.serving.quota import Quota
+from raftudp.serving.responses import HttpError
+from raftudp.serving.turns import Share, Turns
 
 MEMBER_ID: Final = 1
 """Callers see the cluster as one member, which is always the leader."""
@@ -52,7 +53,7 @@ class Origin(NamedTuple):
 class EtcdCaller:
     """The cluster as one call sees it. Methods raise EtcdError, HttpError or ClientError."""
 
-    gateway: Gateway
+    server: ApiServer
     settings: EtcdSettings
     space: Keyspace
     feed: ChangeFeed
@@ -60,6 +61,8 @@ class EtcdCaller:
     renewals: Renewals
     lease_rights: LeaseRights
     catch_up_slots: asyncio.Semaphore
+    watch_quota: Quota
+    lease_turns: Turns
     origin: Origin
     identity: ValidToken | None = None
 
@@ -76,7 +79,7 @@ class EtcdCaller:
 
     async def identify(self) -> None:
         """Find the token: the one that was sent, the certificate's, or the one for all others."""
-        authenticator = self.gateway.authenticator
+        authenticator = self.server.authenticator
         if self.origin.token:
             self.identity = await authenticator.identify(self.origin.token)
         elif name := self.origin.certificate_name or self.settings.anonymous_token:
@@ -86,21 +89,21 @@ class EtcdCaller:
 
     async def confirm(self) -> None:
         """Refuse the call if its token has ended since it began."""
-        await self.gateway.authenticator.confirm(self.token)
+        await self.server.authenticator.confirm(self.token)
 
     async def wait_for_end(self) -> None:
         """Raise an error when a stream must end: its token has, or the server stops."""
         try:
-            await self.as_http.wait_for_end()
+            await self.known.wait_for_end()
         except HttpError:
-            if self.gateway.stopping.is_set():
+            if self.server.stopping.is_set():
                 raise EtcdError(*failures.STOPPED) from None
             raise
 
     @property
-    def as_http(self) -> Caller:
-        """The same caller as the gateway knows it, for the audit log and for waiting."""
-        caller = Caller(self.gateway, self.token, self.origin.address, self.origin.connection)
+    def known(self) -> KnownCaller:
+        """The caller after `identify`, for the audit log and for waiting."""
+        caller = KnownCaller(self.server, self.token, self.origin.address, self.origin.connection)
         caller.finishes_changes = self.origin.is_grpc  # such a connection cancels its calls itself
         return caller
 
@@ -108,7 +111,7 @@ class EtcdCaller:
         self, operation: str, *keys: bytes, size_bytes: int = 0
     ) -> AbstractContextManager[None]:
         """Make a change in this block. It gets a line in the audit log."""
-        return self.as_http.audited(operation, *keys, size_bytes=size_bytes)
+        return self.known.audited(operation, *keys, size_bytes=size_bytes)
 
     def may_read(self, key: bytes, end: bytes) -> None:
         """Refuse the call unless the token may read the whole range."""
@@ -141,7 +144,7 @@ class EtcdCaller:
         """A new message of this class, with its header."""
         response = kind()
         header = response.header
-        header.cluster_id = int.from_bytes((self.gateway.client.cluster_id or b"")[:8])
+        header.cluster_id = int.from_bytes((self.server.client.cluster_id or b"")[:8])
         header.member_id = MEMBER_ID
         header.revision = revision
         header.raft_term = 1  # Patroni leaves a server whose term is lower than one it has seen
@@ -151,13 +154,13 @@ class EtcdCaller:
 async def authenticate(caller: EtcdCaller, request: Proto) -> Proto:
     """The password is a token. It is also the answer, so every server accepts it without state."""
     try:
-        caller.identity = await caller.gateway.authenticator.identify(request.password)
+        caller.identity = await caller.server.authenticator.identify(request.password)
     except HttpError as error:
         if error.status != 401:
             raise
     if caller.identity is None or caller.identity.name != request.name:
         raise EtcdError(*failures.WRONG_PASSWORD)
-    caller.as_http.audit("sign-in")
+    caller.known.audit("sign-in")
     response = caller.response(pb.AuthenticateResponse, 0)
     response.token = request.password
     return response

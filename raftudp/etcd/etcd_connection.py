@@ -15,10 +15,10 @@ from raftudp.etcd.etcd_caller import Origin
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.grpc_connection import GrpcCall, GrpcConnection
-from raftudp.gateway.connections import Connection, Connections
-from raftudp.gateway.proxies import caller_address
-from raftudp.gateway.shared_state import Gateway
 from raftudp.network.addresses import HostPort
+from raftudp.serving.api_server import ApiServer
+from raftudp.serving.connections import Connection, Connections
+from raftudp.serving.proxies import caller_address
 
 LARGE_CALLS_MAXIMUM: Final = 16
 """So many ranges and large transactions of one connection are at the replicas at a time."""
@@ -31,11 +31,11 @@ _KEEP_ALIVE: Final = (("TCP_KEEPIDLE", 60), ("TCP_KEEPINTVL", 10), ("TCP_KEEPCNT
 class EtcdConnections(Connections):
     """All connections of one server."""
 
-    def __init__(self, settings: EtcdSettings, gateway: Gateway) -> None:
-        self.api = EtcdApi(gateway, settings)
-        super().__init__(self.api, gateway)
-        gateway.start_task(self.api.enable())
-        gateway.start_task(self.api.follow_leader())
+    def __init__(self, settings: EtcdSettings, server: ApiServer) -> None:
+        self.api = EtcdApi(server, settings)
+        super().__init__(self.api)
+        server.start_task(self.api.enable())
+        server.start_task(self.api.follow_leader())
 
     def new(self) -> Connection:
         """The protocol for a new connection."""
@@ -43,7 +43,7 @@ class EtcdConnections(Connections):
 
 
 class _EtcdConnection(Connection):
-    """It has the limits of the gateway's connections, also with gRPC."""
+    """It has the limits of all connections, also with gRPC."""
 
     def __init__(self, connections: EtcdConnections) -> None:
         super().__init__(connections)
@@ -73,7 +73,7 @@ class _EtcdConnection(Connection):
             self._start = None
             if data.startswith(_HTTP2_START) and self._parser is not None:
                 self.keep_while_idle()
-                quota = self._api.gateway.body_quota
+                quota = self._api.server.body_quota
                 self._grpc = GrpcConnection(
                     self.transport, self._answer, quota, self.share, self.urgent_share
                 )
@@ -90,7 +90,7 @@ class _EtcdConnection(Connection):
             call.http_status = 505
             return EtcdError(Code.INVALID_ARGUMENT, "raftudp: send JSON with HTTP/1.1")
         address: str = (scope["client"] or ("",))[0]
-        if trusted := self._api.gateway.settings.trusted_proxies:
+        if trusted := self._api.server.settings.trusted_proxies:
             address = caller_address(Request({**scope, "headers": call.all_headers}), trusted)
         # Go's client may name a scheme or several endpoints here.
         host = headers.get(b":authority", b"").decode("latin-1")

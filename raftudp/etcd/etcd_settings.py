@@ -1,4 +1,4 @@
-"""The settings that a server has beside those of a gateway."""
+"""The settings that only the server for etcd's API has."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final
 
 from raftudp.common.user_text import split_list
 from raftudp.errors import ConfigurationError
-from raftudp.gateway.access.tokens import NAME, name_in
+from raftudp.serving.access.tokens import NAME, name_in
 
 PORT: Final = 2379
 _URL: Final = re.compile(r"https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}")

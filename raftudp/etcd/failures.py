@@ -22,7 +22,7 @@ from raftudp.errors import (
     RaftudpError,
     StoreFull,
 )
-from raftudp.gateway.responses import HttpError
+from raftudp.serving.responses import HttpError
 
 
 class Code(IntEnum):

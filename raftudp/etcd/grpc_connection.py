@@ -21,8 +21,6 @@ from jh2.settings import SettingCodes, Settings
 from raftudp.etcd.failures import TIMED_OUT, Code, EtcdError
 from raftudp.etcd.frames import FRAME_BYTES_MAXIMUM, Frames
 from raftudp.etcd.messages import Proto, pb
-from raftudp.gateway.quota import Quota
-from raftudp.gateway.turns import Share, work_of
 from raftudp.limits import (
     ETCD_CALLS_MAXIMUM,
     ETCD_MESSAGE_BYTES_MAXIMUM,
@@ -31,6 +29,8 @@ from raftudp.limits import (
     HTTP_TRANSFER_TIMEOUT_S,
     MIB,
 )
+from raftudp.serving.quota import Quota
+from raftudp.serving.turns import Share, work_of
 
 WINDOW_BYTES: Final = 4 * MIB
 """What a connection may send before its calls have read it."""

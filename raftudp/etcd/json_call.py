@@ -19,10 +19,6 @@ from raftudp.etcd import failures
 from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.streams import until_first_ends
-from raftudp.gateway.connections import CONNECTION
-from raftudp.gateway.request_input import read_body
-from raftudp.gateway.responses import json_response
-from raftudp.gateway.turns import MESSAGE_WORK, Share, pieces, work_of
 from raftudp.limits import (
     HTTP_HEAD_BYTES_MAXIMUM,
     HTTP_JSON_BYTES_MAXIMUM,
@@ -30,6 +26,10 @@ from raftudp.limits import (
     KIB,
     TRANSACTION_KEYS_MAXIMUM,
 )
+from raftudp.serving.connections import CONNECTION
+from raftudp.serving.requests import read_body
+from raftudp.serving.responses import json_response
+from raftudp.serving.turns import MESSAGE_WORK, Share, pieces, work_of
 
 OBJECTS_MAXIMUM: Final = 3 * TRANSACTION_KEYS_MAXIMUM
 """In one request. Each part of a transaction has two."""

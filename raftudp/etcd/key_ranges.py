@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final, TypeAlias
 
-from raftudp.gateway.access.rights import KeySet
+from raftudp.serving.access.rights import KeySet
 from raftudp.store.keys import intervals as key_intervals
 
 NO_END: Final = b"\0"

@@ -25,8 +25,8 @@ from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.key_ranges import NO_END
 from raftudp.etcd.messages import Proto, pb
-from raftudp.gateway.turns import CALL_WORK, Share, pieces, work_of
 from raftudp.limits import ETCD_OPERATIONS_MAXIMUM, KEY_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
+from raftudp.serving.turns import CALL_WORK, Share, pieces, work_of
 
 SMALL_TRANSACTION_PARTS: Final = 16
 PART_WORK: Final = 4

@@ -10,7 +10,7 @@ from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import EtcdError
 from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.streams import MessageStream, until_first_ends
-from raftudp.gateway.turns import Share, pieces
+from raftudp.serving.turns import Share, pieces
 
 TTL_S_MINIMUM: Final = 2
 """etcd with its default settings raises shorter times to this."""
@@ -41,7 +41,7 @@ async def keep_alive(caller: EtcdCaller, stream: MessageStream) -> None:
     """Lease.LeaseKeepAlive. A client sends the requests for all its leases on one stream. Those
     that have arrived are renewed together, each lease once, and flow control holds back the rest.
     """
-    share = Share(caller.gateway.lease_turns)
+    share = Share(caller.lease_turns)
 
     async def answer_all() -> None:
         while requests := await stream.receive():

@@ -7,13 +7,14 @@ from typing import TYPE_CHECKING
 
 from raftudp.errors import ConfigurationError
 from raftudp.etcd.etcd_settings import EtcdSettings
+from raftudp.serving.settings import require_extra
 
 if TYPE_CHECKING:
-    from raftudp.gateway.http_server import NewConnections
+    from raftudp.serving.running import Api
 
 
-def etcd_api(settings: EtcdSettings) -> NewConnections:
-    """What a gateway serves to be an etcd server. Raises ConfigurationError."""
+def etcd_api(settings: EtcdSettings) -> Api:
+    """What a server serves to take the place of etcd. Raises ConfigurationError."""
     try:
         from raftudp.etcd.etcd_connection import EtcdConnections  # noqa: PLC0415  # see above
     except ModuleNotFoundError as error:
@@ -21,4 +22,5 @@ def etcd_api(settings: EtcdSettings) -> NewConnections:
             f"the packages for etcd's API are missing ({error.name}). To install them, run this in"
             " the folder of raftudp's source:\npip install '.[etcd]'"
         ) from None
+    require_extra()
     return partial(EtcdConnections, settings)

@@ -21,9 +21,9 @@ from raftudp.etcd.key_ranges import NO_END, KeyRange
 from raftudp.etcd.kv_service import fill_item
 from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.streams import MessageStream, until_first_ends
-from raftudp.gateway.responses import HttpError
-from raftudp.gateway.turns import CALL_WORK, MESSAGE_WORK, pieces, work_of
 from raftudp.limits import HTTP_SMALL_BYTES, KEY_BYTES_MAXIMUM, KIB, MIB
+from raftudp.serving.responses import HttpError
+from raftudp.serving.turns import CALL_WORK, MESSAGE_WORK, pieces, work_of
 
 NO_WATCH: Final = -1
 """The ID in a response that is about no single watch."""
@@ -155,7 +155,7 @@ class _Watches:
         self._running: dict[int, _Watch] = {}
         self._behind: deque[_Watch] = deque()
         self._readers: set[asyncio.Task[None]] = set()
-        self._quota = caller.gateway.watch_quota
+        self._quota = caller.watch_quota
         self._next_id = 0
         self._unsent: deque[tuple[Proto | _Delivery, int]] = deque()
         self._posted_events: Sequence[Event] = ()
@@ -406,7 +406,7 @@ class _Watches:
                 each.was_quiet = True
 
     async def _check_cluster(self) -> None:
-        client, known = self.caller.gateway.client, None
+        client, known = self.caller.server.client, None
         while True:
             if known is not None and client.cluster_id not in (None, known):
                 # The revisions of a cluster that was created anew may be lower.

@@ -1,21 +1,16 @@
-"""The ASGI application: all routes, and what happens around every request."""
+"""The gateway's routes as an ASGI application."""
 
 from __future__ import annotations
 
-import time
-from collections.abc import Iterable, Mapping, Sequence
-from functools import cache
-from typing import Any, Final
+from collections.abc import Iterable
+from typing import Final
 
-from starlette.exceptions import HTTPException
-from starlette.requests import ClientDisconnect, Request
+from starlette.requests import Request
 from starlette.responses import Response
-from starlette.routing import BaseRoute, Router
-from starlette.types import Message, Receive, Scope, Send
+from starlette.routing import BaseRoute
+from starlette.types import Scope
 
-from raftudp.gateway.foreign_pages import refuse_foreign_pages
-from raftudp.gateway.probes import GatewayHealth
-from raftudp.gateway.responses import EVENT_STREAM, RECONNECT, TEMPORARY, UNKNOWN, HttpError
+from raftudp.gateway.responses import EVENT_STREAM, RECONNECT, error_event
 from raftudp.gateway.routes import (
     key_values,
     locks,
@@ -26,131 +21,48 @@ from raftudp.gateway.routes import (
     transaction,
     watch,
 )
-from raftudp.gateway.routing import address_of
 from raftudp.gateway.shared_state import Gateway
-from raftudp.runtime.telemetry import LINES_PER_SECOND
+from raftudp.serving.application import Application
+from raftudp.serving.probes import Gauges
+from raftudp.serving.requests import address_of
+from raftudp.serving.responses import TEMPORARY, HttpError
 
 ROUTES: Final = [
     route
     for module in (key_values, watch, transaction, locks, machine, status, session, openapi)
     for route in module.ROUTES
 ]
-DEFAULT_HEADERS: Final = {
-    b"x-content-type-options": b"nosniff",
-    b"content-security-policy": b"default-src 'none'; frame-ancestors 'none'",
-    b"cross-origin-resource-policy": b"same-origin",
-    b"cache-control": b"no-store",
-}
-"""Every answer gets those that it does not set itself."""
-_METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE")
 
 
-class Application:
-    """Checks where a request comes from, runs its route, and turns errors into answers."""
-
-    own_routes: Sequence[BaseRoute] = ROUTES
+class GatewayApi(Application):
+    """The requests below `/v1`."""
 
     def __init__(self, gateway: Gateway, more_routes: Iterable[BaseRoute]) -> None:
-        self._gateway = gateway
-        self._health = GatewayHealth(gateway)
-        routes = [*self.own_routes, *self._health.routes(), *more_routes]
-        self._router = Router(routes, redirect_slashes=False)
-        # Finding a metric by its labels takes longer than counting. There are few labels.
-        self._requests = cache(self._health.requests.labels)
-        self._durations = cache(self._health.durations.labels)
-        self._second = 0
-        self._lines_in_second = 0
+        self.gateway = gateway
+        gauges = Gauges(
+            watches=lambda: gateway.watch_quota.used,
+            shared_watches=lambda: gateway.watches.feed_count,
+            waiting_locks=lambda: gateway.lock_quota.used,
+        )
+        super().__init__(gateway.server, [*ROUTES, *more_routes], gauges)
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer one request."""
-        scope["app"] = self  # then the router raises 404 and 405, and does not answer in text
-        state = scope["state"] = {
-            "gateway": self._gateway,
-            "headers": dict(scope["headers"]),
-            "route": "other",
-            "token_name": None,
-            "body_bytes": 0,
-        }
-        request, began_s, has_started = Request(scope, receive), time.monotonic(), False
-
-        async def send_with_headers(message: Message) -> None:
-            nonlocal has_started
-            if message["type"] == "http.response.start":
-                has_started = True
-                own = dict(message["headers"])
-                defaults = [each for each in DEFAULT_HEADERS.items() if each[0] not in own]
-                message["headers"] = [*message["headers"], *defaults]
-                self.count(state, scope["method"], message["status"], began_s)
-            await send(message)
-
-        try:
-            refuse_foreign_pages(request, self._gateway.settings.allowed_hosts)
-            await self._router(scope, receive, send_with_headers)
-        except ClientDisconnect:
-            return
-        except Exception as error:
-            response = self.response_to(request, error)
-            if not has_started:
-                await response(scope, receive, send_with_headers)
-        finally:
-            if state["body_bytes"]:
-                self._gateway.body_quota.give_back(state["body_bytes"], state["token_name"])
+    def is_urgent(self, scope: Scope) -> bool:
+        """Renewals are urgent too."""
+        if scope["method"] == "PUT":
+            return bool(scope["path"].startswith("/v1/locks/"))
+        return super().is_urgent(scope)
 
     def response_to(self, request: Request, error: Exception) -> Response:
         """The answer to a request that has failed."""
         if isinstance(error, HttpError):
             if error.status == 507:
-                error.naming_top_token(self._gateway.written_bytes)
+                error.naming_top_token(self.server.written_bytes)
             if error.status in (401, 403, 429) or error.status >= 500:
                 self.log_refusal(request.scope["state"], address_of(request), error)
             if error.status in TEMPORARY and _is_event_source(request):
                 # After an error status, an EventSource would never connect again.
-                return Response(RECONNECT + error.event(), media_type=EVENT_STREAM)
-            return error.response()
-        if isinstance(error, HTTPException):
-            headers = error.headers or {}
-            text = "there is no such path: /v1/openapi.json describes all requests"
-            if "Allow" in headers:
-                text = f"this path does not take {request.method}: use {headers['Allow']}"
-            response = HttpError(error.status_code, text).response()
-            response.headers.update(headers)
-            return response
-        message = "A request failed because of a bug."
-        self._gateway.log.error("http_failed", message=message, exc_info=error)
-        text = "the request failed because of a bug in raftudp: report it with the gateway's log"
-        return HttpError(500, text, outcome=UNKNOWN).response()
-
-    def count(
-        self, state: Mapping[str, Any], method: str, status_code: int, began_s: float
-    ) -> None:
-        """Count an answer. `state` has the `route` and the `token_name` of its request."""
-        route, duration_s = state["route"], time.monotonic() - began_s
-        method = method if method in _METHODS else "other"
-        self._requests(route, method, status_code).inc()
-        self._durations(route).observe(duration_s)
-        self._gateway.log.debug(
-            "http_request",
-            message=f"{method} {route}: {status_code}.",
-            token_name=state["token_name"],
-            duration_ms=round(duration_s * 1_000, 3),
-        )
-
-    def log_refusal(self, state: Mapping[str, Any], address: str, error: HttpError) -> None:
-        """Anybody can cause these lines, so their rate is limited. The metrics count them all."""
-        second = int(time.monotonic())
-        self._lines_in_second = self._lines_in_second + 1 if second == self._second else 1
-        self._second = second
-        if self._lines_in_second <= LINES_PER_SECOND:
-            self._gateway.log.warning(
-                "http_refused",
-                message=f"A request ended with status {error.status}.",
-                route=state["route"],
-                status=error.status,
-                token_name=state["token_name"],
-                address=address,
-                error=str(error.__cause__ or error),
-                **error.log_fields,
-            )
+                return Response(RECONNECT + error_event(error), media_type=EVENT_STREAM)
+        return super().response_to(request, error)
 
 
 def _is_event_source(request: Request) -> bool:

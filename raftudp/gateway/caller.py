@@ -1,14 +1,10 @@
-"""All that a request can do with the cluster. Rights are checked and changes are audited here."""
+"""All that a request can do with the cluster. Rights are checked here."""
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final, Literal, NamedTuple
-
-from starlette.requests import ClientDisconnect
 
 from raftudp.administration.restore import LOCK as RESTORE_LOCK
 from raftudp.client.async_client import AsyncClient
@@ -17,16 +13,18 @@ from raftudp.client.locks.held_lock import AsyncLock
 from raftudp.client.locks.lock_progress import LOCK_PREFIX, Holder, holder_of, key_of
 from raftudp.client.watches.watch_progress import Position
 from raftudp.common.clock import boot_us
-from raftudp.errors import ClientError, LockHeld, NoAnswer, OutcomeUnknown
-from raftudp.gateway.access.rights import KeySet, Right
-from raftudp.gateway.authentication import CHECK_AGE_US_MAXIMUM, CHECK_INTERVAL_S, ValidToken
-from raftudp.gateway.connections import Connection
-from raftudp.gateway.responses import DONE, NOT_DONE, UNKNOWN, HttpError, http_error, quoted
+from raftudp.errors import ClientError, LockHeld, NoAnswer
+from raftudp.gateway.responses import http_error, quoted
 from raftudp.gateway.shared_state import Gateway
-from raftudp.gateway.turns import MESSAGE_WORK, work_of
 from raftudp.gateway.versioned_keys import Expectation, Versioned
 from raftudp.gateway.watches import INCOMPLETE, LOST, SendEvents, Start, position_event
 from raftudp.limits import HTTP_SMALL_BYTES, KEY_BYTES_MAXIMUM, SHORT_READ_KEYS
+from raftudp.serving.access.rights import KeySet, Right
+from raftudp.serving.authentication import ValidToken
+from raftudp.serving.connections import Connection
+from raftudp.serving.known_caller import KnownCaller
+from raftudp.serving.responses import UNKNOWN, HttpError
+from raftudp.serving.turns import MESSAGE_WORK, work_of
 
 RENEWAL_ATTEMPTS_MAXIMUM: Final = 16
 
@@ -48,7 +46,7 @@ class ConditionFailed(HttpError):
         )
 
 
-class Caller:
+class Caller(KnownCaller):
     """The cluster as one token sees it. Methods raise HttpError or ClientError."""
 
     def __init__(
@@ -58,18 +56,10 @@ class Caller:
         address: str,
         connection: Connection,
     ) -> None:
-        """The token was checked just now. No change begins after `connection` has ended."""
+        super().__init__(gateway.server, identity, address, connection)
         self._gateway = gateway
         self._keys = gateway.keys
         self._rights = identity.rights
-        self.identity = identity
-        self.address = address
-        self._connection = connection
-        self._confirmed_us = boot_us()
-        self.may_have_changed = False
-        """Whether a change was made, or may still be made."""
-        self.finishes_changes = False
-        """Whether a change that has begun goes on after the connection has ended."""
 
     # -- rights -----------------------------------------------------------------------------------
 
@@ -81,25 +71,11 @@ class Caller:
     def client_for(self, right: Literal[Right.STATUS, Right.WHY, Right.ADMINISTER]) -> AsyncClient:
         """The client, for questions about servers."""
         self.require(right)
-        return self._gateway.client
+        return self._server.client
 
     def translate(self, error: ClientError) -> HttpError:
         """What this token may learn of an error."""
         return http_error(error, with_reason=Right.WHY in self._rights.others)
-
-    async def wait_for_end(self) -> None:
-        """Raise HttpError when a waiting request must end: its token has, or the gateway stops."""
-        clock = asyncio.get_running_loop().time
-        while not self._gateway.stopping.is_set():
-            await self._connection.urgent_share.take(MESSAGE_WORK)
-            await self._confirm()
-            await asyncio.sleep(CHECK_INTERVAL_S - clock() % CHECK_INTERVAL_S)  # all wake together
-        raise HttpError(503, "this gateway is stopping: send the request again")
-
-    async def _confirm(self) -> None:
-        if boot_us() - self._confirmed_us >= CHECK_AGE_US_MAXIMUM:
-            await self._gateway.authenticator.confirm(self.identity)
-            self._confirmed_us = boot_us()
 
     async def _permit(self, read: Sequence[bytes] = (), write: Sequence[bytes] = ()) -> None:
         """Refuse the request unless the token may use all these keys or names of locks."""
@@ -111,7 +87,7 @@ class Caller:
                 _check_length(key)
                 if key not in allowed:
                     raise self._refusal(right, key)
-        await self._confirm()  # the body may have arrived long after the token
+        await self.confirm()  # the body may have arrived long after the token
 
     async def _permit_lock(self, name: bytes) -> None:
         """With the lock of a restore, a token could prevent one, or let two run at once."""
@@ -140,47 +116,6 @@ class Caller:
             key=text_or_base64(key),
             right=right,
         )
-
-    # -- the audit log ----------------------------------------------------------------------------
-
-    def audit(self, operation: str, outcome: str = DONE, **fields: object) -> None:
-        """Log a change. `fields` must not contain values or secrets."""
-        self._gateway.log.info(
-            "audit",
-            message=f"{operation} by {self.identity.name}: {outcome}.",
-            token_name=self.identity.name,
-            address=self.address,
-            operation=operation,
-            outcome=outcome,
-            **fields,
-        )
-
-    @contextmanager
-    def audited(self, operation: str, *keys: bytes, size_bytes: int = 0) -> Iterator[None]:
-        """Make a change in this block. `size_bytes`: the keys and values that it writes."""
-        outcome = UNKNOWN
-        try:
-            self._begin_change()
-            yield
-            outcome = DONE
-            self._gateway.written_bytes[self.identity.name] += size_bytes
-        except (ClientError, HttpError, ClientDisconnect) as error:
-            is_unknown = isinstance(error, HttpError) and error.is_unknown
-            outcome = UNKNOWN if is_unknown or isinstance(error, OutcomeUnknown) else NOT_DONE
-            raise
-        finally:
-            self._connection.task_to_cancel = None
-            self.may_have_changed |= outcome != NOT_DONE
-            self.audit(operation, outcome, keys=[*map(text_or_base64, keys)], bytes=size_bytes)
-
-    def _begin_change(self) -> None:
-        """A caller that has gone may have repeated its request elsewhere, and made later changes.
-        So its change does not begin, and one that has begun is not sent to the cluster again.
-        """
-        if not self._connection.is_connected():
-            raise ClientDisconnect
-        if not self.finishes_changes:
-            self._connection.task_to_cancel = asyncio.current_task()
 
     # -- keys -------------------------------------------------------------------------------------
 
@@ -242,7 +177,7 @@ class Caller:
         """Delete a key. Returns the revision, and if the token may read it, whether it existed."""
         await self._permit(write=[key])
         with self.audited("delete", key):
-            deleted = await self._gateway.client.delete(key)
+            deleted = await self._server.client.delete(key)
         return deleted.revision, deleted.found if key in self._rights.read else None
 
     async def delete_if(self, key: bytes, expected: Expectation) -> tuple[int, bool]:
@@ -284,7 +219,7 @@ class Caller:
             for start in range(0, len(events) or 1, HTTP_SMALL_BYTES):
                 part = events[start : start + HTTP_SMALL_BYTES]
                 await self._connection.share.take(work_of(len(part), 2 * MESSAGE_WORK))
-                await self._confirm()
+                await self.confirm()
                 await send(part)
 
         with self._gateway.watch_quota.use(1, self.identity.name):
@@ -332,11 +267,11 @@ class Caller:
         self, name: bytes, owner: str, ttl_s: float, wait_s: float, claims: list[AsyncLock]
     ) -> tuple[int, float]:
         """Each attempt is added to `claims`, so that its outcome is known after a cancellation."""
-        new_lock = partial(self._gateway.client.lock, _text(name), ttl=ttl_s, owner=owner)
+        new_lock = partial(self._server.client.lock, _text(name), ttl=ttl_s, owner=owner)
         end_us = boot_us() + wait_s * 1_000_000
         # A short wait could end before a slow cluster answers. So the first attempt does not wait,
         # and has the gateway's whole timeout.
-        timeout_s = wait_s if wait_s >= self._gateway.settings.timeout_s else 0
+        timeout_s = wait_s if wait_s >= self._server.settings.timeout_s else 0
         while True:
             claims.append(lock := new_lock(timeout=timeout_s))
             try:
@@ -389,15 +324,15 @@ class Caller:
     async def call(self, command: bytes) -> bytes:
         """Execute a command."""
         self.require(Right.CALL)
-        await self._confirm()
+        await self.confirm()
         with self.audited("call"):
-            return await self._gateway.client.call(command)
+            return await self._server.client.call(command)
 
     async def ask(self, query: bytes, *, stale: bool) -> bytes:
         """Answer a query."""
         self.require(Right.ASK)
-        await self._confirm()
-        return await self._gateway.client.ask(query, stale=stale)
+        await self.confirm()
+        return await self._server.client.ask(query, stale=stale)
 
 
 def _check_length(key: bytes) -> None:

@@ -1,116 +1,46 @@
-"""The gateway of a `LocalCluster`. It runs in a thread, so its routes can control the replicas."""
+"""The gateway of a `LocalCluster`."""
 
 from __future__ import annotations
 
 import secrets
-import threading
-from collections.abc import Callable
-from contextlib import suppress
-from functools import partial
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
-from raftudp.gateway.access.token_file import create_token_file, read_token_file
-from raftudp.gateway.gateway_settings import (
-    PORT,
-    GatewaySettings,
-    listen_on,
-    require_extra,
-    sign_in_url,
-)
+from raftudp.gateway.gateway_settings import PORT, sign_in_url
+from raftudp.gateway.loading import MoreRoutes, gateway_api
 from raftudp.local.local_cluster import LocalCluster
-from raftudp.local.ports import HOST
-from raftudp.network.addresses import HostPort
+from raftudp.serving.local_server import LocalServer
 
 if TYPE_CHECKING:
-    from raftudp.gateway.http_server import MoreRoutes, NewConnections
-    from raftudp.gateway.shared_state import Gateway
+    from starlette.routing import BaseRoute
 
-TOKEN_FILE: Final = "token"  # noqa: S105  # the name of a file
+    from raftudp.gateway.shared_state import Gateway
+    from raftudp.serving.api_server import ApiServer
+
 CODE_S: Final = 7 * 24 * 3_600
 """The link that `raftudp up` prints may be needed much later."""
-STOP_TIMEOUT_S: Final = 2.0
 
 
-class LocalGateway:
-    """A gateway on 127.0.0.1 during a `with` block. Its token and log are in the cluster's
-    directory. Entering the block does not wait: early connections do.
-    """
+class LocalGateway(LocalServer):
+    """A gateway on 127.0.0.1 during a `with` block."""
 
     def __init__(
-        self,
-        cluster: LocalCluster,
-        *,
-        port: int = PORT,
-        more_routes: MoreRoutes | None = None,
-        other_api: NewConnections | None = None,
-        name: str = "gateway",
+        self, cluster: LocalCluster, *, port: int = PORT, more_routes: MoreRoutes | None = None
     ) -> None:
         """Uses a free port if `port` is 0 or taken. Raises ConfigurationError or OSError."""
-        require_extra()
-        self.token_file = cluster.directory / TOKEN_FILE
-        self.log_file = cluster.directory / f"{name}.jsonl"  # `*.log` are the logs of replicas
-        create_token_file(self.token_file)
-        self.token = read_token_file(self.token_file)[0]
-        self._settings = GatewaySettings(
-            tuple(cluster.addresses.values()),
-            cluster.key_file,
-            self.token_file,
-            str(cluster.marker_file),
-        )
-        self._log = self.log_file.open("ab")
-        try:
-            self._listener = listen_on(HostPort(HOST, port))
-        except OSError:
-            self._listener = listen_on(HostPort(HOST, 0))
-        self.port: int = self._listener.getsockname()[1]
-        self.url = f"http://{HOST}:{self.port}"
-        self._more_routes = more_routes
-        self._other_api = other_api
-        self._thread = threading.Thread(target=self._run, name=f"raftudp {name}", daemon=True)
-        self._lock = threading.Lock()
-        self._waiting: list[Callable[[Gateway], None]] = []
-        self._schedule: Callable[[Callable[[Gateway], None]], object] = self._waiting.append
 
-    def __enter__(self) -> LocalGateway:
-        self._thread.start()
-        return self
+        def on_load(gateway: Gateway) -> Iterable[BaseRoute]:
+            self._sign_in = gateway.sign_in
+            return more_routes(gateway) if more_routes else ()
 
-    def __exit__(self, *_: object) -> None:
-        self._call(lambda gateway: gateway.stopping.set())
-        self._thread.join(STOP_TIMEOUT_S)
+        super().__init__(cluster, gateway_api(on_load), port=port, name="gateway")
 
     def sign_in_url(self) -> str:
         """A new link that signs one browser in as the administrator."""
         code = secrets.token_hex(16)
 
-        def accept(gateway: Gateway) -> None:
-            gateway.sign_in.accept_code(code, gateway.authenticator.administrator, CODE_S)
+        def accept(server: ApiServer) -> None:
+            self._sign_in.accept_code(code, server.authenticator.administrator, CODE_S)
 
         self._call(accept)
         return sign_in_url(self.url, code)
-
-    def _call(self, action: Callable[[Gateway], None]) -> None:
-        """Run this in the gateway's event loop, as soon as there is one."""
-        with self._lock, suppress(RuntimeError):  # the loop has ended
-            self._schedule(action)
-
-    def _run(self) -> None:
-        import asyncio  # noqa: PLC0415  # the prompt does not wait for these imports
-
-        from raftudp.gateway.http_server import serve  # noqa: PLC0415  # likewise
-        from raftudp.runtime.telemetry import new_logger  # noqa: PLC0415  # likewise
-
-        def on_start(gateway: Gateway) -> None:
-            loop = asyncio.get_running_loop()
-            with self._lock:
-                self._schedule = lambda action: loop.call_soon_threadsafe(action, gateway)
-            for action in self._waiting:
-                action(gateway)
-
-        with self._listener, self._log:
-            log = new_logger("json", "info", self._log.fileno())
-            serving = partial(serve, more_routes=self._more_routes, other_api=self._other_api)
-            try:
-                asyncio.run(serving(self._settings, self._listener, log, on_start))
-            except Exception:
-                log.exception("http_failed", message="The gateway has ended because of an error.")

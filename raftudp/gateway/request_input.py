@@ -12,17 +12,17 @@ from urllib.parse import parse_qsl, unquote_to_bytes
 from starlette.requests import ClientDisconnect, Request
 
 from raftudp.common.durations import parse_duration
-from raftudp.gateway.connections import CONNECTION
-from raftudp.gateway.responses import HttpError, quoted
-from raftudp.gateway.turns import JSON_BYTES_PER_WORK
+from raftudp.gateway.responses import quoted
 from raftudp.limits import (
     HTTP_JSON_BYTES_MAXIMUM,
-    HTTP_SMALL_BYTES,
-    HTTP_TRANSFER_TIMEOUT_S,
     LEASE_MS_MAXIMUM,
     LEASE_MS_MINIMUM,
     LIST_ITEMS_MAXIMUM,
 )
+from raftudp.serving.connections import CONNECTION
+from raftudp.serving.requests import read_body
+from raftudp.serving.responses import HttpError
+from raftudp.serving.turns import JSON_BYTES_PER_WORK
 
 ResultT = TypeVar("ResultT")
 _INTEGER: Final = re.compile(rb"[0-9]{1,19}")
@@ -97,53 +97,9 @@ def require_known(given: Iterable[str], known: tuple[str, ...], kind: str) -> No
             raise HttpError(400, f"the {kind} {name!r} is unknown here: {advice}")
 
 
-def header(request: Request, name: bytes) -> str | None:
-    """The last header with this name in lower case. It is faster than `request.headers`."""
-    value: bytes | None = request.scope["state"]["headers"].get(name)
-    return None if value is None else value.decode("latin-1")
-
-
 def path_after(request: Request, start: bytes) -> bytes:
     """The rest of the path, with each `%XX` as one byte."""
     return unquote_to_bytes(request.scope["raw_path"])[len(start) :]
-
-
-async def read_body(request: Request, bytes_maximum: int) -> bytes:
-    """The whole body. One that is announced as too large is refused before it is read."""
-    if int(header(request, b"content-length") or 0) > bytes_maximum:
-        raise _too_large(bytes_maximum)
-    state = request.scope["state"]
-    if "body" not in state:
-        try:
-            async with asyncio.timeout(HTTP_TRANSFER_TIMEOUT_S):
-                state["body"] = await _receive_body(request, bytes_maximum)
-        except TimeoutError:
-            raise HttpError(
-                408, f"the body did not arrive within {HTTP_TRANSFER_TIMEOUT_S} s: send it again"
-            ) from None
-    body: bytes = state["body"]
-    return body
-
-
-async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
-    """A large body counts for the quota as it arrives. `Application` gives that back."""
-    state, body, more = request.scope["state"], bytearray(), True
-    while more:
-        message = await request.receive()
-        if message["type"] == "http.disconnect":
-            raise ClientDisconnect
-        body += message["body"]
-        more = message["more_body"]
-        if len(body) > bytes_maximum:
-            raise _too_large(bytes_maximum)
-        if len(body) > HTTP_SMALL_BYTES:
-            state["gateway"].body_quota.take(len(body) - state["body_bytes"], state["token_name"])
-            state["body_bytes"] = len(body)
-    return bytes(body)
-
-
-def _too_large(bytes_maximum: int) -> HttpError:
-    return HttpError(413, f"the body has more than {bytes_maximum:,} bytes: send less")
 
 
 async def json_body(

@@ -1,9 +1,8 @@
-"""The forms of the gateway's answers: JSON, values, events and errors."""
+"""The forms of the gateway's answers: values, events and errors."""
 
 from __future__ import annotations
 
 import json
-from collections import Counter
 from collections.abc import Mapping
 from typing import Final
 
@@ -15,55 +14,15 @@ from raftudp.errors import (
     ClientError,
     InvalidRequest,
     OutcomeUnknown,
-    RaftudpError,
     StoreFull,
 )
+from raftudp.serving.responses import TEMPORARY, UNKNOWN, HttpError
 
-DONE: Final = "done"
-NOT_DONE: Final = "not done"
-UNKNOWN: Final = "unknown"
 EVENT_STREAM: Final = "text/event-stream"
 RECONNECT: Final = b"retry: 1000\n"
 """Tells a browser to connect again one second after the end of a stream. It is a line of the first
 event, because some libraries handle an event without data wrongly.
 """
-TEMPORARY: Final = frozenset({429, 503})
-"""After these statuses, the same request may succeed later."""
-
-
-class HttpError(RaftudpError):
-    """Ends a request with this status. `fields` are added to the JSON object of the answer."""
-
-    def __init__(self, status: int, message: str, **fields: object) -> None:
-        super().__init__(message)
-        self.status = status
-        self.fields = {"error": message, "outcome": NOT_DONE, **fields}
-        self.log_fields: dict[str, object] = {}
-        """For the gateway's log. The caller must not learn them."""
-
-    @property
-    def is_unknown(self) -> bool:
-        """Whether the request may have been executed."""
-        return self.fields["outcome"] == UNKNOWN
-
-    def naming_top_token(self, use: Counter[str]) -> HttpError:
-        """Let the log name the token that uses most of what has run out."""
-        for name, amount in use.most_common(1):
-            self.log_fields = {"top_token_name": name, "top_token_use": amount} if name else {}
-        return self
-
-    def response(self) -> Response:
-        """The answer to the request."""
-        response = json_response(self.fields, self.status)
-        if self.status == 401:
-            response.headers["WWW-Authenticate"] = "Bearer"
-        elif self.status in TEMPORARY:
-            response.headers["Retry-After"] = "1"
-        return response
-
-    def event(self) -> bytes:
-        """The last event of a watch."""
-        return encode_event("unavailable" if self.status in TEMPORARY else "refused", self.fields)
 
 
 def http_error(error: ClientError, *, with_reason: bool) -> HttpError:
@@ -90,13 +49,6 @@ def http_error(error: ClientError, *, with_reason: bool) -> HttpError:
             )
 
 
-def json_response(
-    fields: object, status: int = 200, headers: Mapping[str, str] | None = None
-) -> Response:
-    """JSON in ASCII, with a line end for terminals."""
-    return Response(f"{json.dumps(fields)}\n", status, headers, "application/json")
-
-
 def value_response(value: bytes, headers: Mapping[str, str] | None = None) -> Response:
     """Bytes as they are, with a type that no browser runs."""
     is_text = isinstance(text_or_base64(value), str)
@@ -108,6 +60,11 @@ def encode_event(name: str | None, fields: object, position: str | None = None) 
     name_line = "" if name is None else f"event: {name}\n"
     id_line = "" if position is None else f"id: {position}\n"
     return f"{name_line}{id_line}data: {json.dumps(fields)}\n\n".encode()
+
+
+def error_event(error: HttpError) -> bytes:
+    """The last event of a watch."""
+    return encode_event("unavailable" if error.status in TEMPORARY else "refused", error.fields)
 
 
 def quoted(key: bytes) -> str:

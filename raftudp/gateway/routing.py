@@ -4,24 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import TypeAlias
 
 from starlette.convertors import PathConvertor, register_url_convertor
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
-from starlette.types import Receive, Scope, Send
 
 from raftudp.errors import ClientError
-from raftudp.gateway.authentication import ValidToken
 from raftudp.gateway.caller import Caller
-from raftudp.gateway.connections import CONNECTION
 from raftudp.gateway.idempotency import raise_for_all_attempts
-from raftudp.gateway.proxies import caller_address
-from raftudp.gateway.request_input import header
-from raftudp.gateway.responses import HttpError
 from raftudp.gateway.shared_state import Gateway
 from raftudp.gateway.unsupported_headers import refuse_unsupported_headers
+from raftudp.serving.authentication import ValidToken
+from raftudp.serving.connections import CONNECTION
+from raftudp.serving.requests import address_of, header
+from raftudp.serving.responses import HttpError
+from raftudp.serving.routes import OpenHandler, open_route
 
 Handler: TypeAlias = Callable[[Request, Caller], Awaitable[Response]]
 
@@ -30,7 +30,7 @@ Handler: TypeAlias = Callable[[Request, Caller], Awaitable[Response]]
 class WithoutToken:
     """A handler that anybody may call."""
 
-    handle: Callable[[Request], Awaitable[Response]]
+    handle: OpenHandler
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,44 +58,31 @@ def route(path: str, *, has_etag: bool = False, **handlers: Handler | WithoutTok
 
     `has_etag`: the handlers honour `If-Match` and `If-None-Match`. Otherwise these are refused.
     """
-    return Route(
-        path, _Endpoint(path.replace(":rest", ""), has_etag, handlers), methods=[*handlers]
+    return open_route(
+        path, **{method: partial(_answer, each, has_etag) for method, each in handlers.items()}
     )
 
 
-@dataclass(frozen=True, slots=True)
-class _Endpoint:
-    """The ASGI application of one path."""
-
-    name: str
-    has_etag: bool
-    handlers: dict[str, Handler | WithoutToken]
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        scope["state"]["route"] = self.name
-        request, method = Request(scope, receive), scope["method"]
-        handler = self.handlers["GET" if method == "HEAD" else method]
-        if isinstance(handler, WithoutToken):
-            refuse_unsupported_headers(request, has_etag=False)
-            response = await handler.handle(request)
-        else:
-            try:
-                caller = caller_of(request, await identify(request))
-            except HttpError as error:
-                if isinstance(handler, RunsOnce) and header(request, b"idempotency-key"):
-                    raise_for_all_attempts(error)
-                raise
-            refuse_unsupported_headers(request, has_etag=self.has_etag)
-            try:
-                response = await handler(request, caller)
-            except ClientError as error:
-                raise caller.translate(error) from error
-        await response(scope, receive, send)
+async def _answer(handler: Handler | WithoutToken, has_etag: bool, request: Request) -> Response:
+    if isinstance(handler, WithoutToken):
+        refuse_unsupported_headers(request, has_etag=False)
+        return await handler.handle(request)
+    try:
+        caller = caller_of(request, await identify(request))
+    except HttpError as error:
+        if isinstance(handler, RunsOnce) and header(request, b"idempotency-key"):
+            raise_for_all_attempts(error)
+        raise
+    refuse_unsupported_headers(request, has_etag=has_etag)
+    try:
+        return await handler(request, caller)
+    except ClientError as error:
+        raise caller.translate(error) from error
 
 
 def gateway_of(request: Request) -> Gateway:
     """The gateway that got this request."""
-    gateway: Gateway = request.scope["state"]["gateway"]
+    gateway: Gateway = request.scope["app"].gateway
     return gateway
 
 
@@ -103,11 +90,6 @@ def caller_of(request: Request, identity: ValidToken) -> Caller:
     """The caller of a request whose token was checked."""
     request.scope["state"]["token_name"] = identity.name
     return Caller(gateway_of(request), identity, address_of(request), request.scope[CONNECTION])
-
-
-def address_of(request: Request) -> str:
-    """The IP address from which the request came."""
-    return caller_address(request, gateway_of(request).settings.trusted_proxies)
 
 
 def cookie_names(request: Request) -> tuple[str, str]:
@@ -126,7 +108,7 @@ async def identify(request: Request) -> ValidToken:
     gateway = gateway_of(request)
     scheme, _, token = (header(request, b"authorization") or "").partition(" ")
     if scheme.lower() == "bearer":
-        return await gateway.authenticator.identify(token.strip())
+        return await gateway.server.authenticator.identify(token.strip())
     for name in cookie_names(request):
         if cookie := request.cookies.get(name):
             return await gateway.sign_in.identify(cookie)

@@ -10,10 +10,10 @@ from typing import Final, NamedTuple
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.errors import ClientError
-from raftudp.gateway.access.tokens import NAME, hash_of
-from raftudp.gateway.authentication import Authenticator, ValidToken
-from raftudp.gateway.responses import HttpError
 from raftudp.limits import CODE_PREFIX, HTTP_CODES_MAXIMUM
+from raftudp.serving.access.tokens import NAME, hash_of
+from raftudp.serving.authentication import Authenticator, ValidToken
+from raftudp.serving.responses import HttpError
 
 CODE_S: Final = 300
 SESSION_S: Final = 12 * 3_600

@@ -13,9 +13,9 @@ from typing import Final, NamedTuple, TypeAlias
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.watches.watch_progress import Position
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.gateway.access.rights import KeySet
 from raftudp.limits import KEY_BYTES_MAXIMUM, LEASE_MS_MAXIMUM, LIST_BYTES_MAXIMUM
 from raftudp.replica.lease_expiry import MARGIN_DIVISOR
+from raftudp.serving.access.rights import KeySet
 from raftudp.store.keys.items import Item
 
 Expectation: TypeAlias = bytes | int | Position | None

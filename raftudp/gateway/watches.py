@@ -21,12 +21,12 @@ from raftudp.client.watches.watch_iterator import AsyncWatch
 from raftudp.client.watches.watch_progress import Position, position_from
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, ClientError
-from raftudp.gateway.access.rights import KeySet
-from raftudp.gateway.quota import Quota
 from raftudp.gateway.responses import encode_event
-from raftudp.gateway.turns import MESSAGE_WORK, Share, Turns, pieces, work_of
 from raftudp.gateway.versioned_keys import VersionedKeys
 from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, KIB
+from raftudp.serving.access.rights import KeySet
+from raftudp.serving.quota import Quota
+from raftudp.serving.turns import MESSAGE_WORK, Share, Turns, pieces, work_of
 
 FEED_BYTES_PER_WATCHER: Final = 64 * KIB
 FEED_BATCHES: Final = 64

@@ -21,7 +21,7 @@ from typing import NamedTuple
 import httptools
 import uvloop
 
-from raftudp.gateway.access.management import add_token, rights_from
+from raftudp.serving.access.management import add_token, rights_from
 from raftudp_shell.signals import ending_by_signals
 from tests.benchmarks.figures import ratio, table
 from tests.benchmarks.measuring import processor_s

@@ -20,7 +20,7 @@ from contextlib import ExitStack
 from statistics import median
 
 from raftudp import Client, LocalCluster
-from raftudp.gateway.access.management import add_token, rights_from
+from raftudp.serving.access.management import add_token, rights_from
 from tests.integration.gateway.callers import Http, cluster_options, gateway_process, until
 
 WATCHERS = 200

@@ -9,7 +9,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from raftudp import LocalCluster
-from raftudp.gateway.access.token_file import create_token_file, read_token_file
+from raftudp.serving.access.token_file import create_token_file, read_token_file
 from tests.browser.live_page import leader_of_all, running, sign_in
 from tests.browser.screens import check_screens
 from tests.integration.replicas import free_ports

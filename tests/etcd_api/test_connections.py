@@ -23,10 +23,10 @@ from raftudp.etcd import api, grpc_connection
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.loading import etcd_api
 from raftudp.etcd.messages import pb
-from raftudp.gateway import connections
-from raftudp.gateway.access.tokens import new_token
-from raftudp.gateway.gateway_settings import parse_networks
 from raftudp.limits import HTTP_SMALL_BYTES, MIB
+from raftudp.serving import connections
+from raftudp.serving.access.tokens import new_token
+from raftudp.serving.settings import parse_networks
 from tests.gateway.conftest import world as world  # noqa: PLC0414  # the fixture
 from tests.gateway.memory_store import failing
 from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
@@ -40,9 +40,9 @@ MEMBERS = "Cluster/MemberList"
 def serve(world: World, url: str = "http://one.test:2379", **settings: Any) -> Served:
     serving = etcd_api(EtcdSettings(advertise_urls=(url,)))
 
-    def without_cluster(gateway: Any) -> connections.Connections:
-        gateway.client.before = failing(NoAnswer("no answer", "silent"), lambda _: True)
-        return serving(gateway)
+    def without_cluster(server: Any) -> connections.Connections:
+        server.client.before = failing(NoAnswer("no answer", "silent"), lambda _: True)
+        return serving(server)
 
     return world.gateway(api=without_cluster, **settings)
 

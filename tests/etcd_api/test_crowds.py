@@ -22,7 +22,7 @@ from raftudp.etcd.key_ranges import KeyRange, RangeIndex, in_range, prefix_end
 from raftudp.etcd.lease_rights import LeaseRights
 from raftudp.etcd.messages import pb
 from raftudp.etcd.shared_reads import SharedReads
-from raftudp.gateway.turns import ITERATION_WORK, Share, Turns
+from raftudp.serving.turns import ITERATION_WORK, Share, Turns
 from raftudp.store.keys.commands import PlainPut
 from tests.client.test_renewals import settle
 from tests.etcd_api.test_connections import MEMBERS, Http2, framed, serve
@@ -254,7 +254,7 @@ def test_a_backlog_stays_in_the_client(world: World) -> None:
 
 def test_one_token_cannot_have_all_watches(world: World) -> None:
     """It gets half of them."""
-    quota = serve(world).gateway.watch_quota
+    quota = serve(world).connections.api.watch_quota
     quota.take(api.ETCD_WATCHES_MAXIMUM // 2, "app")
     with pytest.raises(api.HttpError, match="the token 'app' has reached its limit of 32,768"):
         quota.take(1, "app")

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from raftudp.gateway import connections, shared_state
 from raftudp.limits import HTTP_HEAD_BYTES_MAXIMUM, HTTP_SMALL_BYTES, VALUE_BYTES_MAXIMUM
+from raftudp.serving import api_server, connections
 from raftudp.store.commands import Put
 from tests.gateway.memory_store import Pause
 from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
@@ -41,7 +41,7 @@ def test_the_discarded_rest_has_a_limit(http: Served, monkeypatch: pytest.Monkey
 
 def test_a_body_counts_with_its_real_size(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Small chunked bodies pass while a large one has used up the memory for bodies."""
-    monkeypatch.setattr(shared_state, "HTTP_BUFFER_BYTES_MAXIMUM", 1)
+    monkeypatch.setattr(api_server, "HTTP_BUFFER_BYTES_MAXIMUM", 1)
     http, large = world.gateway(), bytes(HTTP_SMALL_BYTES + 1)
     pause = http.client.before = Pause(lambda _: True)
     first = http.begin("PUT /v1/keys/large", large)

@@ -113,7 +113,7 @@ def test_a_retry_whose_body_has_no_room(http: Served, world: World) -> None:
     """The gateway can't find out whether it is a retry."""
     other, large = world.gateway(), bytes(HTTP_SMALL_BYTES + 1)
     assert http("PUT /v1/keys/a", large, NAMED).status == 200
-    with other.gateway.body_quota.use(HTTP_BUFFER_BYTES_MAXIMUM, "greedy"):
+    with other.server.body_quota.use(HTTP_BUFFER_BYTES_MAXIMUM, "greedy"):
         assert other("PUT /v1/keys/a", large, NAMED)["outcome"] == "unknown"
     assert world.lines("http_refused")[-1]["top_token_name"] == "greedy"
 

@@ -89,7 +89,7 @@ def test_a_stop_during_the_write_is_unknown(http: Served, world: World) -> None:
     pause = http.client.after = Pause(sets_a_ttl)
     taking = http.begin("POST /v1/locks/job?wait=100")
     world.until(lambda: pause.is_reached)
-    http.gateway.stopping.set()
+    http.server.stopping.set()
     assert taking.answer().status == 504
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.gateway.gateway_settings import parse_networks
+from raftudp.serving.settings import parse_networks
 from tests.gateway.world import Served, World
 
 FORWARDED = {"X-Forwarded-Proto": "https", "X-Forwarded-Prefix": "/store/"}

@@ -8,12 +8,14 @@ from typing import Any
 import pytest
 
 from raftudp.errors import ConfigurationError
-from raftudp.gateway import authentication, caller, shared_state
-from raftudp.gateway.access.management import rights_from
-from raftudp.gateway.access.tokens import hash_of, record_key
+from raftudp.gateway import shared_state
 from raftudp.gateway.app import ROUTES
-from raftudp.gateway.gateway_settings import parse_token_limits
+from raftudp.gateway.loading import gateway_api
 from raftudp.limits import KEY_BYTES_MAXIMUM, TOKEN_PREFIXES_MAXIMUM
+from raftudp.serving import authentication, known_caller
+from raftudp.serving.access.management import rights_from
+from raftudp.serving.access.tokens import hash_of, record_key
+from raftudp.serving.settings import parse_token_limits
 from raftudp.store.commands import Delete, Put
 from tests.gateway.world import Served, World
 
@@ -81,7 +83,7 @@ def test_a_slow_cluster_and_a_removed_token(
 ) -> None:
     """Each read takes 0.8 s. A request needs one for its token. A later one sees the removal."""
     reads = []
-    for module in (authentication, caller):
+    for module in (authentication, known_caller):
         monkeypatch.setattr(module, "boot_us", lambda: 800_000 * (1 + len(reads)))
 
     async def take_time(operation: Any) -> None:
@@ -97,7 +99,7 @@ def test_a_slow_cluster_and_a_removed_token(
 def test_limits_for_each_token(world: World, token: str) -> None:
     """They don't apply to other tokens, and a watch that ends makes room."""
     limits = parse_token_limits("", "1,other=2")
-    http = world.gateway(watches_per_token=limits, waiting_locks_per_token=limits)
+    http = world.gateway(api=gateway_api(waiting_locks_per_token=limits), watches_per_token=limits)
     other = world.add_token("other", read=[""])
     watches = [http.begin("GET /v1/watch", token=each) for each in (token, other, other, "", "")]
     for watch in watches:
@@ -163,12 +165,12 @@ def test_wrong_prefixes(prefixes: list[str], text: str) -> None:
 
 def test_the_last_valid_token_file_stays_in_use(http: Served, world: World) -> None:
     """The log says so once. A valid file then replaces it."""
-    file = http.gateway.settings.token_file
+    file = http.server.settings.token_file
     file.write_text("short")
     for _ in range(2):
-        http.gateway.reload()
+        http.server.reload()
     assert http("GET /v1/keys").status == 200
     assert len(world.lines("token_file_invalid")) == 1
     file.write_text("b" * 16)
-    http.gateway.reload()
+    http.server.reload()
     assert [http("GET /v1/keys", token=each).status for each in ("", "b" * 16)] == [401, 200]

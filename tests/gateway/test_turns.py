@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 
-from raftudp.gateway.turns import ITERATION_WORK, PIECE_WORK, Share, Turns, pieces
+from raftudp.serving.turns import ITERATION_WORK, PIECE_WORK, Share, Turns, pieces
 from tests.gateway.memory_store import Pause
 from tests.gateway.world import Served, World
 
@@ -73,7 +73,7 @@ def test_pieces_have_all_items_in_order() -> None:
 def test_a_renewal_does_not_wait_for_new_work(http: Served, world: World) -> None:
     """Nor does a probe. A request whose caller leaves meanwhile never starts."""
     token = http("POST /v1/locks/a")["token"]
-    turns = http.gateway.turns
+    turns = http.server.turns
 
     async def keep_busy() -> None:
         while True:

@@ -12,9 +12,12 @@ from typing import Any
 
 import httptools
 
-from raftudp.gateway.access.management import rights_from
-from raftudp.gateway.access.rights import Right
-from raftudp.gateway.access.tokens import (
+from raftudp.gateway.loading import gateway_api
+from raftudp.gateway.shared_state import Gateway
+from raftudp.runtime.telemetry import new_logger
+from raftudp.serving.access.management import rights_from
+from raftudp.serving.access.rights import Right
+from raftudp.serving.access.tokens import (
     TokenHash,
     TokenRecord,
     encode_record,
@@ -22,12 +25,9 @@ from raftudp.gateway.access.tokens import (
     new_token,
     record_key,
 )
-from raftudp.gateway.app import Application
-from raftudp.gateway.connections import Connections
-from raftudp.gateway.gateway_settings import GatewaySettings
-from raftudp.gateway.http_server import NewConnections
-from raftudp.gateway.shared_state import Gateway
-from raftudp.runtime.telemetry import new_logger
+from raftudp.serving.api_server import ApiServer
+from raftudp.serving.running import Api
+from raftudp.serving.settings import ServerSettings
 from raftudp.store.commands import Put
 from tests.gateway.memory_store import MemoryClient, MemoryStore
 
@@ -36,8 +36,7 @@ STEPS_MAXIMUM = 60_000
 NARROW_BYTES = 65_536
 
 
-def own_api(gateway: Gateway) -> Connections:
-    return Connections(Application(gateway, ()), gateway)
+GATEWAY_API = gateway_api()
 
 
 class World:
@@ -85,12 +84,12 @@ class World:
         return token
 
     def gateway(
-        self, token: str = ADMINISTRATOR_TOKEN, api: NewConnections = own_api, **settings: Any
+        self, token: str = ADMINISTRATOR_TOKEN, api: Api = GATEWAY_API, **settings: Any
     ) -> Served:
         token_file = self.directory / f"token-{token}"
         token_file.write_text(token)
         served = Served(self, token)
-        self.run(served.start(GatewaySettings((), None, token_file, **settings), api))
+        self.run(served.start(ServerSettings((), None, token_file, **settings), api))
         self.stack.callback(lambda: self.run(served.stop()))
         return served
 
@@ -102,16 +101,20 @@ class Served:
         self._world = world
         self._token = token
 
-    async def start(self, settings: GatewaySettings, api: NewConnections) -> None:
+    async def start(self, settings: ServerSettings, api: Api) -> None:
         self.client = MemoryClient(self._world.store, settings.timeout_s)
-        self.gateway = Gateway(settings, self.client, self._world.log)
-        self.connections = api(self.gateway)
+        self.server = ApiServer(settings, self.client, self._world.log)
+        self.connections = api(self.server)
         self._server = await self._world.loop.create_server(self.connections.new, "127.0.0.1", 0)
+
+    @property
+    def gateway(self) -> Gateway:
+        return self.connections.application.gateway
 
     async def stop(self) -> None:
         self._server.close()
         await self.connections.close(0)
-        await self.gateway.close()
+        await self.server.close()
         await self.client.close()
 
     def new_socket(self, *, is_narrow: bool = False) -> socket.socket:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from structlog.testing import capture_logs
 
 from raftudp.feature_level import KEYSPACE
-from raftudp.gateway.access.tokens import record_key
 from raftudp.runtime.telemetry import LINES_PER_SECOND, Telemetry
+from raftudp.serving.access.tokens import record_key
 from raftudp.store.commands import CompareAndSet, Delete, Put, Transaction
 from raftudp.store.keys.commands import DeleteRange, PutKey, Txn
 from raftudp.wire.client_messages import RaiseLevel

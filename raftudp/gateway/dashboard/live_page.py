@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from starlette.routing import Route
 
-    from raftudp.gateway.http_server import MoreRoutes
+    from raftudp.gateway.loading import MoreRoutes
     from raftudp.gateway.shared_state import Gateway
     from raftudp.local.local_cluster import LocalCluster
 

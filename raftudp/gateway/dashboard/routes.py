@@ -12,17 +12,17 @@ from starlette.routing import Route
 
 from raftudp.diagnosis.environment import places_of
 from raftudp.errors import ConfigurationError, RaftudpError
-from raftudp.gateway.access.rights import Right
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.dashboard.controls import Controls
 from raftudp.gateway.dashboard.monitor import Monitor
 from raftudp.gateway.request_input import Query, json_body, require_known
-from raftudp.gateway.responses import DONE, UNKNOWN, HttpError, json_response
 from raftudp.gateway.routing import WithoutToken, route
 from raftudp.gateway.shared_state import Gateway
 from raftudp.limits import KIB, LEASE_MS_MINIMUM
 from raftudp.local.local_cluster import LocalCluster
 from raftudp.replica.lease_expiry import MARGIN_DIVISOR
+from raftudp.serving.access.rights import Right
+from raftudp.serving.responses import DONE, UNKNOWN, HttpError, json_response
 from raftudp.timeline.bundle import Bundle, bundle
 
 FILES: Final = (
@@ -37,9 +37,9 @@ POLICY: Final = (
 def page_routes(gateway: Gateway, cluster: LocalCluster | None) -> list[Route]:
     """Start to record, and return the routes."""
     controls = None if cluster is None else Controls(cluster)
-    places = places_of(gateway.settings.marker, gateway.settings.key_file)
-    monitor = Monitor(gateway.client, places, controls)
-    gateway.start_task(monitor.run())
+    places = places_of(gateway.server.settings.marker, gateway.server.settings.key_file)
+    monitor = Monitor(gateway.server.client, places, controls)
+    gateway.server.start_task(monitor.run())
     routes = [
         route("/", GET=WithoutToken(partial(_page, bundle(__package__, FILES)))),
         route("/page/cluster", GET=partial(_cluster, monitor)),
@@ -68,7 +68,7 @@ async def _time_to_live(gateway: Gateway, request: Request, caller: Caller) -> R
     if not key:
         raise HttpError(400, "name one key: /page/time-to-live?key=KEY")
     is_present = await caller.get(key) is not None  # this checks the right to read it
-    left_s = await gateway.client.lifetime(key) if is_present else None
+    left_s = await gateway.server.client.lifetime(key) if is_present else None
     if left_s is None:
         return json_response({"ttl_s": None})
     # The leader adds a margin to each time to live. Without this, each save would prolong the key.

@@ -12,8 +12,8 @@ from starlette.requests import Request
 from raftudp.client.watches.watch_progress import Position, position_from
 from raftudp.errors import InvalidRequest
 from raftudp.gateway.caller import Caller, ConditionFailed
-from raftudp.gateway.request_input import header
-from raftudp.gateway.responses import HttpError
+from raftudp.serving.requests import header
+from raftudp.serving.responses import HttpError
 
 ATTEMPTS_MAXIMUM: Final = 16
 ANY: Final = "*"

@@ -9,13 +9,15 @@ from starlette.responses import Response
 
 from raftudp.client.inspection.json_fields import item_fields
 from raftudp.gateway.caller import Caller
-from raftudp.gateway.request_input import Query, path_after, read_body
-from raftudp.gateway.responses import DONE, HttpError, json_response, quoted, value_response
+from raftudp.gateway.request_input import Query, path_after
+from raftudp.gateway.responses import quoted, value_response
 from raftudp.gateway.routes.conditions import Conditions, etag_of
 from raftudp.gateway.routes.once import once
 from raftudp.gateway.routing import route
 from raftudp.gateway.unsupported_headers import refuse_unsupported_headers
 from raftudp.limits import VALUE_BYTES_MAXIMUM
+from raftudp.serving.requests import read_body
+from raftudp.serving.responses import DONE, HttpError, json_response
 
 _PATH: Final = b"/v1/keys/"
 

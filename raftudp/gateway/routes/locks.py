@@ -14,11 +14,12 @@ from raftudp.client.locks.lock_progress import Holder
 from raftudp.common.clock import boot_us
 from raftudp.gateway.caller import Caller, LockClaim, lock_outcome_unknown
 from raftudp.gateway.idempotency import REPLAYED
-from raftudp.gateway.request_input import Query, path_after, read_body, while_connected
-from raftudp.gateway.responses import DONE, HttpError, json_response
+from raftudp.gateway.request_input import Query, path_after, while_connected
 from raftudp.gateway.routes.once import once
 from raftudp.gateway.routing import route
 from raftudp.limits import HTTP_LOCK_WAIT_S_MAXIMUM, HTTP_SMALL_BYTES, INTEGER_MAXIMUM
+from raftudp.serving.requests import read_body
+from raftudp.serving.responses import DONE, HttpError, json_response
 
 _PATH: Final = b"/v1/locks/"
 

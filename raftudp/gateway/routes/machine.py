@@ -8,11 +8,12 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from raftudp.gateway.caller import Caller
-from raftudp.gateway.request_input import Query, read_body
+from raftudp.gateway.request_input import Query
 from raftudp.gateway.responses import value_response
 from raftudp.gateway.routes.once import once
 from raftudp.gateway.routing import route
 from raftudp.limits import CALL_BYTES_MAXIMUM
+from raftudp.serving.requests import read_body
 
 
 async def _call(request: Request, caller: Caller) -> Response:

@@ -11,10 +11,10 @@ from starlette.responses import Response
 from raftudp.errors import ClientError
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.idempotency import new_attempt, raise_for_all_attempts
-from raftudp.gateway.request_input import header, read_body
-from raftudp.gateway.responses import UNKNOWN, HttpError
 from raftudp.gateway.routing import Handler, RunsOnce, gateway_of
 from raftudp.limits import HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM
+from raftudp.serving.requests import header, read_body
+from raftudp.serving.responses import UNKNOWN, HttpError
 
 Refresh: TypeAlias = Callable[[Request, Caller, Response], Awaitable[Response]]
 _DECIDED: Final = (409, 412, 422)

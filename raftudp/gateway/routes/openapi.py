@@ -9,9 +9,10 @@ from starlette.responses import Response
 
 from raftudp import limits
 from raftudp.client.inspection.json_fields import JsonObject
-from raftudp.gateway.access.rights import Right
-from raftudp.gateway.responses import DONE, EVENT_STREAM, NOT_DONE, UNKNOWN, json_response
+from raftudp.gateway.responses import EVENT_STREAM
 from raftudp.gateway.routing import WithoutToken, route
+from raftudp.serving.access.rights import Right
+from raftudp.serving.responses import DONE, NOT_DONE, UNKNOWN, json_response
 from raftudp.version import __version__
 
 _ERRORS: Final = {

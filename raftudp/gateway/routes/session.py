@@ -7,12 +7,9 @@ from typing import Final
 from starlette.requests import Request
 from starlette.responses import Response
 
-from raftudp.gateway.access.rights import Right
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.gateway_settings import sign_in_url
-from raftudp.gateway.proxies import is_https, public_path, public_url
 from raftudp.gateway.request_input import Query, json_body, require_known
-from raftudp.gateway.responses import DONE, HttpError, json_response
 from raftudp.gateway.routing import (
     WithoutToken,
     caller_of,
@@ -23,6 +20,9 @@ from raftudp.gateway.routing import (
 )
 from raftudp.gateway.sign_in import CODE_S, SESSION_S
 from raftudp.limits import KIB
+from raftudp.serving.access.rights import Right
+from raftudp.serving.proxies import is_https, public_path, public_url
+from raftudp.serving.responses import DONE, HttpError, json_response
 
 
 async def _new_code(request: Request, caller: Caller) -> Response:

@@ -8,11 +8,11 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from raftudp.client.inspection.json_fields import status_fields, why_fields
-from raftudp.gateway.access.rights import Right
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.request_input import Query
-from raftudp.gateway.responses import json_response
 from raftudp.gateway.routing import route
+from raftudp.serving.access.rights import Right
+from raftudp.serving.responses import json_response
 
 
 async def _status(request: Request, caller: Caller) -> Response:

@@ -12,9 +12,10 @@ from raftudp.client.watches.watch_progress import position_from
 from raftudp.errors import ClientError, InvalidRequest
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.request_input import Query, while_connected
-from raftudp.gateway.responses import EVENT_STREAM, RECONNECT, HttpError
+from raftudp.gateway.responses import EVENT_STREAM, RECONNECT, error_event
 from raftudp.gateway.routing import route
 from raftudp.gateway.watches import INCOMPLETE, Start
+from raftudp.serving.responses import HttpError
 
 PATH: Final = "/v1/watch"
 _HEADERS: Final = [(b"content-type", EVENT_STREAM.encode()), (b"x-accel-buffering", b"no")]
@@ -57,7 +58,7 @@ class _EventStream(Response):
             if not self._has_started:
                 raise failure from (error.__cause__ if failure is error else error)
             if isinstance(failure, HttpError) and not self._is_within_event:
-                last = failure.event()
+                last = error_event(failure)
         await send({"type": "http.response.body", "body": last})
 
 

@@ -7,7 +7,7 @@ import subprocess
 import sys
 from abc import abstractmethod
 
-from raftudp.gateway.access.token_file import create_token_file
+from raftudp.serving.access.token_file import create_token_file
 from tests.benchmarks.etcd_members import program
 from tests.benchmarks.figures import ROOT
 from tests.benchmarks.measuring import AbsentError

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import LocalCluster
-from raftudp.gateway.access.token_file import create_token_file, read_token_file
+from raftudp.serving.access.token_file import create_token_file, read_token_file
 from tests.integration.gateway.callers import TIMEOUT_S, cluster_options, until
 from tests.integration.replicas import clean_environment, free_ports
 

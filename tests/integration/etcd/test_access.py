@@ -20,9 +20,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from raftudp import LocalCluster
 from raftudp.errors import ConfigurationError
-from raftudp.gateway.access.management import add_token, remove_token, rights_from
-from raftudp.gateway.certificate import Certificate
-from raftudp.gateway.gateway_settings import GatewaySettings
+from raftudp.serving.access.management import add_token, remove_token, rights_from
+from raftudp.serving.certificate import Certificate
+from raftudp.serving.settings import ServerSettings
 from tests.integration.etcd.clients import BY_NAME, Grpc, Json
 from tests.integration.etcd.servers import administrator_token, etcdctl, log_of, server
 
@@ -240,7 +240,7 @@ def test_a_client_certificate_names_the_token(
 def test_an_invalid_file_of_authorities_is_explained(tmp_path: Path) -> None:
     """Here it has a key in place of a certificate."""
     certificate, key = Authority(tmp_path, "authority").issue("server")
-    settings = GatewaySettings(
+    settings = ServerSettings(
         (), None, tmp_path / "token", tls_key_file=key, tls_client_ca_file=key
     )
     with pytest.raises(ConfigurationError, match="can't be used to check clients"):

@@ -18,7 +18,7 @@ import psycopg
 import pytest
 
 from raftudp import LocalCluster
-from raftudp.gateway.access.management import add_token, rights_from
+from raftudp.serving.access.management import add_token, rights_from
 from tests.integration.etcd.clients import Grpc, Json
 from tests.integration.etcd.servers import (
     etcdctl,

@@ -14,8 +14,8 @@ import pytest
 from raftudp import LocalCluster
 from raftudp.cli.http import http as command
 from raftudp.cli.keygen import keygen
-from raftudp.gateway.access.token_file import read_token_file
 from raftudp.gateway.local_gateway import LocalGateway
+from raftudp.serving.access.token_file import read_token_file
 from raftudp.wire.keys import application_key_text
 from tests.command_runner import CommandRunner
 from tests.integration.gateway.callers import (

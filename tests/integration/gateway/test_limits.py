@@ -9,9 +9,10 @@ from http.client import IncompleteRead
 import pytest
 
 from raftudp import Client, LocalCluster
-from raftudp.gateway import connections, request_input, shared_state
+from raftudp.gateway import shared_state
 from raftudp.gateway.local_gateway import LocalGateway
 from raftudp.limits import HTTP_HEAD_BYTES_MAXIMUM
+from raftudp.serving import connections, requests
 from tests.integration.gateway.callers import TIMEOUT_S, Http, until
 
 
@@ -50,7 +51,7 @@ def test_a_request_that_is_not_http(http: Http) -> None:
 
 def test_stalled_requests_end(http: Http, monkeypatch: pytest.MonkeyPatch) -> None:
     """Half a body is not stored."""
-    monkeypatch.setattr(request_input, "HTTP_TRANSFER_TIMEOUT_S", 0.1)
+    monkeypatch.setattr(requests, "HTTP_TRANSFER_TIMEOUT_S", 0.1)
     assert http("PUT /v1/keys/half", b"a", {"Content-Length": "2"}).status == 408
     assert http("GET /v1/keys/half").status == 404
     monkeypatch.setattr(connections, "HTTP_TRANSFER_TIMEOUT_S", 0.1)

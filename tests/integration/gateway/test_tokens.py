@@ -13,8 +13,8 @@ from raftudp import Client, LocalCluster
 from raftudp.administration.restore import LOCK
 from raftudp.cli.access import access as command
 from raftudp.gateway import sign_in
-from raftudp.gateway.access.tokens import hash_of, record_key
 from raftudp.gateway.local_gateway import LocalGateway
+from raftudp.serving.access.tokens import hash_of, record_key
 from tests.command_runner import CommandRunner
 from tests.integration.gateway.callers import Answer, Http, answer_of, cluster_options, until
 

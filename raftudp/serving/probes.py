@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from typing import NamedTuple
+
 from prometheus_client import (
     CONTENT_TYPE_LATEST,
     CollectorRegistry,
@@ -15,15 +18,23 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
-from raftudp.gateway.routing import WithoutToken, route
-from raftudp.gateway.shared_state import Gateway
+from raftudp.serving.api_server import ApiServer
+from raftudp.serving.routes import open_route
 
 
-class GatewayHealth:
-    """The probes and metrics of one gateway."""
+class Gauges(NamedTuple):
+    """Functions that say what an API is doing now."""
 
-    def __init__(self, gateway: Gateway) -> None:
-        self._gateway = gateway
+    watches: Callable[[], int]
+    shared_watches: Callable[[], int] = int
+    waiting_locks: Callable[[], int] = int
+
+
+class Probes:
+    """The probes and metrics of one server."""
+
+    def __init__(self, server: ApiServer, gauges: Gauges) -> None:
+        self._server = server
         registry = self._registry = CollectorRegistry()
         ProcessCollector(registry=registry)
         self.requests = Counter(
@@ -39,26 +50,26 @@ class GatewayHealth:
             registry=registry,
         )
         for name, text, read in (
-            ("ready", "1 if a replica answers.", lambda: gateway.is_ready),
-            ("watches", "Open watches of callers.", lambda: gateway.watch_quota.used),
-            ("shared_watches", "Watches at the replicas.", lambda: gateway.watches.feed_count),
-            ("waiting_locks", "Requests that wait for a lock.", lambda: gateway.lock_quota.used),
+            ("ready", "1 if a replica answers.", lambda: server.is_ready),
+            ("watches", "Open watches of callers.", gauges.watches),
+            ("shared_watches", "Watches at the replicas.", gauges.shared_watches),
+            ("waiting_locks", "Requests that wait for a lock.", gauges.waiting_locks),
         ):
             Gauge(f"raftudp_http_{name}", text, registry=registry).set_function(read)
 
     def routes(self) -> list[Route]:
         """The three paths."""
         return [
-            route("/livez", GET=WithoutToken(self._live)),
-            route("/readyz", GET=WithoutToken(self._ready)),
-            route("/metrics", GET=WithoutToken(self._metrics)),
+            open_route("/livez", GET=self._live),
+            open_route("/readyz", GET=self._ready),
+            open_route("/metrics", GET=self._metrics),
         ]
 
     async def _live(self, _request: Request) -> Response:
         return PlainTextResponse("live\n")
 
     async def _ready(self, _request: Request) -> Response:
-        if self._gateway.is_ready:
+        if self._server.is_ready:
             return PlainTextResponse("ready\n")
         return PlainTextResponse(
             "no replica answers: check that they run, and check --servers and --key-file\n", 503

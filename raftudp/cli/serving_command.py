@@ -21,24 +21,23 @@ from raftudp.common.program import (
 )
 from raftudp.common.start import loading
 from raftudp.common.user_text import split_list
-from raftudp.gateway.access.token_file import HOW_TO_CREATE
-from raftudp.gateway.gateway_settings import (
-    TIMEOUT_S,
-    GatewaySettings,
-    listen_on,
-    parse_networks,
-    parse_token_limits,
-    require_extra,
-)
 from raftudp.marker.locations import METAVAR
 from raftudp.network.addresses import HostPort, parse_host_port
 from raftudp.runtime.configuration import LOG_FORMATS, LOG_LEVELS
 from raftudp.runtime.telemetry import new_logger
+from raftudp.serving.access.token_file import HOW_TO_CREATE
+from raftudp.serving.settings import (
+    TIMEOUT_S,
+    ServerSettings,
+    listen_on,
+    parse_networks,
+    parse_token_limits,
+)
 from raftudp_shell.entry import WrongSettings, client_addresses
 
 if TYPE_CHECKING:
-    from raftudp.gateway.http_server import MoreRoutes, NewConnections
-    from raftudp.gateway.shared_state import Gateway
+    from raftudp.serving.api_server import ApiServer
+    from raftudp.serving.running import Api
 
 YOUNG_OBJECTS_MAXIMUM: Final = 10_000
 """The garbage collector runs after so many new objects."""
@@ -92,8 +91,8 @@ _OPTIONS: Final = (
 )
 
 
-def gateway_options(port: int) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    """The options that `run_gateway` takes. `port` is the default."""
+def server_options(port: int) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    """The options that `run_server` takes. `port` is the default."""
     listen = option(
         "--listen",
         default=f"127.0.0.1:{port}",
@@ -109,14 +108,14 @@ def gateway_options(port: int) -> Callable[[Callable[..., None]], Callable[..., 
     return add_to
 
 
-def gateway_settings(options: dict[str, Any]) -> GatewaySettings:
-    """The settings from `gateway_options`. Raises ConfigurationError."""
+def server_settings(options: dict[str, Any]) -> ServerSettings:
+    """The settings from `server_options`. Raises ConfigurationError."""
     if options["token_file"] is None:
         raise WrongSettings(f"--token-file is missing. {HOW_TO_CREATE}")
     if (options["tls_certificate_file"] is None) != (options["tls_key_file"] is None):
         raise WrongSettings("HTTPS needs both --tls-certificate-file and --tls-key-file")
     _require_cluster_key(options["key_file"])
-    return GatewaySettings(
+    return ServerSettings(
         tuple(client_addresses(options["servers"])),
         options["key_file"],
         options["token_file"],
@@ -130,35 +129,19 @@ def gateway_settings(options: dict[str, Any]) -> GatewaySettings:
     )
 
 
-def run_gateway(
-    settings: GatewaySettings,
-    options: dict[str, Any],
-    *,
-    more_routes: MoreRoutes | None = None,
-    other_api: NewConnections | None = None,
-) -> None:
+def run_server(settings: ServerSettings, api: Api, options: dict[str, Any]) -> None:
     """Serve until SIGTERM or Ctrl-C. Raises ConfigurationError."""
-    require_extra()
     with loading():
         import uvloop  # noqa: PLC0415  # it is in the extra
 
-        from raftudp.gateway.http_server import serve  # noqa: PLC0415  # it needs the extra
+        from raftudp.serving.running import serve  # noqa: PLC0415  # it needs the extra
     address = parse_host_port(options["listen"])
     log = new_logger(options["log_format"], options["log_level"])
     # Thousands of waiting requests are no garbage. Scans of them would delay all others.
     gc.freeze()
     gc.set_threshold(YOUNG_OBJECTS_MAXIMUM)
     with _listen(address) as listener:
-        uvloop.run(
-            serve(
-                settings,
-                listener,
-                log,
-                _handle_signals,
-                more_routes=more_routes,
-                other_api=other_api,
-            )
-        )
+        uvloop.run(serve(settings, api, listener, log, _handle_signals))
 
 
 def _require_cluster_key(key_file: Path | None) -> None:
@@ -180,8 +163,8 @@ def _listen(address: HostPort) -> socket.socket:
         ) from None
 
 
-def _handle_signals(gateway: Gateway) -> None:
+def _handle_signals(server: ApiServer) -> None:
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, gateway.stopping.set)
-    loop.add_signal_handler(signal.SIGHUP, gateway.reload)
+        loop.add_signal_handler(number, server.stopping.set)
+    loop.add_signal_handler(signal.SIGHUP, server.reload)

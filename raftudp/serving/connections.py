@@ -16,11 +16,8 @@ from typing import Any, Final, cast
 from urllib.parse import unquote
 
 import httptools
-from starlette.types import ASGIApp, Message, Scope
+from starlette.types import Message, Scope
 
-from raftudp.gateway.responses import HttpError
-from raftudp.gateway.shared_state import Gateway
-from raftudp.gateway.turns import CALL_WORK, Share
 from raftudp.limits import (
     HTTP_BUFFER_BYTES_MAXIMUM,
     HTTP_CONNECTIONS_MAXIMUM,
@@ -30,6 +27,9 @@ from raftudp.limits import (
     HTTP_SMALL_BYTES,
     HTTP_TRANSFER_TIMEOUT_S,
 )
+from raftudp.serving.application import Application
+from raftudp.serving.responses import HttpError
+from raftudp.serving.turns import CALL_WORK, Share
 
 CONNECTION: Final = "raftudp.connection"
 """The key of the `Connection` in the scope of a request."""
@@ -44,9 +44,8 @@ _INVALID: Final = (
 class Connections:
     """All connections of one server."""
 
-    def __init__(self, application: ASGIApp, gateway: Gateway) -> None:
+    def __init__(self, application: Application) -> None:
         self.application = application
-        self.gateway = gateway
         self.open: set[Connection] = set()
         self.tasks: set[asyncio.Task[None]] = set()
         """The requests that are running."""
@@ -98,8 +97,8 @@ class Connection(asyncio.Protocol):
         self._connections = connections
         self._loop = asyncio.get_running_loop()
         self.closed: asyncio.Future[None] = self._loop.create_future()
-        self.share = Share(connections.gateway.turns)
-        self.urgent_share = Share(connections.gateway.urgent_turns)
+        self.share = Share(connections.application.server.turns)
+        self.urgent_share = Share(connections.application.server.urgent_turns)
         self._parser: httptools.HttpRequestParser | None = httptools.HttpRequestParser(self)
         """None if no further request is accepted. Then all that arrives is discarded."""
         self._url = b""
@@ -253,7 +252,7 @@ class Connection(asyncio.Protocol):
         """Returns what must be parsed again.
 
         Java and `curl --http2` offer another protocol with `Upgrade`. The parser then stops before
-        the body. The gateway declines the offer, so a new parser gets the request without it.
+        the body. The server declines the offer, so a new parser gets the request without it.
         """
         try:
             parser.feed_data(data)
@@ -308,13 +307,14 @@ class Connection(asyncio.Protocol):
         try:
             if not self.writable.is_set():
                 await self.writable.wait()
-            scope = exchange.scope
-            await (self.urgent_share if _is_urgent(scope) else self.share).take(2 * CALL_WORK)
+            scope, application = exchange.scope, self._connections.application
+            share = self.urgent_share if application.is_urgent(scope) else self.share
+            await share.take(2 * CALL_WORK)
             if self.closed.done():
                 return
             if scope["method"] == "GET":  # nobody would read the answer
                 self.task_to_cancel = asyncio.current_task()
-            await self._connections.application(scope, exchange.receive, exchange.send)
+            await application(scope, exchange.receive, exchange.send)
         finally:
             self.task_to_cancel = None
             self._connections.tasks.discard(cast("asyncio.Task[None]", asyncio.current_task()))
@@ -355,7 +355,7 @@ class Connection(asyncio.Protocol):
         """Discard what the caller still sends, within limits, until it closes the connection.
 
         To close a socket with unread data resets the connection. The caller would lose the answer,
-        and a proxy would take the gateway for failed.
+        and a proxy would take the server for failed.
         """
         self._parser = self._receiving = None
         self._exchanges.clear()
@@ -476,14 +476,6 @@ class _Exchange:
             connection.transport.write(data)
 
 
-def _is_urgent(scope: Scope) -> bool:
-    """Renewals of locks and leases, and probes."""
-    path: str = scope["path"]
-    if scope["method"] == "PUT":
-        return path.startswith("/v1/locks/")
-    return path in ("/livez", "/readyz") or path.endswith("/lease/keepalive")
-
-
 def _head(status: int, headers: list[tuple[bytes, bytes]]) -> bytes:
     lines = b"\r\n".join(map(b": ".join, headers))
     assert lines.count(b"\n") == lines.count(b"\r") == len(headers) - 1, "a header is one line"
@@ -501,7 +493,7 @@ def _head_too_large() -> HttpError:
 
 
 def _without_host(url: bytes) -> bytes:
-    """A caller that takes the gateway for a proxy sends `http://HOST/PATH`."""
+    """A caller that takes the server for a proxy sends `http://HOST/PATH`."""
     if url.startswith(b"/"):
         return url
     return b"/" + url.partition(b"://")[2].partition(b"/")[2] if b"://" in url else url

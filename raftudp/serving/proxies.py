@@ -13,7 +13,7 @@ from typing import Final
 
 from starlette.requests import Request
 
-from raftudp.gateway.gateway_settings import Network
+from raftudp.serving.settings import Network
 
 _SCHEME: Final = re.compile(r"https?")
 _HOST: Final = re.compile(r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?")
@@ -47,7 +47,7 @@ def ip_address_in(text: str) -> IPv4Address | IPv6Address | None:
 
 
 def public_url(request: Request) -> str:
-    """The URL under which the caller reaches the gateway, without a slash at the end."""
+    """The URL under which the caller reaches the server, without a slash at the end."""
     scheme = "https" if is_https(request) else "http"
     host = _forwarded(request, "host", _HOST) or request.url.netloc
     port = _forwarded(request, "port", _PORT)
@@ -58,7 +58,7 @@ def public_url(request: Request) -> str:
 
 
 def public_path(request: Request) -> str:
-    """The path below which a proxy serves the gateway, such as `/store`; otherwise empty."""
+    """The path below which a proxy serves this server, such as `/store`; otherwise empty."""
     return _forwarded(request, "prefix", _PATH).rstrip("/")
 
 

@@ -1,4 +1,4 @@
-"""Limits what all requests of a gateway use together, and what those of one token use."""
+"""Limits what all requests of a server use together, and what those of one token use."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from raftudp.gateway.gateway_settings import NO_LIMITS, TokenLimits
-from raftudp.gateway.responses import HttpError
+from raftudp.serving.responses import HttpError
+from raftudp.serving.settings import NO_LIMITS, TokenLimits
 
 
 class Quota:

@@ -6,13 +6,13 @@ import ssl
 from pathlib import Path
 
 from raftudp.errors import ConfigurationError
-from raftudp.gateway.gateway_settings import GatewaySettings
+from raftudp.serving.settings import ServerSettings
 
 
 class Certificate:
     """A certificate and its key, from two files in PEM format."""
 
-    def __init__(self, certificate_file: Path, settings: GatewaySettings) -> None:
+    def __init__(self, certificate_file: Path, settings: ServerSettings) -> None:
         """Raises ConfigurationError."""
         self._certificate_file = certificate_file
         self._key_file = settings.tls_key_file

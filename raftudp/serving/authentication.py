@@ -12,9 +12,9 @@ from typing import Final, NamedTuple
 from raftudp.client.async_client import AsyncClient
 from raftudp.common.clock import boot_us
 from raftudp.errors import ClientError
-from raftudp.gateway.access.rights import ALL_RIGHTS, Rights
-from raftudp.gateway.access.token_file import read_token_file
-from raftudp.gateway.access.tokens import (
+from raftudp.serving.access.rights import ALL_RIGHTS, Rights
+from raftudp.serving.access.token_file import read_token_file
+from raftudp.serving.access.tokens import (
     ADMINISTRATOR,
     TokenHash,
     TokenRecord,
@@ -23,7 +23,7 @@ from raftudp.gateway.access.tokens import (
     name_in,
     record_key,
 )
-from raftudp.gateway.responses import HttpError
+from raftudp.serving.responses import HttpError
 
 RECORD_AGE_US_MAXIMUM: Final = 500_000
 """A check uses a record that was asked for at most this long before the check began."""

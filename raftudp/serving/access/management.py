@@ -8,8 +8,14 @@ from dataclasses import replace
 
 from raftudp.client.udp_client import Client
 from raftudp.errors import ConfigurationError, NotDone
-from raftudp.gateway.access.rights import KeySet, Right, Rights
-from raftudp.gateway.access.tokens import (
+from raftudp.limits import (
+    KEY_BYTES_MAXIMUM,
+    NAME_BYTES_MAXIMUM,
+    TOKEN_PREFIXES_MAXIMUM,
+    TOKEN_RECORD_PREFIX,
+)
+from raftudp.serving.access.rights import KeySet, Right, Rights
+from raftudp.serving.access.tokens import (
     ADMINISTRATOR,
     NAME,
     TokenHash,
@@ -19,12 +25,6 @@ from raftudp.gateway.access.tokens import (
     hash_of,
     new_token,
     record_key,
-)
-from raftudp.limits import (
-    KEY_BYTES_MAXIMUM,
-    NAME_BYTES_MAXIMUM,
-    TOKEN_PREFIXES_MAXIMUM,
-    TOKEN_RECORD_PREFIX,
 )
 from raftudp.store.keys.visibility import USER_KEYS
 

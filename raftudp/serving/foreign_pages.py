@@ -8,9 +8,9 @@ from typing import Final
 
 from starlette.requests import Request
 
-from raftudp.gateway.proxies import ip_address_in
-from raftudp.gateway.request_input import header
-from raftudp.gateway.responses import HttpError
+from raftudp.serving.proxies import ip_address_in
+from raftudp.serving.requests import header
+from raftudp.serving.responses import HttpError
 
 _PORT: Final = re.compile(r":[0-9]*\Z")
 

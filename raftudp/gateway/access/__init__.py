@@ -1,1 +1,0 @@
-"""Tokens for the HTTP gateway, and their rights. See raftudp/docs/tokens.md."""

@@ -1,0 +1,35 @@
+"""Imports the gateway only when it is used. This module works without the extra `http`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, TypeAlias
+
+from raftudp.serving.settings import NO_LIMITS, TokenLimits, require_extra
+
+if TYPE_CHECKING:
+    from starlette.routing import BaseRoute
+
+    from raftudp.gateway.shared_state import Gateway
+    from raftudp.serving.api_server import ApiServer
+    from raftudp.serving.connections import Connections
+    from raftudp.serving.running import Api
+
+MoreRoutes: TypeAlias = "Callable[[Gateway], Iterable[BaseRoute]]"
+
+
+def gateway_api(
+    more_routes: MoreRoutes | None = None, waiting_locks_per_token: TokenLimits = NO_LIMITS
+) -> Api:
+    """What a server serves to be an HTTP gateway. Raises ConfigurationError."""
+    require_extra()
+
+    def load(server: ApiServer) -> Connections:
+        from raftudp.gateway.app import GatewayApi  # noqa: PLC0415  # in the thread of the server
+        from raftudp.gateway.shared_state import Gateway  # noqa: PLC0415  # likewise
+        from raftudp.serving.connections import Connections  # noqa: PLC0415  # likewise
+
+        gateway = Gateway(server, waiting_locks_per_token)
+        return Connections(GatewayApi(gateway, more_routes(gateway) if more_routes else ()))
+
+    return load

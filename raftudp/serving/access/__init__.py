@@ -1,0 +1,1 @@
+"""Tokens and their rights. See raftudp/docs/tokens.md."""

@@ -1,0 +1,113 @@
+"""What all requests of one server share, whichever API it serves."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Coroutine
+from typing import Any, Final
+
+from structlog.typing import FilteringBoundLogger
+
+from raftudp.client.async_client import AsyncClient
+from raftudp.errors import ConfigurationError
+from raftudp.limits import (
+    HTTP_BUFFER_BYTES_MAXIMUM,
+)
+from raftudp.serving.authentication import Authenticator
+from raftudp.serving.certificate import Certificate
+from raftudp.serving.quota import Quota
+from raftudp.serving.settings import ServerSettings
+from raftudp.serving.turns import Turns
+
+MONITOR_INTERVAL_S: Final = 1.0
+
+
+class ApiServer:
+    """One running server for HTTP or for etcd's API. It is an ordinary client of the cluster."""
+
+    def __init__(
+        self, settings: ServerSettings, client: AsyncClient, log: FilteringBoundLogger
+    ) -> None:
+        """Raises ConfigurationError."""
+        self.settings = settings
+        self.client = client
+        self.log = log
+        self.authenticator = Authenticator(client, settings.token_file, settings.timeout_s)
+        self.certificate = None
+        if settings.tls_certificate_file is not None:
+            self.certificate = Certificate(settings.tls_certificate_file, settings)
+        self.turns = Turns()
+        """For new work."""
+        self.urgent_turns = Turns()
+        """For renewals of locks, probes, and what running requests depend on."""
+        self.body_quota = Quota(HTTP_BUFFER_BYTES_MAXIMUM, "bytes of large bodies")
+        self.written_bytes: Counter[str] = Counter()
+        """By the name of the token, since the start. It shows who has filled the store."""
+        self.stopping = asyncio.Event()
+        self.is_ready = False
+        """Whether any replica answers. Without a quorum, the server still says what is wrong."""
+        self._token_file_error = ""
+        self._tasks: set[asyncio.Task[None]] = set()
+        self.start_task(self._monitor())
+
+    def start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Run this in the background, until the server ends at the latest."""
+        task = asyncio.create_task(self._logging_failure(work))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    def reload(self) -> None:
+        """Read the token file and the certificate again. Open connections stay as they are."""
+        self._check_token_file()
+        try:
+            if self.certificate is not None:
+                self.certificate.reload()
+        except ConfigurationError as error:
+            message = "The new certificate is not valid. The last valid one stays in use."
+            self.log.warning("certificate_invalid", message=message, error=str(error))
+        else:
+            self.log.info("reloaded", message="The gateway has read its files again.")
+
+    async def _logging_failure(self, work: Coroutine[Any, Any, None]) -> None:
+        try:
+            await work
+        except Exception:
+            self.log.exception("http_failed", message="A background task failed because of a bug.")
+
+    async def close(self) -> None:
+        """End the background tasks."""
+        await asyncio.sleep(0)  # a task that is cancelled before its start leaves a warning
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    async def _monitor(self) -> None:
+        while True:
+            await self._check_servers()
+            self._check_token_file()
+            await asyncio.sleep(MONITOR_INTERVAL_S)
+
+    async def _check_servers(self) -> None:
+        """A client stays with its first cluster. A server must follow when that is replaced."""
+        answers = [report.answer for report in await self.client.status() if report.answer]
+        self.is_ready = bool(answers)
+        found = {answer.cluster.cluster_id for answer in answers if answer.cluster}
+        if found and self.client.cluster_id not in {None, *found}:
+            self.log.warning(
+                "cluster_replaced",
+                message="The servers belong to a new cluster. The gateway continues with it.",
+            )
+            self.client.begin_anew()
+
+    def _check_token_file(self) -> None:
+        try:
+            self.authenticator.read_token_file()
+        except ConfigurationError as error:
+            if str(error) != self._token_file_error:
+                message = "The token file is not valid. The last valid one stays in use."
+                self.log.warning("token_file_invalid", message=message, error=str(error))
+            self._token_file_error = str(error)
+        else:
+            self._token_file_error = ""

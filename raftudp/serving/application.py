@@ -1,0 +1,131 @@
+"""What happens around every request in HTTP/1.1: its origin, headers, errors and metrics."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Mapping
+from functools import cache
+from typing import Any, Final
+
+from starlette.exceptions import HTTPException
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response
+from starlette.routing import BaseRoute, Router
+from starlette.types import Message, Receive, Scope, Send
+
+from raftudp.runtime.telemetry import LINES_PER_SECOND
+from raftudp.serving.api_server import ApiServer
+from raftudp.serving.foreign_pages import refuse_foreign_pages
+from raftudp.serving.probes import Gauges, Probes
+from raftudp.serving.responses import UNKNOWN, HttpError
+
+DEFAULT_HEADERS: Final = {
+    b"x-content-type-options": b"nosniff",
+    b"content-security-policy": b"default-src 'none'; frame-ancestors 'none'",
+    b"cross-origin-resource-policy": b"same-origin",
+    b"cache-control": b"no-store",
+}
+"""Every answer gets those that it does not set itself."""
+_METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE")
+
+
+class Application:
+    """Checks where a request comes from, runs its route, and turns errors into answers."""
+
+    def __init__(self, server: ApiServer, routes: Iterable[BaseRoute], gauges: Gauges) -> None:
+        self.server = server
+        self._health = Probes(server, gauges)
+        self._router = Router([*routes, *self._health.routes()], redirect_slashes=False)
+        # Finding a metric by its labels takes longer than counting. There are few labels.
+        self._requests = cache(self._health.requests.labels)
+        self._durations = cache(self._health.durations.labels)
+        self._second = 0
+        self._lines_in_second = 0
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Answer one request."""
+        scope["app"] = self  # then the router raises 404 and 405, and does not answer in text
+        state = scope["state"] = {
+            "server": self.server,
+            "headers": dict(scope["headers"]),
+            "route": "other",
+            "token_name": None,
+            "body_bytes": 0,
+        }
+        request, began_s, has_started = Request(scope, receive), time.monotonic(), False
+
+        async def send_with_headers(message: Message) -> None:
+            nonlocal has_started
+            if message["type"] == "http.response.start":
+                has_started = True
+                own = dict(message["headers"])
+                defaults = [each for each in DEFAULT_HEADERS.items() if each[0] not in own]
+                message["headers"] = [*message["headers"], *defaults]
+                self.count(state, scope["method"], message["status"], began_s)
+            await send(message)
+
+        try:
+            refuse_foreign_pages(request, self.server.settings.allowed_hosts)
+            await self._router(scope, receive, send_with_headers)
+        except ClientDisconnect:
+            return
+        except Exception as error:
+            response = self.response_to(request, error)
+            if not has_started:
+                await response(scope, receive, send_with_headers)
+        finally:
+            if state["body_bytes"]:
+                self.server.body_quota.give_back(state["body_bytes"], state["token_name"])
+
+    def is_urgent(self, scope: Scope) -> bool:
+        """Whether a request goes before new work."""
+        return scope["path"] in ("/livez", "/readyz")
+
+    def response_to(self, request: Request, error: Exception) -> Response:
+        """The answer to a request that has failed."""
+        if isinstance(error, HttpError):
+            return error.response()
+        if isinstance(error, HTTPException):
+            headers = error.headers or {}
+            text = "there is no such path: /v1/openapi.json describes all requests"
+            if "Allow" in headers:
+                text = f"this path does not take {request.method}: use {headers['Allow']}"
+            response = HttpError(error.status_code, text).response()
+            response.headers.update(headers)
+            return response
+        message = "A request failed because of a bug."
+        self.server.log.error("http_failed", message=message, exc_info=error)
+        text = "the request failed because of a bug in raftudp: report it with the gateway's log"
+        return HttpError(500, text, outcome=UNKNOWN).response()
+
+    def count(
+        self, state: Mapping[str, Any], method: str, status_code: int, began_s: float
+    ) -> None:
+        """Count an answer. `state` has the `route` and the `token_name` of its request."""
+        route, duration_s = state["route"], time.monotonic() - began_s
+        method = method if method in _METHODS else "other"
+        self._requests(route, method, status_code).inc()
+        self._durations(route).observe(duration_s)
+        self.server.log.debug(
+            "http_request",
+            message=f"{method} {route}: {status_code}.",
+            token_name=state["token_name"],
+            duration_ms=round(duration_s * 1_000, 3),
+        )
+
+    def log_refusal(self, state: Mapping[str, Any], address: str, error: HttpError) -> None:
+        """Anybody can cause these lines, so their rate is limited. The metrics count them all."""
+        second = int(time.monotonic())
+        self._lines_in_second = self._lines_in_second + 1 if second == self._second else 1
+        self._second = second
+        if self._lines_in_second <= LINES_PER_SECOND:
+            self.server.log.warning(
+                "http_refused",
+                message=f"A request ended with status {error.status}.",
+                route=state["route"],
+                status=error.status,
+                token_name=state["token_name"],
+                address=address,
+                error=str(error.__cause__ or error),
+                **error.log_fields,
+            )

@@ -1,0 +1,85 @@
+"""A server for a `LocalCluster`. It runs in a thread, so its routes can control the replicas."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, Self
+
+from raftudp.local.local_cluster import LocalCluster
+from raftudp.local.ports import HOST
+from raftudp.network.addresses import HostPort
+from raftudp.serving.access.token_file import create_token_file, read_token_file
+from raftudp.serving.settings import ServerSettings, listen_on
+
+if TYPE_CHECKING:
+    from raftudp.serving.api_server import ApiServer
+    from raftudp.serving.running import Api
+
+TOKEN_FILE: Final = "token"  # noqa: S105  # the name of a file
+STOP_TIMEOUT_S: Final = 2.0
+
+
+class LocalServer:
+    """A server on 127.0.0.1 during a `with` block. Its token and log are in the cluster's
+    directory. Entering the block does not wait: early connections do.
+    """
+
+    def __init__(self, cluster: LocalCluster, api: Api, *, port: int, name: str) -> None:
+        """Uses a free port if `port` is 0 or taken. Raises ConfigurationError or OSError."""
+        self.token_file = cluster.directory / TOKEN_FILE
+        self.log_file = cluster.directory / f"{name}.jsonl"  # `*.log` are the logs of replicas
+        create_token_file(self.token_file)
+        self.token = read_token_file(self.token_file)[0]
+        self._settings = ServerSettings(
+            tuple(cluster.addresses.values()),
+            cluster.key_file,
+            self.token_file,
+            str(cluster.marker_file),
+        )
+        self._log = self.log_file.open("ab")
+        try:
+            self._listener = listen_on(HostPort(HOST, port))
+        except OSError:
+            self._listener = listen_on(HostPort(HOST, 0))
+        self.port: int = self._listener.getsockname()[1]
+        self.url = f"http://{HOST}:{self.port}"
+        self._api = api
+        self._thread = threading.Thread(target=self._run, name=f"raftudp {name}", daemon=True)
+        self._lock = threading.Lock()
+        self._waiting: list[Callable[[ApiServer], None]] = []
+        self._schedule: Callable[[Callable[[ApiServer], None]], object] = self._waiting.append
+
+    def __enter__(self) -> Self:
+        self._thread.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._call(lambda server: server.stopping.set())
+        self._thread.join(STOP_TIMEOUT_S)
+
+    def _call(self, action: Callable[[ApiServer], None]) -> None:
+        """Run this in the server's event loop, as soon as there is one."""
+        with self._lock, suppress(RuntimeError):  # the loop has ended
+            self._schedule(action)
+
+    def _run(self) -> None:
+        import asyncio  # noqa: PLC0415  # the prompt does not wait for these imports
+
+        from raftudp.runtime.telemetry import new_logger  # noqa: PLC0415  # likewise
+        from raftudp.serving.running import serve  # noqa: PLC0415  # likewise
+
+        def on_start(server: ApiServer) -> None:
+            loop = asyncio.get_running_loop()
+            with self._lock:
+                self._schedule = lambda action: loop.call_soon_threadsafe(action, server)
+            for action in self._waiting:
+                action(server)
+
+        with self._listener, self._log:
+            log = new_logger("json", "info", self._log.fileno())
+            try:
+                asyncio.run(serve(self._settings, self._api, self._listener, log, on_start))
+            except Exception:
+                log.exception("http_failed", message="The gateway has ended because of an error.")

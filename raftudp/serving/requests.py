@@ -1,0 +1,67 @@
+"""Reads the headers, the address and the body of a request."""
+
+from __future__ import annotations
+
+import asyncio
+
+from starlette.requests import ClientDisconnect, Request
+
+from raftudp.limits import HTTP_SMALL_BYTES, HTTP_TRANSFER_TIMEOUT_S
+from raftudp.serving.api_server import ApiServer
+from raftudp.serving.proxies import caller_address
+from raftudp.serving.responses import HttpError
+
+
+def server_of(request: Request) -> ApiServer:
+    """The server that got this request."""
+    server: ApiServer = request.scope["state"]["server"]
+    return server
+
+
+def address_of(request: Request) -> str:
+    """The IP address from which the request came."""
+    return caller_address(request, server_of(request).settings.trusted_proxies)
+
+
+def header(request: Request, name: bytes) -> str | None:
+    """The last header with this name in lower case. It is faster than `request.headers`."""
+    value: bytes | None = request.scope["state"]["headers"].get(name)
+    return None if value is None else value.decode("latin-1")
+
+
+async def read_body(request: Request, bytes_maximum: int) -> bytes:
+    """The whole body. One that is announced as too large is refused before it is read."""
+    if int(header(request, b"content-length") or 0) > bytes_maximum:
+        raise _too_large(bytes_maximum)
+    state = request.scope["state"]
+    if "body" not in state:
+        try:
+            async with asyncio.timeout(HTTP_TRANSFER_TIMEOUT_S):
+                state["body"] = await _receive_body(request, bytes_maximum)
+        except TimeoutError:
+            raise HttpError(
+                408, f"the body did not arrive within {HTTP_TRANSFER_TIMEOUT_S} s: send it again"
+            ) from None
+    body: bytes = state["body"]
+    return body
+
+
+async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
+    """A large body counts for the quota as it arrives. `Application` gives that back."""
+    state, body, more = request.scope["state"], bytearray(), True
+    while more:
+        message = await request.receive()
+        if message["type"] == "http.disconnect":
+            raise ClientDisconnect
+        body += message["body"]
+        more = message["more_body"]
+        if len(body) > bytes_maximum:
+            raise _too_large(bytes_maximum)
+        if len(body) > HTTP_SMALL_BYTES:
+            server_of(request).body_quota.take(len(body) - state["body_bytes"], state["token_name"])
+            state["body_bytes"] = len(body)
+    return bytes(body)
+
+
+def _too_large(bytes_maximum: int) -> HttpError:
+    return HttpError(413, f"the body has more than {bytes_maximum:,} bytes: send less")

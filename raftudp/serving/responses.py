@@ -1,0 +1,56 @@
+"""Answers in JSON, and the error with which a request ends."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Mapping
+from typing import Final
+
+from starlette.responses import Response
+
+from raftudp.errors import RaftudpError
+
+DONE: Final = "done"
+NOT_DONE: Final = "not done"
+UNKNOWN: Final = "unknown"
+TEMPORARY: Final = frozenset({429, 503})
+"""After these statuses, the same request may succeed later."""
+
+
+class HttpError(RaftudpError):
+    """Ends a request with this status. `fields` are added to the JSON object of the answer."""
+
+    def __init__(self, status: int, message: str, **fields: object) -> None:
+        super().__init__(message)
+        self.status = status
+        self.fields = {"error": message, "outcome": NOT_DONE, **fields}
+        self.log_fields: dict[str, object] = {}
+        """For the server's log. The caller must not learn them."""
+
+    @property
+    def is_unknown(self) -> bool:
+        """Whether the request may have been executed."""
+        return self.fields["outcome"] == UNKNOWN
+
+    def naming_top_token(self, use: Counter[str]) -> HttpError:
+        """Let the log name the token that uses most of what has run out."""
+        for name, amount in use.most_common(1):
+            self.log_fields = {"top_token_name": name, "top_token_use": amount} if name else {}
+        return self
+
+    def response(self) -> Response:
+        """The answer to the request."""
+        response = json_response(self.fields, self.status)
+        if self.status == 401:
+            response.headers["WWW-Authenticate"] = "Bearer"
+        elif self.status in TEMPORARY:
+            response.headers["Retry-After"] = "1"
+        return response
+
+
+def json_response(
+    fields: object, status: int = 200, headers: Mapping[str, str] | None = None
+) -> Response:
+    """JSON in ASCII, with a line end for terminals."""
+    return Response(f"{json.dumps(fields)}\n", status, headers, "application/json")

@@ -1,0 +1,106 @@
+"""What a server needs before it starts. This module works without the extra `http`."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Mapping
+from dataclasses import dataclass
+from importlib.util import find_spec
+from ipaddress import IPv4Network, IPv6Network, ip_network
+from pathlib import Path
+from typing import Final, NamedTuple, TypeAlias
+
+from raftudp.common.user_text import split_list
+from raftudp.errors import ConfigurationError
+from raftudp.network.addresses import HostPort
+from raftudp.network.binding import bind
+from raftudp.serving.access.tokens import ADMINISTRATOR, NAME
+
+TIMEOUT_S: Final = 10.0
+Network: TypeAlias = IPv4Network | IPv6Network
+_PACKAGES: Final = ("httptools", "starlette", "uvloop")
+
+
+class TokenLimits(NamedTuple):
+    """How much each token may use of something."""
+
+    default: int | None
+    """For all tokens that are not named, except the administrator's. None: no limit."""
+    by_name: Mapping[str, int]
+
+    def of(self, token_name: str) -> int | None:
+        """None means no limit. The default does not apply to the administrator."""
+        return self.by_name.get(token_name, None if token_name == ADMINISTRATOR else self.default)
+
+
+NO_LIMITS: Final = TokenLimits(None, {})
+
+
+@dataclass(frozen=True, slots=True)
+class ServerSettings:
+    """The settings that both kinds of server have."""
+
+    servers: tuple[str, ...]
+    key_file: Path | None
+    token_file: Path
+    marker: str | None = None
+    timeout_s: float = TIMEOUT_S
+    """How long a request waits for the cluster."""
+    allowed_hosts: frozenset[str] = frozenset()
+    """More names under which callers reach the server, in lower case."""
+    tls_certificate_file: Path | None = None
+    tls_key_file: Path | None = None
+    trusted_proxies: tuple[Network, ...] = ()
+    """Their header `X-Forwarded-For` has the address of the caller."""
+    watches_per_token: TokenLimits = NO_LIMITS
+    tls_client_ca_file: Path | None = None
+    """Callers may show a certificate that one of these authorities has signed."""
+    has_http2: bool = False
+
+
+def parse_token_limits(option: str, text: str) -> TokenLimits:
+    """Read a text such as `100,reports=500`. Raises ConfigurationError."""
+    limits: dict[str, int] = {}
+    for entry in split_list(text):
+        name, _, number = entry.rpartition("=")
+        is_number = number.isascii() and number.isdecimal() and len(number) < 10
+        if not is_number or name in limits or (name and not NAME.fullmatch(name)):
+            raise ConfigurationError(
+                f"{option} {text!r} is not valid: write a number for all tokens, or NAME=NUMBER for"
+                " one, each once. For example: 100,reports=500"
+            )
+        limits[name] = int(number)
+    return TokenLimits(limits.pop("", None), limits)
+
+
+def parse_networks(option: str, text: str) -> tuple[Network, ...]:
+    """Read a text such as `10.0.0.0/8,::1`. Raises ConfigurationError."""
+    try:
+        return tuple(ip_network(entry, strict=False) for entry in split_list(text))
+    except ValueError:
+        raise ConfigurationError(
+            f"{option} {text!r} is not valid: write IP addresses or networks, such as"
+            " 127.0.0.1,10.0.0.0/8"
+        ) from None
+
+
+def require_extra() -> None:
+    """Raise ConfigurationError unless the packages of the extra `http` are installed."""
+    if missing := [package for package in _PACKAGES if not find_spec(package)]:
+        raise ConfigurationError(
+            f"packages are missing ({', '.join(missing)}). To install them, run this in the folder"
+            " of raftudp's source:\npip install '.[http]'"
+        )
+
+
+def listen_on(address: HostPort) -> socket.socket:
+    """A socket on which connections wait until the server runs. Raises OSError."""
+    listener = bind(address.host, address.port, socket.SOCK_STREAM)
+    try:
+        # Connections inherit this. Without it, a body waits 40 ms behind its headers.
+        listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        listener.listen()
+    except OSError:
+        listener.close()
+        raise
+    return listener
