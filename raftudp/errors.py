@@ -144,6 +144,21 @@ class StoreFull(NotDone):
     """
 
 
+class Compacted(NotDone):
+    """The replicas no longer have the keys of this revision. Read a later one."""
+
+    revision = 0
+    """For a watch: the first revision at which it can start."""
+
+
+class FutureRevision(NotDone):
+    """The revision is higher than the current one."""
+
+
+class LeaseNotFound(NotDone):
+    """There is no such lease. It may have expired."""
+
+
 class CallRejected(NotDone):
     """Your own state machine rejected a command or a query, or failed on it."""
 

@@ -40,6 +40,7 @@ INTERNAL = {
     *("progress", "is_released", "client_closed", "ask_to_stop", "check_time"),  # of Held
     *("take", "is_client_closed", "may_be_taken"),  # of Lock
     *("processes", "create", "close_clients", "wait_until_answering"),  # of LocalCluster
+    *("Client.keys", "AsyncClient.keys", "with_numbers"),
     *("of_setting", "because", "without_advice", "setting", "outcome"),  # of errors
 }
 """Members that only other modules of raftudp use."""
@@ -100,6 +101,10 @@ def attributes(body: list[ast.stmt]) -> Iterator[tuple[str, str, str]]:
                 yield name, f"{name}: {kind}" if kind else name, docstring
 
 
+def is_public(kind: type, name: str) -> bool:
+    return name[0] != "_" and not {name, f"{kind.__name__}.{name}"} & INTERNAL
+
+
 def members(kind: type) -> dict[str, tuple[str, str]]:
     """The declaration and docstring of each public member, also from internal base classes."""
     found: dict[str, tuple[str, str]] = {}
@@ -118,7 +123,7 @@ def members(kind: type) -> dict[str, tuple[str, str]]:
             if node.name != "__init__" or name in CREATED_BY_USERS:
                 declaration = with_values(signature(node, name), base)
                 found[name] = declaration, ast.get_docstring(node) or ""
-    return {name: one for name, one in found.items() if name[0] != "_" and name not in INTERNAL}
+    return {name: one for name, one in found.items() if is_public(kind, name)}
 
 
 def listed(found: dict[str, tuple[str, str]]) -> Iterator[str]:

@@ -6,7 +6,7 @@ import asyncio
 import builtins
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, Final, TypeVar
 
 from raftudp.client import calls
@@ -24,6 +24,7 @@ from raftudp.client.client_base import ClientBase
 from raftudp.client.connection.link import Link
 from raftudp.client.inspection.comparison import PAUSE_S as COMPARISON_PAUSE_S
 from raftudp.client.inspection.comparison import Comparison, ComparisonProgress
+from raftudp.client.keys import Keyspace
 from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock
 from raftudp.client.locks.leader_loop import run_as_leader_async
 from raftudp.client.locks.lock_attempt import LockWanted
@@ -36,6 +37,7 @@ from raftudp.client.results import (
     Deleted,
     Dump,
     Found,
+    Items,
     Listing,
     PrefixDeleted,
     Renewed,
@@ -48,6 +50,7 @@ from raftudp.client.results import (
     Written,
 )
 from raftudp.client.session.client_session import Completion
+from raftudp.client.slots import Slots
 from raftudp.client.watches.mirror import AsyncMirror
 from raftudp.client.watches.watch_iterator import AsyncWatch
 from raftudp.client.watches.watch_progress import new_watch
@@ -55,7 +58,7 @@ from raftudp.common.clock import monotonic_us
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError
-from raftudp.limits import INTEGER_MAXIMUM
+from raftudp.limits import INTEGER_MAXIMUM, LONG_CALLS_AT_A_TIME
 from raftudp.store.commands import Transaction
 from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import (
@@ -181,6 +184,12 @@ class AsyncClient(ClientBase):
 
     # -- keys and values --------------------------------------------------------------------------
 
+    @cached_property
+    def keys(self) -> Keyspace:
+        """The calls that other parts of raftudp build on."""
+        long_comparisons = Slots(LONG_CALLS_AT_A_TIME)
+        return Keyspace(self._result_of, self._timeout_s, self._cluster, long_comparisons)
+
     async def put(
         self,
         key: str | bytes,
@@ -293,10 +302,11 @@ class AsyncClient(ClientBase):
         limit: int | None = None,
         stale: bool = False,
         timeout: float | None = None,
-    ) -> builtins.list[Item]:
+    ) -> Items:
         """The keys that begin with `prefix`, in order. See `Client.list`."""
         operation = calls.list_keys(prefix, after, limit, stale=stale)
-        return [*(await self._call(operation, Listing, timeout)).items]
+        listing = await self._call(operation, Listing, timeout)
+        return Items(listing.items, listing.revision)
 
     async def read_page(
         self,

@@ -1,5 +1,6 @@
 """The results of a client's calls."""
 
+from collections.abc import Iterable
 from typing import NamedTuple, TypeAlias
 
 from raftudp.consensus.vocabulary import Cluster
@@ -109,6 +110,20 @@ class Listing(NamedTuple):
     """The cluster that answered, with its recovery epoch."""
     more: bool = False
     """Whether more keys follow, if only one page was wanted."""
+
+    @property
+    def revision(self) -> int:
+        """The keys are those of this revision. Pass it on to read the next page at the same one."""
+        return self.applied_index
+
+
+class Items(list[Item]):
+    """The result of `list`: an ordinary list that also names its revision."""
+
+    def __init__(self, items: Iterable[Item] = (), revision: int = 0) -> None:
+        super().__init__(items)
+        self.revision: int = revision
+        """The keys are those of this revision."""
 
 
 class Changes(NamedTuple):

@@ -43,6 +43,7 @@ from raftudp.client.results import (
     Dump,
     Fetched,
     Found,
+    Items,
     Listing,
     PrefixDeleted,
     Renewed,
@@ -99,6 +100,7 @@ from raftudp.wire.client_messages import (
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.connection.link import Link
     from raftudp.client.inspection.comparison import Comparison
+    from raftudp.client.keys import Keyspace
     from raftudp.client.locks.held_lock import Held, Lock
     from raftudp.client.watches.mirror import Mirror
     from raftudp.client.watches.watch_iterator import Watch
@@ -171,6 +173,16 @@ class Client(ClientBase):
         self._thread.renew(self._open_link(self._thread.wake))
 
     # -- keys and values --------------------------------------------------------------------------
+
+    @property
+    def keys(self) -> Keyspace:
+        """The calls that other parts of raftudp build on. Run them with `keys.blocking`."""
+        from raftudp.client.keys import Keyspace
+
+        async def result_of(operation: Operation, timeout_s: float) -> Value | ClientError:
+            return self._result_of(operation, timeout_s)
+
+        return Keyspace(result_of, self._timeout_s, self._cluster)
 
     def put(
         self,
@@ -336,7 +348,7 @@ class Client(ClientBase):
         limit: int | None = None,
         stale: bool = False,
         timeout: float | None = None,
-    ) -> builtins.list[Item]:
+    ) -> Items:
         """The keys that begin with `prefix`, in order: only those after `after`, and at most
         `limit`.
 
@@ -344,7 +356,8 @@ class Client(ClientBase):
         not. The timeout applies to each page.
         """
         operation = calls.list_keys(prefix, after, limit, stale=stale)
-        return [*self._call(operation, Listing, timeout).items]
+        listing = self._call(operation, Listing, timeout)
+        return Items(listing.items, listing.revision)
 
     def watch(
         self,

@@ -16,7 +16,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
-from raftudp.client.keys import Keyspace, Renewals
+from raftudp.client.keys.renewals import Renewals
 from raftudp.errors import ClientError
 from raftudp.etcd import failures
 from raftudp.etcd.change_feed import ChangeFeed
@@ -57,7 +57,7 @@ class EtcdApi(Application):
 
     def __init__(self, server: ApiServer, settings: EtcdSettings) -> None:
         self._settings = settings
-        self._space = Keyspace(server.client)
+        self._space = server.client.keys
         self._feed = ChangeFeed(self._space, Share(server.urgent_turns))
         self._renewals = Renewals(self._space)
         self._lease_rights = LeaseRights(self._space)

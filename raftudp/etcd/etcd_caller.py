@@ -8,7 +8,8 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager, null
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from raftudp.client.keys import Keyspace, LeaseNotFound, Renewals
+from raftudp.client.keys import Keyspace, LeaseNotFound
+from raftudp.client.keys.renewals import Renewals
 from raftudp.etcd import failures
 from raftudp.etcd.change_feed import ChangeFeed
 from raftudp.etcd.etcd_settings import EtcdSettings

@@ -78,7 +78,7 @@ class KeyspaceUser(SimulatedCaller):
         super().__init__(name, environment)
         self._checks = checks
         self._seen = seen
-        self._space = api.Keyspace(self)
+        self._space = api.Keyspace(self._result_of, self._timeout_s, lambda: self.cluster)
         self._is_finishing = self.has_finished = False
         self._answered_by: list[Cluster | None] = []
         """The epochs that have answered the requests of the current call."""

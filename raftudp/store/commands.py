@@ -11,6 +11,7 @@ from raftudp.store.keys.commands import (
     KeyspaceOperation,
     Txn,
 )
+from raftudp.store.keys.items import Item as Item  # noqa: PLC0414  # pickles of 0.5.0 name it here
 
 
 class Put(NamedTuple):

@@ -83,6 +83,12 @@ class RefusalReason(IntEnum):
         return "blank" if self is RefusalReason.EMPTY else self.name.lower()
 
 
+NEW_CLIENT: Final = 1 << 61
+"""Clients after version 0.5.0 add this to the number of each request. A replica then may send what
+older clients can't decode. Older replicas only repeat the number.
+"""
+
+
 class LeaderHint(NamedTuple):
     """The leader, as far as the answering replica knows."""
 

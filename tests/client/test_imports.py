@@ -14,7 +14,8 @@ import sys
 before = set(sys.modules)
 from raftudp import Client, Item, NotDone, Written
 assert "raftudp.client.connection.link" not in sys.modules
-Client(sys.argv[1]).close()
+with Client(sys.argv[1]) as client:
+    client.keys
 print(*set(sys.modules) - before)
 """
 SLOW = {"asyncio", "click", "dataclasses", "importlib.metadata", "logging", "structlog"}

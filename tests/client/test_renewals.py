@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from raftudp.client.keys import Keyspace, Renewals
-from raftudp.client.keys.renewals import REQUESTS_MAXIMUM
+from raftudp.client.keys import Keyspace
+from raftudp.client.keys.renewals import REQUESTS_MAXIMUM, Renewals
 from raftudp.client.results import Replied
 from raftudp.encoding.keyspace import encode_result
 from raftudp.errors import NoAnswer
@@ -23,9 +23,6 @@ ABSENT, EXPIRING = 404, 405
 class Leader:
     """In place of a client. It answers while `is_answering` is set."""
 
-    _timeout_s = 1.0
-    cluster = None
-
     def __init__(self, *, is_old: bool = False) -> None:
         self.is_old = is_old
         self.error: NoAnswer | None = None
@@ -33,7 +30,7 @@ class Leader:
         self.is_answering.set()
         self.requests: list[list[int]] = []
         self.logged: list[int] = []
-        self.renewals = Renewals(Keyspace(self))
+        self.renewals = Renewals(Keyspace(self._result_of, 10.0, lambda: None))
 
     async def _result_of(self, operation: Any, _timeout_s: float) -> Any:
         if isinstance(operation, KeepLease):

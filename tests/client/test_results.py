@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from raftudp import AsyncClient, Client, ClientError
+from raftudp import AsyncClient, Client, ClientError, Item
 from raftudp.wire.client_messages import ForceSkip, SkipCommand
 from tests.integration.scripted_servers import KEY, ScriptedServers
 
@@ -119,3 +119,35 @@ def test_a_skip_is_forced_only_on_request() -> None:
         client.skip_command(8, timeout=60, force=True)
         sent = {(type(each.action), *each.action) for each in servers.replicas["ss-0"].actions}
     assert sent == {(SkipCommand, 7), (ForceSkip, 8)}
+
+
+def test_an_item_is_still_a_tuple_of_three() -> None:
+    """Its other attributes are not compared or unpacked, but all kinds of copies keep them."""
+    item = Item(b"k", b"v", 9).with_numbers((4, 3, -7))
+    assert item == Item(b"k", b"v", 9) == (b"k", b"v", 9)
+    assert hash(item) == hash((b"k", b"v", 9))
+    assert repr(item) == "Item(key=b'k', value=b'v', revision=9)"
+    assert item._asdict() == {"key": b"k", "value": b"v", "revision": 9}
+    assert Item.__match_args__ == Item._fields == ("key", "value", "revision")
+    pickled = [pickle.dumps(item, protocol) for protocol in range(pickle.HIGHEST_PROTOCOL + 1)]
+    copies = [copy.copy(item), copy.deepcopy(item), item._replace(value=b"v")]
+    for same in (*copies, *map(pickle.loads, pickled)):
+        assert (type(same), *same) == (Item, *item)
+        assert (same.create_revision, same.version, same.lease) == (4, 3, -7)
+    new = Item(b"k", b"v", 9)._replace(revision=10)
+    assert (new.create_revision, new.version, new.lease) == (10, 1, 0)
+
+
+def test_an_item_that_an_earlier_version_has_pickled() -> None:
+    """Programs may keep results in files or caches."""
+    earlier = b"\x80\x03craftudp.store.commands\nItem\nC\x01kC\x01vK\t\x87\x81."
+    assert pickle.loads(earlier) == Item(b"k", b"v", 9)  # written here
+
+
+def test_a_list_names_its_revision(servers: ScriptedServers) -> None:
+    """It is an ordinary list besides."""
+    with Client(servers.addresses, key=KEY) as client:
+        revision = client.put("a", "1").revision
+        items = client.list()
+    assert items == [Item(b"a", b"1", revision)]
+    assert items.revision == copy.deepcopy(items).revision == revision

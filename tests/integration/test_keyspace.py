@@ -31,6 +31,7 @@ from raftudp.client.keys import (
     Target,
     Txn,
     TxnResult,
+    blocking,
 )
 from raftudp.client.requests import Operation, Question
 from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
@@ -52,7 +53,7 @@ def run(cluster: LocalCluster, check: Check) -> None:
 
     async def main() -> None:
         async with AsyncClient(cluster.addresses, key_file=cluster.key_file, timeout=30) as client:
-            space = Keyspace(client)
+            space = client.keys
             if (await space.range(Range(*ALL, count_only=True))).total:
                 await space.delete(DeleteRange(*ALL))
             await check(space, client)
@@ -227,9 +228,7 @@ class Forgetful:
     def __init__(self, client: AsyncClient, times: int) -> None:
         self._client = client
         self._times = times
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._client, name)
+        self.keys = Keyspace(self._result_of, 10.0, lambda: client.cluster)
 
     async def _result_of(self, operation: Operation, timeout_s: float) -> Any:
         request = operation.message if isinstance(operation, Question) else None
@@ -254,12 +253,12 @@ def test_a_read_begins_again_if_its_revision_is_lost(cluster: LocalCluster) -> N
 
     async def check(space: Keyspace, client: AsyncClient) -> None:
         keys, wanted = await write_pages(space), Range(b"k", b"l")
-        found = await Keyspace(Forgetful(client, 1)).range(wanted)
+        found = await Forgetful(client, 1).keys.range(wanted)
         assert [item.key for item in found.items] == keys
         assert found.revision == await space.revision()
-        (in_txn,) = (await Keyspace(Forgetful(client, 1)).txn(Txn((), (wanted,)))).results
+        (in_txn,) = (await Forgetful(client, 1).keys.txn(Txn((), (wanted,)))).results
         assert in_txn.items == found.items
-        busy = Keyspace(Forgetful(client, 99))
+        busy = Forgetful(client, 99).keys
         for read in (busy.range(wanted), busy.txn(Txn((), (wanted,)))):
             with pytest.raises(NoAnswer, match="Read a smaller range"):
                 await read
@@ -274,8 +273,18 @@ def test_a_write_whose_result_is_lost_is_not_repeated(cluster: LocalCluster) -> 
         await write_pages(space)
         txn = Txn((), (PutKey(b"once"), DeleteRange(b"k", b"l", with_previous=True)))
         with pytest.raises(OutcomeUnknown, match="the write was committed"):
-            await Keyspace(Forgetful(client, 1)).txn(txn)
+            await Forgetful(client, 1).keys.txn(txn)
         items = (await space.range(Range(b"k", b"p"))).items
         assert [(item.key, item.version) for item in items] == [(b"once", 1)]
 
     run(cluster, check)
+
+
+def test_the_blocking_client_makes_the_same_calls(cluster: LocalCluster) -> None:
+    """It needs no event loop."""
+    with cluster.client() as client:
+        written = blocking(client.keys.put(PutKey(b"blocking", b"v")))
+        (item,) = blocking(client.keys.range(Range(b"bl", b"bm"))).items
+        assert (item.value, item.mod_revision) == (b"v", written.revision)
+        with pytest.raises(FutureRevision):
+            blocking(client.keys.range(Range(b"k", revision=written.revision + 1)))

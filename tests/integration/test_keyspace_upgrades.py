@@ -13,7 +13,8 @@ from typing import TypeVar
 import pytest
 
 from raftudp import AsyncClient, NotDone
-from raftudp.client.keys import Compacted, Keyspace, KeyValue, PutKey, Range, Renewals
+from raftudp.client.keys import Compacted, Keyspace, KeyValue, PutKey, Range
+from raftudp.client.keys.renewals import Renewals
 from tests.integration.cluster_status import wait_for_voters
 from tests.integration.released_version import (
     BEFORE_KEYSPACE_COMMIT,
@@ -38,7 +39,7 @@ def call(cluster: RealCluster, function: Callable[[Keyspace], Awaitable[T]]) -> 
     async def main() -> T:
         servers = cluster.servers.split(",")
         async with AsyncClient(servers, key_file=cluster.key_file, timeout=TIMEOUT_S) as client:
-            return await function(Keyspace(client))
+            return await function(client.keys)
 
     return asyncio.run(main())
 

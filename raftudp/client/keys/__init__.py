@@ -1,15 +1,14 @@
-"""The calls that etcd's API needs, for `raftudp.etcd`. They are not a public interface."""
+"""`client.keys`: range, put, delete, transaction, watch and leases, for both clients.
 
-from raftudp.client.keys.calls import Keyspace, RangeWatch
+Other parts of raftudp use these calls. They are not for applications, and can change.
+"""
+
+from raftudp.client.keys.calls import Keyspace, RangeWatch, blocking
 from raftudp.client.keys.failures import (
-    Compacted,
-    FutureRevision,
     KeyNotFound,
     LeaseExists,
-    LeaseNotFound,
     ReservedKey,
 )
-from raftudp.client.keys.renewals import Renewals
 from raftudp.client.keys.types import (
     DeleteRange,
     DeleteResult,
@@ -24,7 +23,7 @@ from raftudp.client.keys.types import (
     Txn,
     TxnResult,
 )
-from raftudp.errors import StoreFull
+from raftudp.errors import Compacted, FutureRevision, LeaseNotFound, StoreFull
 from raftudp.store.keys.commands import Compare, Relation, Target
 from raftudp.store.keys.records import KeyValue
 
@@ -49,10 +48,10 @@ __all__ = [
     "RangeResult",
     "RangeWatch",
     "Relation",
-    "Renewals",
     "ReservedKey",
     "StoreFull",
     "Target",
     "Txn",
     "TxnResult",
+    "blocking",
 ]

@@ -1,15 +1,15 @@
-"""The calls, on an `AsyncClient`."""
+"""The calls, as coroutines. They need no asyncio: see `blocking`."""
 
 from __future__ import annotations
 
 import secrets
-from collections.abc import Sequence
-from contextlib import nullcontext
-from typing import Final, Protocol, TypeVar
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
+from typing import Any, Final, TypeVar
 
 from raftudp.client.calls import ValueT, call_timeout, value_or_raise
 from raftudp.client.keys import ranges, transactions
-from raftudp.client.keys.failures import Compacted, FutureRevision, LeaseExists, error_of
+from raftudp.client.keys.failures import LeaseExists, error_of
 from raftudp.client.keys.transactions import Fetched
 from raftudp.client.keys.types import (
     DeleteRange,
@@ -30,7 +30,15 @@ from raftudp.client.results import Replied, Value, Written
 from raftudp.client.slots import Slots
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.keyspace import decode_result, encode_operation
-from raftudp.errors import ChangesLost, ClientError, InvalidRequest, NoAnswer, NotDone
+from raftudp.errors import (
+    ChangesLost,
+    ClientError,
+    Compacted,
+    FutureRevision,
+    InvalidRequest,
+    NoAnswer,
+    NotDone,
+)
 from raftudp.limits import (
     INTEGER_MAXIMUM,
     LEASE_MS_MINIMUM,
@@ -53,19 +61,18 @@ VERY_LONG_READ_PAGES: Final = 8
 _NOTHING: Final = commands.Txn((), (), ())
 _NO_KEYS: Final = commands.Range(b"", b"", 0, False)
 
+T = TypeVar("T")
 AnswerT = TypeVar("AnswerT", wire.RangeAnswer, wire.LeaseAnswer, wire.LeasesAnswer)
 
 
-class Requester(Protocol):
-    """What is needed of an `AsyncClient`. The simulator has another one."""
-
-    _timeout_s: float
-
-    @property
-    def cluster(self) -> Cluster | None:
-        """The cluster that answered last."""
-
-    async def _result_of(self, operation: Operation, timeout_s: float) -> Value | ClientError: ...
+def blocking(call: Coroutine[Any, Any, T]) -> T:
+    """Make a call of `Client.keys`. Its requests block, so the coroutine never suspends."""
+    try:
+        call.send(None)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    raise AssertionError("only the calls of an `AsyncClient` suspend")
 
 
 class _RevisionLost(Exception):  # never leaves this module
@@ -75,18 +82,30 @@ class _RevisionLost(Exception):  # never leaves this module
 class Keyspace:
     """The keys of a cluster as etcd shows them. Those below `raftudp/` are hidden.
 
-    Calls raise the errors of `AsyncClient`, and those of `failures`. A `timeout` is for each
+    Calls raise the errors of the client, and those of `failures`. A `timeout` is for each
     request to the replicas, so a large range may take longer.
     """
 
-    def __init__(self, client: Requester) -> None:
-        self._client = client
+    def __init__(
+        self,
+        result_of: Callable[[Operation, float], Awaitable[Value | ClientError]],
+        timeout_s: float,
+        cluster: Callable[[], Cluster | None],
+        long_comparisons: AbstractAsyncContextManager[None] | None = None,
+    ) -> None:
+        """`result_of` runs an operation of a session. `timeout_s` is for calls without their own.
+        `cluster` returns the one that answered last. `long_comparisons` limits how many long
+        transactions that only read run at a time.
+        """
+        self._result_of = result_of
+        self._timeout_s = timeout_s
+        self._cluster = cluster
         self._long_reads = Slots(LONG_CALLS_AT_A_TIME)
         """While these are full, another range is first asked for a few keys. If it has more, it
         waits for a slot and begins again.
         """
         self._very_long_reads = Slots(VERY_LONG_READS_MAXIMUM)
-        self._long_comparisons = Slots(LONG_CALLS_AT_A_TIME)
+        self._long_comparisons = long_comparisons or nullcontext()
 
     async def enable(self, *, timeout: float | None = None) -> int:
         """Raise the feature level, unless the log has it. Returns the current revision."""
@@ -137,8 +156,8 @@ class Keyspace:
             (result,) = (await self.txn(Txn((), (wanted,)), timeout=timeout)).results
             assert isinstance(result, PutResult)
             return result
-        timeout_s = call_timeout(timeout, self._client._timeout_s)
-        written = await self._client._result_of(commands.PlainPut(key, value), timeout_s)
+        timeout_s = call_timeout(timeout, self._timeout_s)
+        written = await self._result_of(commands.PlainPut(key, value), timeout_s)
         if isinstance(written, Written):
             return PutResult(written.revision, None)
         raise written if isinstance(written, ClientError) else error_of(Failure.FORGOTTEN)
@@ -161,7 +180,7 @@ class Keyspace:
         may_write = command.may_write
         for start in range(STARTS_MAXIMUM):
             if may_write:
-                data = (await self._call(command, Replied, timeout)).data
+                data = (await self.call(command, Replied, timeout)).data
             else:
                 data = await self._read_only(command, stale and not start, timeout)
             receipt, pages = _decoded(data)
@@ -192,9 +211,9 @@ class Keyspace:
         check_limits(command)
         question = Question(wire.TxnRequest(0, stale, encode_operation(command)))
         async with self._long_comparisons if is_long(command) else nullcontext():
-            result = (await self._call(question, wire.TxnAnswer, timeout)).result
+            result = (await self.call(question, wire.TxnAnswer, timeout)).result
         if decode_result(result)[0].failure is Failure.NOT_ENABLED:
-            return (await self._call(command, Replied, timeout)).data  # that raises the level
+            return (await self.call(command, Replied, timeout)).data  # that raises the level
         return result
 
     async def _read_rest(
@@ -218,7 +237,7 @@ class Keyspace:
         return items, total
 
     async def _read_page(self, request: wire.RangeRequest, timeout: float | None) -> Page:
-        answer = await self._call(Question(request), wire.RangeAnswer, timeout)
+        answer = await self.call(Question(request), wire.RangeAnswer, timeout)
         if answer.failure:
             raise _RevisionLost
         return answer.page
@@ -279,8 +298,8 @@ class Keyspace:
         each lease its seconds, 0 if it does not exist, or None if it needs `renew_in_log`.
         """
         question = Question(wire.renewal_of(b"".join(map(lease_name, leases))))
-        timeout_s = call_timeout(timeout, self._client._timeout_s)
-        answer = await self._client._result_of(question, timeout_s)
+        timeout_s = call_timeout(timeout, self._timeout_s)
+        answer = await self._result_of(question, timeout_s)
         if isinstance(answer, wire.LeaseAnswer):  # the leader runs version 0.5.0
             return answer.revision, [None] * len(leases)
         _, revision, ttls_ms = value_or_raise(answer, wire.RenewalAnswer)
@@ -323,24 +342,23 @@ class Keyspace:
 
     # ---- requests
 
-    async def _call(
-        self, operation: Operation, kind: type[ValueT], timeout: float | None
-    ) -> ValueT:
-        timeout_s = call_timeout(timeout, self._client._timeout_s)
-        return value_or_raise(await self._client._result_of(operation, timeout_s), kind)
+    async def call(self, operation: Operation, kind: type[ValueT], timeout: float | None) -> ValueT:
+        """Run any operation of a session, whose result has this type."""
+        timeout_s = call_timeout(timeout, self._timeout_s)
+        return value_or_raise(await self._result_of(operation, timeout_s), kind)
 
     async def _write(self, command: commands.KeyspaceWrite, timeout: float | None) -> Receipt:
-        return _decoded((await self._call(command, Replied, timeout)).data)[0]
+        return _decoded((await self.call(command, Replied, timeout)).data)[0]
 
     async def _read(
         self, request: wire.KeyspaceRead, kind: type[AnswerT], timeout: float | None
     ) -> AnswerT:
-        answer = await self._call(Question(request), kind, timeout)
+        answer = await self.call(Question(request), kind, timeout)
         if answer.failure is Failure.NOT_ENABLED:
             await self.enable(timeout=timeout)
             if isinstance(request, wire.RangeRequest):
                 request = request._replace(stale=False)  # a follower may not know it yet
-            answer = await self._call(Question(request), kind, timeout)
+            answer = await self.call(Question(request), kind, timeout)
         if answer.failure:
             raise error_of(answer.failure)
         return answer
@@ -358,20 +376,20 @@ class RangeWatch:
 
         Raises Compacted if changes are missing. After other errors it can be called again.
         """
-        keyspace, client = self._keyspace, self._keyspace._client
-        wait_ms = int(call_timeout(timeout, client._timeout_s) * 500) if wait else 0
+        keyspace = self._keyspace
+        wait_ms = int(call_timeout(timeout, keyspace._timeout_s) * 500) if wait else 0
         while True:
-            cluster = client.cluster
+            cluster = keyspace._cluster()
             if cluster is None:
                 await keyspace.revision(timeout=timeout)
                 continue
             try:
                 request = self._progress.next_request(cluster, wait_ms)
-                answer = await keyspace._call(request, wire.EventsAnswer, timeout)
+                answer = await keyspace.call(request, wire.EventsAnswer, timeout)
             except ChangesLost as lost:
                 if lost.begins_after is not None:
                     raise error_of(Failure.COMPACTED, lost.begins_after + 1) from lost
-                if client.cluster == cluster:
+                if keyspace._cluster() == cluster:
                     raise NoAnswer(f"no answer: {lost}", "other-cluster") from lost
                 continue  # after a recovery, the replicas say from where a watch can start
             if answer.failure is Failure.NOT_ENABLED:

@@ -4,24 +4,18 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.errors import ClientError, InvalidRequest, NoAnswer, NotDone, OutcomeUnknown
+from raftudp.errors import (
+    ClientError,
+    Compacted,
+    FutureRevision,
+    InvalidRequest,
+    LeaseNotFound,
+    NoAnswer,
+    NotDone,
+    OutcomeUnknown,
+)
 from raftudp.limits import RESERVED_PREFIX
 from raftudp.store.keys.commands import Failure
-
-
-class Compacted(NotDone):
-    """The replicas no longer have the changes that a read or a watch needs."""
-
-    revision = 0
-    """For a watch: the first revision at which it can start."""
-
-
-class FutureRevision(NotDone):
-    """The revision is higher than the current one."""
-
-
-class LeaseNotFound(NotDone):
-    """There is no such lease. It may have expired."""
 
 
 class LeaseExists(NotDone):

@@ -8,8 +8,8 @@ from contextlib import suppress
 from typing import Final
 
 from raftudp.client.keys.calls import Keyspace
-from raftudp.client.keys.failures import LeaseNotFound
 from raftudp.client.keys.types import LeaseInfo
+from raftudp.errors import LeaseNotFound
 from raftudp.wire.client_messages import RENEWALS_MAXIMUM
 
 REQUESTS_MAXIMUM: Final = 32

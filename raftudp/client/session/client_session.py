@@ -53,6 +53,7 @@ from raftudp.errors import ClientError, NoAnswer, NotDone
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN, IDENTIFIER_BYTES
 from raftudp.store.commands import Put
 from raftudp.wire.client_messages import (
+    NEW_CLIENT,
     AddressAnswer,
     Answer,
     Ask,
@@ -109,7 +110,7 @@ class Session:
         self._completions: list[Completion] = []
         self._timers = Timers()
         self.roster = Roster(tuple(dict.fromkeys(servers)), places)
-        self._numbers = count(1)
+        self._numbers = count(NEW_CLIENT + 1)
         self._on_recovery = on_recovery
         self._encode = encode
         self._transport = RequestTransport(

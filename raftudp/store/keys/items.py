@@ -1,12 +1,58 @@
 """A key as the clients return it."""
 
-from typing import NamedTuple
+from __future__ import annotations
+
+from typing import Any, NamedTuple, Self
 
 
-class Item(NamedTuple):
-    """A key with its value."""
+class KeyNumbers:
+    """Attributes beside the fields of a released named tuple, which can't get more fields.
 
+    They are not compared, and not unpacked.
+    """
+
+    _numbers: tuple[int, ...] = ()
+    """The create revision, the version and the lease. Most keys need none: see `records`."""
+
+    @property
+    def create_revision(self) -> int:
+        """The revision at which the key was created."""
+        latest: int = self.revision  # type: ignore[attr-defined]  # a field of the named tuple
+        return self._numbers[0] if self._numbers else latest
+
+    @property
+    def version(self) -> int:
+        """How often the key was written since then: 1 for a new key."""
+        return self._numbers[1] if self._numbers else 1
+
+    @property
+    def lease(self) -> int:
+        """The ID of the key's lease; 0 if it has none."""
+        return self._numbers[2] if self._numbers else 0
+
+    def with_numbers(self, numbers: tuple[int, ...]) -> Self:
+        """Give a new object its create revision, version and lease."""
+        self._numbers = numbers
+        return self
+
+    def _replace(self, **fields: Any) -> Self:
+        replaced: Self = super()._replace(**fields)  # type: ignore[misc]  # of the named tuple
+        return replaced.with_numbers(self._numbers)
+
+    __replace__ = _replace
+
+
+class _ItemFields(NamedTuple):
     key: bytes
     value: bytes
     revision: int
-    """The log index of the key's last change."""
+    """The revision of the key's latest change."""
+
+
+class Item(KeyNumbers, _ItemFields):
+    """A key with its value. It unpacks into key, value and revision, and only these are compared.
+
+    A cluster that was created by version 0.5.0 or older may not count versions yet, and replicas of
+    these versions don't report them. Each key then looks like a new one without a lease. See
+    raftudp/docs/keys.md#revisions.
+    """
