@@ -1,4 +1,4 @@
-"""A real store without Raft, and a client whose requests a test can delay or lose."""
+"""A real replica in memory, and a client whose requests a test can delay or lose."""
 
 from __future__ import annotations
 
@@ -7,54 +7,41 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from raftudp import AsyncClient
-from raftudp.client.requests import Get, ListKeys, Question, ReadChanges, Release
-from raftudp.client.results import (
-    Changes,
-    Deleted,
-    Found,
-    Listing,
-    Renewed,
-    Swapped,
-    Transacted,
-    Written,
-)
+from raftudp.client.connection.link import Link
+from raftudp.client.results import Listing
+from raftudp.client.session.request_transport import Outgoing
+from raftudp.client.session.roster import Source
+from raftudp.common.clock import monotonic_us
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import ClientError
-from raftudp.feature_level import LEASES
-from raftudp.limits import LIST_ITEMS_MAXIMUM
-from raftudp.store.commands import (
-    Command,
-    CompareAndSet,
-    Delete,
-    OpenSession,
-    Outcome,
-    Put,
-    PutLeased,
-    RenewLease,
-    Transaction,
-)
-from raftudp.store.keys.changes import KeyChange
+from raftudp.limits import DATAGRAM_BYTES_LOOPBACK, KIB
+from raftudp.replica.received import Origin, ReceivedRequest
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import LifetimeAnswer
+from raftudp.wire.client_messages import Answer, OpenCluster, RecoverEpoch, Request
+from raftudp.wire.codec import decode_request, encode_answer, encode_request
+from tests.replica.in_memory_cluster import CLUSTER, ELECTION_US, InMemoryCluster
 
-CLUSTER = Cluster(bytes(16), 1, bytes(16))
-CLIENT_ID = b"c" * 16
+ADDRESS = "127.0.0.1:6000"
+"""Only a name: nothing is sent to it."""
 Fault = Callable[[Any], Awaitable[None]]
 """Gets each request. It may wait, or raise ClientError."""
 
 
 class MemoryStore:
-    """The store of a cluster. Its clock stands still, so no key expires."""
+    """A cluster with one replica. Its clock stands still, so no key expires before `run`."""
 
     def __init__(self) -> None:
-        self.state = ReplicatedState(decode_command)
-        self.state.apply_level(1, LEASES)
-        self.state.apply_command(2, 1, encode_command(Command(CLIENT_ID, 0, 0, 0, OpenSession())))
-        self._changes: list[KeyChange] = []
-        self._sequence = 0
+        self._replicas = InMemoryCluster(1, body_bytes=DATAGRAM_BYTES_LOOPBACK - KIB)
+        self._writer = self._replicas.create_cluster().connect()
+        self._node = self._replicas.leader()
+        self.cluster = CLUSTER
+        self.links: dict[Origin, MemoryLink] = {}
         self.listed: list[bytes] = []
         """The keys that lists have returned."""
+
+    @property
+    def state(self) -> ReplicatedState:
+        return self._node.replica._state_machine
 
     def value(self, key: bytes) -> bytes | None:
         item = self.state.get(key)
@@ -63,51 +50,68 @@ class MemoryStore:
     def ttl_s(self, key: bytes) -> float:
         return self.state.leases.get(key).ttl_ms / 1_000
 
-    def write(self, operation: Any) -> Any:
-        if isinstance(operation, Transaction):
-            keys = [*dict(operation.puts), *operation.deletes]
-        else:
-            keys = [operation.key]
-        before = [*map(self.state.get, keys)]
-        self._sequence += 1
-        command = Command(CLIENT_ID, 2, self._sequence, self._sequence, operation)
-        index = self.state.last_applied + 1
-        _, (outcome, _) = self.state.apply_command(index, 1, encode_command(command))
-        for key, item in zip(keys, before, strict=True):
-            if self.state.get(key) != item:
-                self._changes.append(KeyChange(key, self.value(key), index))
-        kinds = {Delete: Deleted, Transaction: Transacted, RenewLease: Renewed}
-        if isinstance(operation, Put) or (
-            isinstance(operation, PutLeased) and operation.expected is None
-        ):
-            return Written(index, "request")
-        kind = (
-            Swapped if isinstance(operation, CompareAndSet | PutLeased) else kinds[type(operation)]
-        )
-        return kind(outcome is Outcome.DONE, index, "request")
+    def write(self, operation: Any) -> None:
+        """Execute a command at once."""
+        self._writer.execute(operation)
+        self.run(0)
 
-    async def execute(self, operation: Any) -> Any:
-        index = self.state.last_applied
-        match operation:
-            case Get(key):
-                return Found(self.state.get(key), index)
-            case ListKeys(prefix, after, limit):
-                items, more = self.state.list(prefix, after, limit or LIST_ITEMS_MAXIMUM)
-                self.listed += [item.key for item in items]
-                return Listing(items, index, index, CLUSTER, more)
-            case ReadChanges(prefix, _, after):
-                later = [change for change in self._changes if change.revision > after]
-                await asyncio.sleep(0 if later else 0.005)
-                return Changes(
-                    tuple(one for one in later if one.key.startswith(prefix)), index, False
+    def recover(self) -> None:
+        """Start the next recovery epoch."""
+        self.cluster = self.cluster._replace(epoch=self.cluster.epoch + 1, epoch_id=b"r" * 16)
+        self._writer.command(self._node, RecoverEpoch(self.cluster))
+        self.run(ELECTION_US)
+        self._writer.cluster = self.cluster
+        self._writer.command(self._node, OpenCluster(self.cluster))
+        self.run(0)
+        self._writer.open_session(self._node)
+
+    def receive(self, request: ReceivedRequest) -> None:
+        self._node.replica.handle([], [request], self._replicas.now_us)
+        self.run(0)
+
+    def run(self, duration_us: int) -> None:
+        """Let time pass, and deliver the answers."""
+        self._replicas.run(duration_us)
+        node = self._node
+        answers, node.answers = node.answers, []
+        for each in answers:
+            if link := self.links.get(each.origin):
+                link.deliver(
+                    Source(ADDRESS, node.identity, node.process, self.cluster), each.answer
                 )
-            case Question(message):
-                lease = self.state.leases.get(message.key)
-                return LifetimeAnswer(0, None if lease is None else lease.ttl_ms * 1_200)
-            case Release(write):
-                return self.write(write)
-            case _:
-                return self.write(operation)
+
+
+class MemoryLink(Link):
+    """A real session, whose datagrams go straight to the store."""
+
+    def __init__(self, store: MemoryStore, places: Any, wake: Callable[[], None]) -> None:
+        super().__init__([ADDRESS], None, places, wake, lambda _: None)
+        self._store, self._wake = store, wake
+        self._origin = Origin(("127.0.0.1", len(store.links) + 1), self._identity.instance_id)
+        self._arrived: list[tuple[Source, bytes]] = []
+        store.links[self._origin] = self
+
+    def deliver(self, source: Source, answer: Answer | bytes) -> None:
+        self._arrived.append((source, answer if type(answer) is bytes else encode_answer(answer)))
+        self._wake()
+
+    def receive(self, maximum: int = 0) -> int:
+        time_us, arrived, self._arrived = monotonic_us(), self._arrived, []
+        for source, body in arrived:
+            self.session.receive(source, body, time_us)
+        self.session.handle_timer(time_us)
+        return time_us
+
+    def _send_request(
+        self, _server: str, cluster: Cluster | None, request: Request, _: int
+    ) -> None:
+        request = decode_request(encode_request(request))
+        self._store.receive(ReceivedRequest(self._origin, request, cluster))
+
+    def _send(self, outgoing: list[Outgoing], time_us: int) -> set[str]:
+        for _, body, cluster, _ in outgoing:
+            self._store.receive(ReceivedRequest(self._origin, decode_request(body), cluster))
+        return set()
 
 
 async def no_fault(_operation: Any) -> None:
@@ -117,27 +121,27 @@ async def no_fault(_operation: Any) -> None:
 class MemoryClient(AsyncClient):
     """It sends no datagram."""
 
-    cluster = CLUSTER
-
     def __init__(self, store: MemoryStore, timeout_s: float) -> None:
-        super().__init__(["127.0.0.1:1"], timeout=timeout_s)
         self._store = store
+        super().__init__([ADDRESS], timeout=timeout_s)
         self.before: Fault = no_fault
         """Runs on the way to the store."""
         self.after: Fault = no_fault
         """Runs on the way back."""
 
-    def _cluster(self) -> Cluster:
-        return CLUSTER
+    def _start(self) -> Link:
+        self._open_link = lambda wake: MemoryLink(self._store, self._places, wake)
+        return super()._start()
 
     async def status(self, **_: Any) -> list[Any]:
         return []
 
     async def _result_of(self, operation: Any, timeout_s: float) -> Any:
         try:
-            await asyncio.sleep(0)
             await self.before(operation)
-            result = await self._store.execute(operation)
+            result = await super()._result_of(operation, timeout_s)
+            if isinstance(result, Listing):
+                self._store.listed += [item.key for item in result.items]
             await self.after(operation)
         except ClientError as error:
             return error

@@ -126,7 +126,7 @@ def test_a_key_belongs_to_one_request_of_one_token(http: Served, world: World) -
     assert http("PUT /v1/keys/a", b"1", {"Idempotency-Key": "k" * 256}).status == 400
     assert http("PUT /v1/keys/a", b"2", NAMED, world.add_token("app", write=["a"])).status == 200
     assert [item["value"] for item in http("GET /v1/keys")["items"]] == ["2"]
-    records, _ = world.store.state.list(b"raftudp/system/requests/", None, 9)
+    records = world.run(http.client.list("raftudp/system/requests/"))
     assert [world.store.ttl_s(record.key) for record in records] == [600, 600]
 
 

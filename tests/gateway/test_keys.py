@@ -10,7 +10,7 @@ from raftudp.client.requests import Get
 from raftudp.errors import StoreFull
 from raftudp.limits import TRANSACTION_KEYS_MAXIMUM
 from raftudp.store.commands import Put
-from tests.gateway.memory_store import CLUSTER, failing, no_fault
+from tests.gateway.memory_store import failing, no_fault
 from tests.gateway.world import Served, World
 
 
@@ -140,8 +140,10 @@ def test_a_read_during_a_recovery_is_repeated(http: Served, world: World) -> Non
     """A value of the old epoch must not get an ETag of the new one."""
 
     async def recover(_operation: Any) -> None:
-        http.client.cluster, http.client.after = CLUSTER._replace(epoch=2), no_fault
+        http.client.after = no_fault
+        world.store.recover()
         world.store.write(Put(b"a", b"new"))
+        await http.client.get("other")
 
     http("PUT /v1/keys/a", b"old")
     http.client.after = recover

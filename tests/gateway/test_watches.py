@@ -10,8 +10,7 @@ import pytest
 from raftudp.client.requests import ListKeys
 from raftudp.errors import NoAnswer
 from raftudp.store.commands import Put
-from tests.gateway import memory_store
-from tests.gateway.memory_store import CLUSTER, Pause, failing
+from tests.gateway.memory_store import Pause, failing, no_fault
 from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
 
 
@@ -81,14 +80,13 @@ def test_a_slow_reader_gets_every_change(http: Served, world: World) -> None:
     assert [*contents_of(slow.events(b"last")).items()] == [*values.items()]
 
 
-def test_the_contents_are_those_of_one_epoch(
-    http: Served, world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_contents_are_those_of_one_epoch(http: Served, world: World) -> None:
     """After a recovery between the reads of two prefixes, both are read again."""
 
     async def recover(operation: Any) -> None:
         if isinstance(operation, ListKeys) and operation.prefix == b"c/":
-            monkeypatch.setattr(memory_store, "CLUSTER", CLUSTER._replace(epoch=2))
+            http.client.before = no_fault
+            world.store.recover()
 
     http("POST /v1/transaction", {"put": {"a/1": "", "c/1": ""}})
     http.client.before = recover

@@ -103,6 +103,7 @@ class Served:
 
     async def start(self, settings: ServerSettings, api: Api) -> None:
         self.client = MemoryClient(self._world.store, settings.timeout_s)
+        await self.client.get("a")  # then it knows the cluster
         self.server = ApiServer(settings, self.client, self._world.log)
         self.connections = api(self.server)
         self._server = await self._world.loop.create_server(self.connections.new, "127.0.0.1", 0)
