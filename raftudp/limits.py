@@ -11,11 +11,14 @@ KIB = 1024
 MIB = 1024 * KIB
 
 # What a user stores.
-KEY_BYTES_MAXIMUM = 1 * KIB
-VALUE_BYTES_MAXIMUM = 1 * MIB
-COMMAND_OVERHEAD_BYTES = 128
-"""The other fields of the largest command, compare-and-set: besides its key and two values."""
-COMMAND_BYTES_MAXIMUM = KEY_BYTES_MAXIMUM + 2 * VALUE_BYTES_MAXIMUM + COMMAND_OVERHEAD_BYTES
+KEY_BYTES_MAXIMUM = 4 * KIB
+VALUE_BYTES_MAXIMUM = 1_536 * KIB
+COMMAND_BYTES_MAXIMUM = 4 * KEY_BYTES_MAXIMUM + 2 * VALUE_BYTES_MAXIMUM
+"""A transaction can compare the largest value of the longest key, replace it, and else read it."""
+KEY_BYTES_OLD = 1 * KIB
+VALUE_BYTES_OLD = 1 * MIB
+COMMAND_BYTES_OLD = KEY_BYTES_OLD + 2 * VALUE_BYTES_OLD + 128
+"""The same three up to version 0.5.0, and in a log below the feature level `ONE_REVISION`."""
 RESERVED_PREFIX = b"raftudp/"
 """The keys of raftudp itself. etcd's clients can't see or change them."""
 LOCK_PREFIX = RESERVED_PREFIX + b"lock/"
@@ -34,7 +37,7 @@ IMPORT_BYTES_MAXIMUM = 256 * MIB
 """A file for the shell's `import`, which checks all of it in memory before it writes."""
 LINE_CHARACTERS_MAXIMUM = 16 * MIB
 """A line of commands or of a log. The largest value with an escape sequence for each byte has
-4 MiB.
+6 MiB, and a command can have two.
 """
 LOG_BYTES_MAXIMUM = 1_024 * MIB
 """A log that `raftudp timeline` reads, decompressed: about four million lines."""
@@ -91,8 +94,10 @@ ENTRY_DATA_BYTES_MAXIMUM = 768
 ENTRIES_PER_MESSAGE_MAXIMUM = 4_096
 PART_BYTES_OVERHEAD = 26
 """The fields of Part beside its data."""
-MESSAGE_BYTES_MAXIMUM = COMMAND_BYTES_MAXIMUM + 4 * KIB
+MESSAGE_BYTES_MAXIMUM = COMMAND_BYTES_MAXIMUM + 8 * KIB
 """A client message that is sent in parts."""
+MESSAGE_BYTES_OLD = COMMAND_BYTES_OLD + 4 * KIB
+"""The same up to version 0.5.0."""
 PARTS_MAXIMUM = -(-MESSAGE_BYTES_MAXIMUM // 880)
 """Versions up to 0.4 send parts of 880 bytes. Later ones send larger parts."""
 TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM = 64
@@ -211,7 +216,7 @@ CBOR_DEPTH_MAXIMUM = 8
 # The work of a replica, in keys (`store.work`). See raftudp/replica/README.md#the-budget.
 ITERATION_SHARE_WORK = 4_096
 """Each kind of work has a share of this size in an event-loop iteration."""
-STEP_WORK_MAXIMUM = 14_400
+STEP_WORK_MAXIMUM = 15_440
 """The largest step that can't be interrupted: to decode the largest transaction."""
 PROMPT_WORK_MAXIMUM = 106
 """The largest request that is taken in even if no budget is left: a renewal of 90 leases."""
@@ -243,7 +248,7 @@ REORDER_BYTES_OLD = 1 * MIB
 """The same for entries before version 0.5.0."""
 UNCOMMITTED_BYTES_MAXIMUM = 64 * MIB
 """Commands that a leader has appended and not committed yet. More are refused as overload."""
-COMMITTED_PER_STEP_MAXIMUM = 3_072
+COMMITTED_PER_STEP_MAXIMUM = 4_608
 """Entries that the core hands out in one step. After a restart, a whole log may be committed at
 once. The largest command has fewer entries.
 """
@@ -308,11 +313,11 @@ MACHINE_NAME_BYTES_MAXIMUM = 64
 MACHINE_VERSION_MAXIMUM = 2**31 - 1
 MACHINE_COMPARED_BYTES_MAXIMUM = 1 * MIB
 """Replicas compare the state of such a machine only up to this size, and the results always."""
-CALL_BYTES_MAXIMUM = VALUE_BYTES_MAXIMUM
+CALL_BYTES_MAXIMUM = 1 * MIB
 """A command or a query for a user's own state machine."""
 CALL_RESULT_BYTES_MAXIMUM = 64 * KIB
 """What `apply` of such a machine may return. It is kept, in case the client repeats the command."""
-QUERY_RESULT_BYTES_MAXIMUM = VALUE_BYTES_MAXIMUM
+QUERY_RESULT_BYTES_MAXIMUM = 1 * MIB
 """What `read` may return. It is not kept."""
 CALL_RESULT_OVERHEAD_BYTES = 128
 """Memory for each result that is kept, beside its bytes."""
@@ -334,7 +339,7 @@ LONG_CALLS_AT_A_TIME = 8
 """A client runs so many long reads of each kind, and so many long writes. Others wait in it."""
 SHORT_READ_KEYS = 128
 """A read of no more keys never waits for long ones."""
-LIST_BYTES_MAXIMUM = VALUE_BYTES_MAXIMUM
+LIST_BYTES_MAXIMUM = 1 * MIB
 """Keys and values in one page. A page has at least one item."""
 LONG_PAGE_BYTES = 16 * MIB
 LONG_PAGE_ITEMS = 100_000
@@ -361,7 +366,7 @@ more.
 """
 
 # The server for etcd's API. It also has the limits of the gateway.
-ETCD_MESSAGE_BYTES_MAXIMUM = 2 * MIB
+ETCD_MESSAGE_BYTES_MAXIMUM = COMMAND_BYTES_MAXIMUM
 ETCD_OPERATIONS_MAXIMUM = 128
 """In one list of a transaction, as in etcd."""
 ETCD_CALLS_MAXIMUM = 1_024
@@ -374,9 +379,10 @@ ETCD_WATCHES_MAXIMUM = 65_536
 """At one server. One token gets half of them, unless it has a limit of its own."""
 
 # The HTTP gateway.
-HTTP_HEAD_BYTES_MAXIMUM = 16 * KIB
-"""The URL and the headers of a request."""
-HTTP_JSON_BYTES_MAXIMUM = 4 * MIB
+HTTP_HEAD_BYTES_MAXIMUM = 2 * 3 * KEY_BYTES_MAXIMUM + 10 * KIB
+"""The URL and the headers of a request. A URL can have two keys, with `%XX` for each byte."""
+HTTP_JSON_BYTES_MAXIMUM = 6 * MIB
+"""The largest command fits, as Base64."""
 HTTP_SMALL_BYTES = 64 * KIB
 HTTP_BUFFER_BYTES_MAXIMUM = 64 * MIB
 """All bodies that are not small together; and the same for the contents of starting watches."""
@@ -418,8 +424,11 @@ assert BODY_BYTES_MINIMUM >= (
 ), "the largest entry must fit into the smallest datagram"
 assert DATAGRAM_BYTES_MINIMUM < DATAGRAM_BYTES_LOOPBACK <= DATAGRAM_BYTES_MAXIMUM < 65_507
 assert MESSAGE_BYTES_MAXIMUM >= COMMAND_BYTES_MAXIMUM
-assert LIST_BYTES_MAXIMUM + KEY_BYTES_MAXIMUM + 4 * KIB <= MESSAGE_BYTES_MAXIMUM
-assert BACKUP_BLOCK_BYTES + 4 * KIB <= MESSAGE_BYTES_MAXIMUM
+assert LIST_BYTES_MAXIMUM + 32 * LIST_ITEMS_MAXIMUM <= MESSAGE_BYTES_OLD, "old clients read pages"
+assert max(CALL_BYTES_MAXIMUM, QUERY_RESULT_BYTES_MAXIMUM) + KIB <= COMMAND_BYTES_OLD
+assert HTTP_JSON_BYTES_MAXIMUM >= 4 * COMMAND_BYTES_MAXIMUM // 3 + KIB
+assert LINE_CHARACTERS_MAXIMUM >= 4 * COMMAND_BYTES_MAXIMUM + KIB
+assert BACKUP_BLOCK_BYTES + 4 * KIB <= MESSAGE_BYTES_OLD
 assert WATCH_ANSWER_BYTES <= COMMAND_BYTES_MAXIMUM, "changes of one revision are one command"
 assert WATCHES_MAXIMUM <= SENDING_PROCESSES_MAXIMUM
 assert TRANSFER_BYTES_MAXIMUM >= TRANSFER_BYTES_PER_PEER_MAXIMUM >= 8 * MESSAGE_BYTES_MAXIMUM

@@ -204,6 +204,11 @@ def _has_long_part(branches: Txn) -> bool:
     )
 
 
+def command_bytes(operation: LoggedOperation) -> int:
+    """The size of the command with this operation."""
+    return len(encode_command(Command(bytes(IDENTIFIER_BYTES), 1, 1, 1, operation)))
+
+
 def check_limits(operation: Operation) -> None:
     """Raise `InvalidRequest` for an invalid operation."""
     if is_keyspace_operation(operation):
@@ -315,7 +320,7 @@ def _check_transaction(transaction: Transaction) -> None:
 
 
 def _check_transaction_size(transaction: Transaction | Txn) -> None:
-    size = len(encode_command(Command(bytes(IDENTIFIER_BYTES), 1, 1, 1, transaction)))
+    size = command_bytes(transaction)
     if size > COMMAND_BYTES_MAXIMUM:
         raise InvalidRequest(
             f"a transaction has at most {COMMAND_BYTES_MAXIMUM:,} bytes of keys and values, not"

@@ -18,6 +18,7 @@ from raftudp.errors import DecodeError
 from raftudp.limits import (
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
+    LEASE_MS_MAXIMUM,
     LEASE_MS_MINIMUM,
     LIST_ITEMS_MAXIMUM,
     REVISION_BYTES,
@@ -112,6 +113,7 @@ _FIELDS: Final[dict[type[Any], _Checks]] = {
         _positive,
         _positive,
         signed,
+        lambda value: integer(value, LEASE_MS_MAXIMUM, LEASE_MS_MINIMUM),
     ),
 }
 _KINDS: Final = (
@@ -127,6 +129,8 @@ _KINDS: Final = (
 
 def encode_operation(operation: KeyspaceOperation) -> bytes:
     """The fields of an operation."""
+    if type(operation) is commands.RestoreKey and not operation.ttl_ms:
+        return cbor.encode(operation[:-1])  # as in version 0.5.0
     is_flat = not isinstance(operation, Txn)
     return cbor.encode(operation if is_flat else tuple(elements_of(operation)))
 
@@ -174,6 +178,8 @@ def decode_reading(data: bytes) -> Txn:
 
 def _checked(kind: type[Any], fields: object) -> Any:
     checks = _FIELDS[kind]
+    if kind is commands.RestoreKey and len(array_up_to(fields, len(checks))) < len(checks):
+        checks = checks[:-1]  # it has no time to live
     return kind(*map(call, checks, array(fields, len(checks))))
 
 

@@ -24,6 +24,8 @@ From feature level 5 on, records of keys may be long (`store.keys.records`), and
     9  revisions  an array with `Revisions.numbers`, and the index of the current revision; exactly
                   once. The array has four numbers at level 5, and more from level 6 on
 
+From feature level 6 on, keys, values and parts may exceed the limits of version 0.5.0.
+
 The decoder accepts bytes as they arrive and returns slices for a new state machine. It accepts only
 what a store can contain, in the store's order.
 """
@@ -46,8 +48,8 @@ from raftudp.limits import (
     ADVANCES_KEPT,
     CALL_BYTES_MAXIMUM,
     CALL_RESULT_BYTES_MAXIMUM,
-    COMMAND_BYTES_MAXIMUM,
     KEY_BYTES_MAXIMUM,
+    KEY_BYTES_OLD,
     LEASE_ID_BYTES,
     LEASE_MS_MAXIMUM,
     LEASE_MS_MINIMUM,
@@ -60,8 +62,9 @@ from raftudp.limits import (
     SNAPSHOT_RECORD_BYTES_MAXIMUM,
     SNAPSHOT_SLICE_BYTES,
     VALUE_BYTES_MAXIMUM,
+    VALUE_BYTES_OLD,
 )
-from raftudp.store.commands import CallStatus, Outcome
+from raftudp.store.commands import CallStatus, Outcome, command_bytes_maximum
 from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, index_of
 from raftudp.store.keys.revisions import Revisions
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
@@ -218,7 +221,7 @@ class SnapshotDecoder:
         if kind in _LEVELS:
             return self._times_from(kind, fields, head)
         if kind == _PARTS:
-            return _parts_from(fields)
+            return _parts_from(fields, command_bytes_maximum(head.level))
         if kind == _MACHINE:
             return _machine_from(fields)
         if kind == _CALL_RESULTS:
@@ -277,17 +280,20 @@ class SnapshotDecoder:
         if len(keys) != len(records):
             raise DecodeError("the numbers of keys and records differ")
         last, end = self._last_key, self._revisions_end
-        record_bytes_maximum = REVISION_BYTES + VALUE_BYTES_MAXIMUM
+        key_bytes_maximum, value_bytes_maximum = KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
+        if head.level < ONE_REVISION:
+            key_bytes_maximum, value_bytes_maximum = KEY_BYTES_OLD, VALUE_BYTES_OLD
+        record_bytes_maximum = REVISION_BYTES + value_bytes_maximum
         for key, record in zip(keys, records, strict=True):
             if not (
                 type(key) is type(record) is bytes
-                and len(key) <= KEY_BYTES_MAXIMUM
+                and len(key) <= key_bytes_maximum
                 and (
                     (
                         REVISION_BYTES <= len(record) <= record_bytes_maximum
                         and _FIRST_REVISION <= record < end
                     )
-                    or _is_long_record(record, head)
+                    or _is_long_record(record, head, value_bytes_maximum)
                 )
                 and (last is None or last < key)
             ):
@@ -314,10 +320,10 @@ class SnapshotDecoder:
         return keys, records
 
 
-def _is_long_record(record: bytes, head: SnapshotHead) -> bool:
+def _is_long_record(record: bytes, head: SnapshotHead, value_bytes_maximum: int) -> bool:
     return (
         head.level >= KEYSPACE
-        and 0 <= len(record) - LONG_HEAD_BYTES <= VALUE_BYTES_MAXIMUM
+        and 0 <= len(record) - LONG_HEAD_BYTES <= value_bytes_maximum
         and LONG_FLAG <= record[0] < 2 * LONG_FLAG
         and 1 <= index_of(record) <= head.index
     )
@@ -392,12 +398,10 @@ def _call_result_from(value: object) -> bytes:
     return result
 
 
-def _parts_from(fields: tuple[object, ...]) -> PartsSlice:
+def _parts_from(fields: tuple[object, ...], bytes_maximum: int) -> PartsSlice:
     parts_term, parts_bytes, joined = array(fields, 3)
-    parts = PartsSlice(
-        integer(parts_term), integer(parts_bytes), octets(joined, COMMAND_BYTES_MAXIMUM)
-    )
-    kept = parts.parts_bytes if parts.parts_bytes <= COMMAND_BYTES_MAXIMUM else 0
+    parts = PartsSlice(integer(parts_term), integer(parts_bytes), octets(joined, bytes_maximum))
+    kept = parts.parts_bytes if parts.parts_bytes <= bytes_maximum else 0
     if len(parts.joined) != kept:
         raise DecodeError("invalid parts of a command")
     return parts

@@ -13,14 +13,15 @@ from typing import Final, NamedTuple, TypeAlias
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.watches.watch_progress import Position
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.limits import KEY_BYTES_MAXIMUM, LEASE_MS_MAXIMUM, LIST_BYTES_MAXIMUM
+from raftudp.limits import KEY_BYTES_OLD, LEASE_MS_MAXIMUM, LIST_BYTES_MAXIMUM
 from raftudp.replica.lease_expiry import MARGIN_DIVISOR
 from raftudp.serving.access.rights import KeySet
 from raftudp.store.keys.items import Item
 
 Expectation: TypeAlias = bytes | int | Position | None
 """A value, a revision, a version, or None: the key is absent."""
-_LAST_KEY: Final = b"\xff" * KEY_BYTES_MAXIMUM
+_LAST_KEY: Final = b"\xff" * KEY_BYTES_OLD
+"""Replicas of all versions accept it. Hardly any key is above it."""
 
 
 class Versioned(NamedTuple):
@@ -80,7 +81,8 @@ class VersionedKeys:
                 yield items, Position(listing.cluster, listing.applied_index)
                 more = bool(listing.items) and (listing.more or len(listing.items) == limit)
                 if more and (start := listing.items[-1].key) not in keys:
-                    start = (keys.excluded + _LAST_KEY)[:KEY_BYTES_MAXIMUM]  # skip them all
+                    last = (keys.excluded + _LAST_KEY)[:KEY_BYTES_OLD]
+                    start = max(listing.items[-1].key, last)  # skip them
 
     async def put(self, key: bytes, value: bytes, ttl_s: float | None) -> Position:
         """Write a key."""

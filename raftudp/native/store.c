@@ -9,7 +9,7 @@ enum {
     HEAD_BYTES = CLIENT_BYTES + 3 * 8 + 1 + 2, /* of a command; see encoding/records.py */
     PUT_CODE = 1,
     PLAIN_ASSIGN_CODE = 12,
-    KEY_BYTES_MAXIMUM = 1024, /* as in limits.py */
+    KEY_BYTES_OLD = 1024,     /* as in limits.py; longer keys depend on the feature level */
     RECORD_BYTES = 8192,      /* larger values are in several log entries */
     REVISION_BYTES = 8,
     LONG_FLAG = 0x40,         /* of a long record; see store/keys/records.py */
@@ -95,7 +95,7 @@ static int call(PyObject *object, PyObject *method, PyObject *first, PyObject *s
 
 /* ---- one write */
 
-/* Read a command. Returns 0 if it is not a put with a small value. */
+/* Read a command. Returns 0 if it is not a put with a short key and a small value. */
 static int read_put(PyObject *data, Put *put)
 {
     if (!PyBytes_Check(data) || PyBytes_Size(data) < HEAD_BYTES)
@@ -114,7 +114,7 @@ static int read_put(PyObject *data, Put *put)
     return (put->code == PUT_CODE || put->code == PLAIN_ASSIGN_CODE)
         && put->opened_at <= INT64_MAX && put->sequence <= INT64_MAX
         && put->sequence > 0 && put->first_incomplete <= put->sequence
-        && put->key_bytes <= KEY_BYTES_MAXIMUM
+        && put->key_bytes <= KEY_BYTES_OLD
         && put->value_bytes >= 0 && put->value_bytes <= RECORD_BYTES - REVISION_BYTES;
 }
 

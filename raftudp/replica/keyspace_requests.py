@@ -6,8 +6,10 @@ first of them arrives.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Callable
 from contextlib import suppress
+from itertools import accumulate
 from typing import Final, TypeAlias, assert_never
 
 from raftudp.consensus.inputs import CommandsProposed
@@ -16,6 +18,7 @@ from raftudp.encoding.keyspace import decode_reading, encode_result
 from raftudp.limits import (
     CALL_RESULT_BYTES_MAXIMUM,
     KEY_BYTES_MAXIMUM,
+    LIST_BYTES_MAXIMUM,
     LIST_ITEMS_MAXIMUM,
     SMALL_WORK,
     VALUE_BYTES_MAXIMUM,
@@ -222,7 +225,8 @@ class KeyspaceRequests:
                 len(keys) if first_key is None else LIST_ITEMS_MAXIMUM,
             )
             yield work_of(SEEK_WORK + 2 * visited, sum(map(len, keys)))
-        more = first_key is not None
+        count = bisect_right([*accumulate(map(len, keys))], LIST_BYTES_MAXIMUM)
+        more, keys = first_key is not None or count < len(keys), keys[:count]
         return LeaseAnswer(number, failure, revision, found.ttl_ms, left_us, tuple(keys), more)
 
     def left_us(self, key: bytes, now_us: int) -> int | None:

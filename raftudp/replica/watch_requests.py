@@ -19,7 +19,7 @@ from typing import Final, TypeAlias
 from raftudp.encoding.changes import encode_changes
 from raftudp.limits import (
     LIST_ITEMS_MAXIMUM,
-    MESSAGE_BYTES_MAXIMUM,
+    MESSAGE_BYTES_OLD,
     WATCH_ANSWER_BYTES,
     WATCHES_MAXIMUM,
 )
@@ -333,7 +333,7 @@ class Watches:
             changes = [change._replace(revision=of_index(change.revision)) for change in changes]
         encoded = encode_changes(changes) if changes else b""
         yield work_of(len(changes) // 2, len(encoded))
-        if len(encoded) > MESSAGE_BYTES_MAXIMUM - ANSWER_OVERHEAD_BYTES:
+        if len(encoded) > MESSAGE_BYTES_OLD - ANSWER_OVERHEAD_BYTES:
             raise ChangesMissing(
                 store.revisions.index_of(changes[0].revision)
             )  # one deletion of long keys

@@ -14,6 +14,7 @@ from raftudp.consensus.inputs import CommandsProposed
 from raftudp.consensus.outputs import Refusal
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import DecodeError
+from raftudp.feature_level import ONE_REVISION
 from raftudp.limits import (
     ENTRY_DATA_BYTES_MAXIMUM,
     PENDING_WRITES_MAXIMUM,
@@ -45,6 +46,7 @@ from raftudp.store.commands import (
     Result,
     Transaction,
     decoding_work,
+    exceeds_old_limits,
 )
 from raftudp.store.keys.commands import (
     AdvanceRevision,
@@ -262,6 +264,9 @@ class WriteRequests:
             return RefusalReason.OVERLOADED
         if operation is not None and (reason := self._refusal_of_kind(operation)):
             return reason
+        if self._state_machine.level < ONE_REVISION:
+            if operation is not None and exceeds_old_limits(operation, len(data)):
+                return RefusalReason.NOT_READY  # the level may be committed, and not applied yet
         data_limit = self.data_limit
         if (data_limit.is_near or type(operation) in _OF_MANY_KEYS) and not data_limit.admits(
             key, operation or decode_command(data)[4]

@@ -3,12 +3,20 @@
 from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.feature_level import KEYSPACE, LEASES, MACHINES, TRANSACTIONS
+from raftudp.feature_level import KEYSPACE, LEASES, MACHINES, ONE_REVISION, TRANSACTIONS
+from raftudp.limits import (
+    COMMAND_BYTES_MAXIMUM,
+    COMMAND_BYTES_OLD,
+    KEY_BYTES_OLD,
+    TOKEN_BYTES_MAXIMUM,
+    VALUE_BYTES_OLD,
+)
 from raftudp.store.keys.commands import (
     KEYSPACE_OPERATIONS,
     AdvanceEpoch,
     ExpireSharedLease,
     KeyspaceOperation,
+    RestoreKey,
     Txn,
 )
 from raftudp.store.keys.items import Item as Item  # noqa: PLC0414  # pickles of 0.5.0 name it here
@@ -157,8 +165,44 @@ _LEVELS: Final[dict[type[Operation], int]] = {
 
 
 def level_of(operation: Operation) -> int:
-    """The feature level that the log needs for this operation."""
+    """The feature level that the log needs for this operation, unless it `exceeds_old_limits`."""
+    if type(operation) is RestoreKey and operation.ttl_ms:
+        return ONE_REVISION
     return _LEVELS.get(type(operation), 0)
+
+
+def command_bytes_maximum(level: int) -> int:
+    """The size of the largest command in a log with this feature level."""
+    return COMMAND_BYTES_MAXIMUM if level >= ONE_REVISION else COMMAND_BYTES_OLD
+
+
+def exceeds_old_limits(operation: Operation, size_bytes: int) -> bool:
+    """Whether a command of this size is too large for version 0.5.0, or has a key or value that is.
+    It needs the feature level `ONE_REVISION`.
+    """
+    if size_bytes <= KEY_BYTES_OLD:
+        return False
+    return size_bytes > COMMAND_BYTES_OLD or _has_large_field(operation)
+
+
+def _has_large_field(part: object) -> bool:
+    """`part` is an operation, or a comparison or step of a transaction."""
+    if type(part) is Txn:
+        return any(map(_has_large_field, (*part.compares, *part.success, *part.failure)))
+    key_maximum, value_maximum = KEY_BYTES_OLD, VALUE_BYTES_OLD
+    if type(part) is Transaction:
+        pairs = (*part.expected, *part.puts)
+        keys, values = [*part.deletes, *[key for key, _ in pairs]], [value for _, value in pairs]
+    else:
+        keys = [getattr(part, name, b"") for name in ("key", "end", "prefix")]
+        values = [getattr(part, name, b"") for name in ("value", "expected", "operand")]
+        key_maximum += hasattr(part, "end")  # a range may begin or end just above the longest key
+    if type(part) is PutLeased and part.token_minimum is not None:
+        if len(part.value) + TOKEN_BYTES_MAXIMUM > value_maximum:
+            return True
+    return max(map(len, keys), default=0) > key_maximum or any(
+        type(value) is bytes and len(value) > value_maximum for value in values
+    )
 
 
 def decoding_work(operation: Operation) -> int:

@@ -48,7 +48,9 @@ from raftudp.store.commands import (
     Result,
     Transaction,
     UseMachine,
+    command_bytes_maximum,
     decoding_work,
+    exceeds_old_limits,
     level_of,
 )
 from raftudp.store.keys.commands import AdvanceEpoch, ExpireSharedLease, is_keyspace_operation
@@ -174,13 +176,16 @@ class ReplicatedState:
         if self._parts_term or len(data) > COMMAND_BYTES_MAXIMUM:
             parts = (self._parts.copy(), self._parts_bytes, self._parts_term)
             self._add_part(term, data)
-            whole = b"".join(self._parts) if self._parts_bytes <= COMMAND_BYTES_MAXIMUM else None
+            whole = b"".join(self._parts) if self._parts else None  # none if it is too large
             self._drop_parts()
         else:
             whole = data
         command = None
         with suppress(DecodeError):
             command = None if whole is None else self._decode(whole)
+        size_bytes = len(whole or b"")
+        if command and self._level < ONE_REVISION and exceeds_old_limits(command[4], size_bytes):
+            command = None  # as in versions that can't decode it
         if command and 0 < self._skipped < index and isinstance(command[4], Call | RestoreMachine):
             self._sessions.admit(command, index)  # later writes of keys depend on the session
             command = None
@@ -188,7 +193,7 @@ class ReplicatedState:
         self.is_applying = True
         try:
             if command is not None:
-                if work := work_of(decoding_work(command[4]), len(whole or b"")):
+                if work := work_of(decoding_work(command[4]), size_bytes):
                     yield work
                 result = yield from self._apply(command, index)
         except MachineOutOfMemory as error:
@@ -461,7 +466,7 @@ class ReplicatedState:
             self._drop_parts()
             self._parts_term = term
         self._parts_bytes += len(data)
-        if self._parts_bytes <= COMMAND_BYTES_MAXIMUM:
+        if self._parts_bytes <= command_bytes_maximum(self._level):
             self._parts.append(data)
         else:
             self._parts.clear()

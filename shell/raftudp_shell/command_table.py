@@ -29,14 +29,14 @@ from raftudp_shell.arguments import (
 
 _NAME = Argument("NAME", ArgumentKind.SERVER, "a server, as 'status' shows it")
 _MEMBER = _NAME._replace(help="a server's full name")
-_KEY = Argument("KEY", ArgumentKind.KEY, "a key, at most 1 KiB; in quotes if it has spaces")
+_KEY = Argument("KEY", ArgumentKind.KEY, "a key, at most 4 KiB; in quotes if it has spaces")
 _YES = CommandOption(YES, "do not ask for confirmation")
 _PREFIX = Argument("PREFIX", ArgumentKind.KEY, "only keys that begin with this", optional=True)
 
 
 def _value(name: str, help_text: str) -> Argument:
     return Argument(
-        name, ArgumentKind.VALUE, f"{help_text}, at most 1 MiB; in quotes if it has spaces"
+        name, ArgumentKind.VALUE, f"{help_text}, at most 1.5 MiB; in quotes if it has spaces"
     )
 
 

@@ -64,7 +64,7 @@ def read_value(
     data = read_file(name, read_input, _READ_BYTES)
     value = data if is_exact else as_utf8(data)
     if len(value) > VALUE_BYTES_MAXIMUM:
-        raise NotDone(f"{name} is larger than a value may be (1 MiB); nothing was written")
+        raise NotDone(f"{name} is larger than a value may be (1.5 MiB); nothing was written")
     if value != data:
         say(
             f"{name} is text with a byte-order mark; it is stored as UTF-8 without the mark."

@@ -107,13 +107,13 @@ def test_a_large_transaction_travels_in_parts() -> None:
         (calls.transact(put={"a": "1"}, delete=["a"]), "only once: b'a'"),
         (calls.transact(put={"a": "1", b"a": "2"}), "only once: b'a'"),
         (calls.transact(delete=["a", "a"]), "only once: b'a'"),
-        (calls.transact({"": "1"}), "1 to 1024 bytes"),
+        (calls.transact({"": "1"}), "1 to 4096 bytes"),
         (calls.transact({"a": -1}), "-1 is not a valid revision"),
         (
             calls.transact(delete=map(str, range(TRANSACTION_KEYS_MAXIMUM + 1))),
             "at most 4,096 expectations and changes, not 4,097",
         ),
-        (calls.transact(put=dict.fromkeys("abc", bytes(MIB))), f"{COMMAND_BYTES_MAXIMUM:,} bytes"),
+        (calls.transact(put=dict.fromkeys("abcd", bytes(MIB))), f"{COMMAND_BYTES_MAXIMUM:,} bytes"),
     ],
 )
 def test_invalid_transactions_are_not_sent(operation: Transaction, text: str) -> None:

@@ -18,8 +18,10 @@ from raftudp.errors import DecodeError
 from raftudp.feature_level import KEYSPACE, LEASES, LEVEL_SUPPORTED, MACHINES, ONE_REVISION
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
+    COMMAND_BYTES_OLD,
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
+    KEY_BYTES_OLD,
     LEASE_MS_MAXIMUM,
     LEASE_MS_MINIMUM,
     SESSION_OUTSTANDING_MAXIMUM,
@@ -28,6 +30,7 @@ from raftudp.limits import (
     SNAPSHOT_SLICE_BYTES,
     SNAPSHOT_SLICE_RESULTS,
     VALUE_BYTES_MAXIMUM,
+    VALUE_BYTES_OLD,
 )
 from raftudp.store.commands import CallStatus, Outcome
 from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM
@@ -210,6 +213,15 @@ def with_parts(parts_bytes: int, joined: int) -> bytes:
     return records_as(HEAD_FIELDS, (3, 1, parts_bytes, bytes(joined)))
 
 
+def at_level_6(key: bytes = b"", value: bytes = b"", joined: bytes = b"") -> bytes:
+    slices: list[Slice] = [
+        RecordsSlice([key], [record_of(1, value)]),
+        RevisionsSlice(Revisions(since=1), 1),
+        PartsSlice(1, len(joined), joined),
+    ]
+    return stream_of(slices, HEAD._replace(level=ONE_REVISION))
+
+
 BOUNDS: dict[str, tuple[Callable[[int], bytes], int]] = {
     "format": (
         lambda n: records_as((0, n, *HEAD[:-1]), (9, (1, 0, 0, 0, 1), 1), PARTS_FIELDS),
@@ -218,8 +230,11 @@ BOUNDS: dict[str, tuple[Callable[[int], bytes], int]] = {
     "index": (lambda n: with_head(index=n), INTEGER_MAXIMUM),
     "index of the membership": (lambda n: with_head(membership_index=n), INDEX),
     "term of the membership": (lambda n: with_head(membership_term=n), 7),
-    "key": (lambda n: with_keys((bytes(n), record_of(1))), KEY_BYTES_MAXIMUM),
-    "value": (lambda n: with_keys((b"", record_of(1, bytes(n)))), VALUE_BYTES_MAXIMUM),
+    "key": (lambda n: with_keys((bytes(n), record_of(1))), KEY_BYTES_OLD),
+    "value": (lambda n: with_keys((b"", record_of(1, bytes(n)))), VALUE_BYTES_OLD),
+    "key at level 6": (lambda n: at_level_6(key=bytes(n)), KEY_BYTES_MAXIMUM),
+    "value at level 6": (lambda n: at_level_6(value=bytes(n)), VALUE_BYTES_MAXIMUM),
+    "parts at level 6": (lambda n: at_level_6(joined=bytes(n)), COMMAND_BYTES_MAXIMUM),
     "revision": (lambda n: with_keys((b"", record_of(n))), INDEX),
     "opened at": (lambda n: with_session(opened_at=n), INDEX),
     "client": (lambda n: with_session(client=bytes(n)), 16),
@@ -240,7 +255,7 @@ BOUNDS: dict[str, tuple[Callable[[int], bytes], int]] = {
         ),
         SESSIONS_MAXIMUM,
     ),
-    "parts": (lambda n: with_parts(n, n), COMMAND_BYTES_MAXIMUM),
+    "parts": (lambda n: with_parts(n, n), COMMAND_BYTES_OLD),
 }
 
 

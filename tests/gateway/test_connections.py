@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from raftudp.limits import HTTP_HEAD_BYTES_MAXIMUM, HTTP_SMALL_BYTES, VALUE_BYTES_MAXIMUM
+from raftudp.limits import HTTP_HEAD_BYTES_MAXIMUM, HTTP_SMALL_BYTES, VALUE_BYTES_OLD
 from raftudp.serving import api_server, connections
 from raftudp.store.commands import Put
 from tests.gateway.memory_store import Pause
@@ -27,7 +27,7 @@ def test_a_refused_upload_gets_its_answer(
 ) -> None:
     """The caller sends everything before it reads. The connection ends without a reset."""
     headers = {**headers, "Connection": connection}
-    call = http.begin("PUT /v1/keys/a", bytes(16 * VALUE_BYTES_MAXIMUM), headers, token)
+    call = http.begin("PUT /v1/keys/a", bytes(16 * VALUE_BYTES_OLD), headers, token)
     assert call.answer().status == status
     call.until(lambda: call.is_closed)
 
@@ -36,7 +36,7 @@ def test_the_discarded_rest_has_a_limit(http: Served, monkeypatch: pytest.Monkey
     """Then the connection is reset."""
     monkeypatch.setattr(connections, "HTTP_DISCARDED_BYTES_MAXIMUM", 1)
     with pytest.raises(ConnectionError):
-        http.begin("PUT /v1/keys/a", bytes(32 * VALUE_BYTES_MAXIMUM))
+        http.begin("PUT /v1/keys/a", bytes(32 * VALUE_BYTES_OLD))
 
 
 def test_a_body_counts_with_its_real_size(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -158,7 +158,7 @@ def test_damaged_requests_cause_no_failure(http: Served, world: World) -> None:
     world.until(lambda: not http.connections.open and not http.connections.tasks)
 
 
-LARGE = bytes(range(256)) * (VALUE_BYTES_MAXIMUM // 256)
+LARGE = bytes(range(256)) * (VALUE_BYTES_OLD // 256)
 GET_LARGE = b"GET /v1/keys/large HTTP/1.1\r\n" + HEAD + b"\r\n"
 
 

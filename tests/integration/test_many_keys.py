@@ -159,7 +159,7 @@ def test_unlock_ends_a_hold(client: Client, capsys: Captured) -> None:
 @pytest.mark.parametrize(
     ("line", "error"),
     [
-        (b"k" * 1025 + b"=1", "line 2, key 'kkk"),
+        (b"k" * 4097 + b"=1", "line 2, key 'kkk"),
         (b"b=\xe9", "--encoding cp1252"),
         (b"''=1", "empty"),
     ],

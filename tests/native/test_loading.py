@@ -77,7 +77,7 @@ def test_a_missing_module_is_explained(
     [
         ("native.h", "INTERFACE", native.INTERFACE),
         ("encryption.c", "WINDOW_BITS", limits.REPLAY_WINDOW_BITS),
-        ("store.c", "KEY_BYTES_MAXIMUM", limits.KEY_BYTES_MAXIMUM),
+        ("store.c", "KEY_BYTES_OLD", limits.KEY_BYTES_OLD),
         ("store.c", "REVISION_BYTES", limits.REVISION_BYTES),
         ("store.c", "OUTCOME_BITS", sessions.OUTCOME_BITS),
         ("sockets.c", "GSO_DATAGRAMS", limits.GSO_DATAGRAMS_MAXIMUM),

@@ -6,7 +6,7 @@ import pytest
 
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.feature_level import KEYSPACE
-from raftudp.limits import KEY_BYTES_MAXIMUM, TOKEN_RECORD_PREFIX
+from raftudp.limits import KEY_BYTES_OLD, TOKEN_RECORD_PREFIX
 from raftudp.replica.keyspace_requests import RETRY_US, KeyspaceRequests, next_events
 from raftudp.replica.log_work import LogWork
 from raftudp.store.commands import Put, Transaction
@@ -164,7 +164,7 @@ def test_a_late_repetition_gets_no_values_of_a_later_state() -> None:
     assert (again, list(pages)) == (first, [None])
 
 
-@pytest.mark.parametrize(("count", "key_bytes"), [(10_000, 100), (3_000, KEY_BYTES_MAXIMUM)])
+@pytest.mark.parametrize(("count", "key_bytes"), [(10_000, 100), (3_000, KEY_BYTES_OLD)])
 def test_a_watch_is_told_if_a_deletion_is_too_large_for_it(
     cluster: InMemoryCluster, client: InMemoryClient, leader: Node, count: int, key_bytes: int
 ) -> None:

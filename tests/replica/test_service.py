@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftudp.consensus.vocabulary import Cluster, Membership
-from raftudp.limits import CHALLENGES_MAXIMUM, VALUE_BYTES_MAXIMUM
+from raftudp.limits import CHALLENGES_MAXIMUM, VALUE_BYTES_OLD
 from raftudp.replica import large_messages
 from raftudp.replica import read_requests as reads
 from raftudp.replica import write_requests as writes
@@ -341,11 +341,11 @@ def receive_in_parts(
 
 @pytest.mark.parametrize("loses", [2, 7])
 def test_a_large_value_travels_both_ways_in_parts(loses: int) -> None:
-    """The largest value is written and read, although parts are lost."""
+    """The largest value of an old client is written and read, although parts are lost."""
     cluster = InMemoryCluster(1).create_cluster()
     client = cluster.connect()
     leader = cluster.leader()
-    value = bytes(range(256)) * (VALUE_BYTES_MAXIMUM // 256)
+    value = bytes(range(256)) * (VALUE_BYTES_OLD // 256)
     body = encode_request(client.write(leader, {1: Put(b"large", value)}))
     outgoing = OldOutgoing(1, body, BODY_BYTES - 64)
     parts, lost, answers = outgoing.parts(), set[int](), list[Answer]()

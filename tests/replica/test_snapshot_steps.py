@@ -23,7 +23,7 @@ from raftudp.limits import (
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
     SNAPSHOT_PIECE_OVERHEAD_BYTES,
     SNAPSHOT_PIECES_AHEAD_MAXIMUM,
-    VALUE_BYTES_MAXIMUM,
+    VALUE_BYTES_OLD,
 )
 from raftudp.replica import snapshot_steps as module
 from raftudp.replica.budget import WorkBudget
@@ -191,7 +191,7 @@ def test_pieces_fit_into_datagrams(body_bytes: int):
     }
     with mock.patch.multiple(module, **limits):
         source = Source(body_bytes)
-        execute(source.machine, Put(b"k", bytes(VALUE_BYTES_MAXIMUM)))
+        execute(source.machine, Put(b"k", bytes(VALUE_BYTES_OLD)))
         source.begin()
         assert source.outgoing._head is not None
         pieces = source.pieces()

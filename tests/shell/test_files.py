@@ -44,7 +44,7 @@ def test_a_file_that_cannot_be_read_changes_nothing(capsys: Captured, tmp_path: 
     for name, why in (
         (tmp_path / "missing", "No such file or directory"),
         (tmp_path, "Is a directory"),
-        (tmp_path / "large", "larger than a value may be (1 MiB)"),
+        (tmp_path / "large", "larger than a value may be (1.5 MiB)"),
         ("-", "standard input has the commands"),
     ):
         assert run(cluster, f"submit write k --file {name}") is ExitStatus.FAILED

@@ -284,7 +284,7 @@ def test_an_export_that_breaks_off_keeps_the_old_file(tmp_path: Path, capsys: Ca
     ("text", "error"),
     [
         ("[]", "the format json is one object"),
-        (json.dumps({"a": "v" * (VALUE_BYTES_MAXIMUM + 1)}), "the value has 1,048,577 bytes"),
+        (json.dumps({"a": "v" * (VALUE_BYTES_MAXIMUM + 1)}), "the value has 1,572,865 bytes"),
     ],
     ids=["list", "large value"],
 )

@@ -212,7 +212,7 @@ def test_help_on_a_command_is_complete(capsys: Captured) -> None:
     """What it does, and every argument. `?` in its place shows what comes next."""
     assert printed(capsys, FakeCluster(), "help sub del") == dedent("""\
         submit delete KEY [--prefix]  delete a key; also: del
-        KEY                           a key, at most 1 KiB; in quotes if it has spaces
+        KEY                           a key, at most 4 KiB; in quotes if it has spaces
         --prefix                      delete all keys that begin with KEY
         --yes                         do not ask for confirmation
     """)

@@ -20,7 +20,7 @@ from raftudp.limits import (
     LOCK_PREFIX,
     SYSTEM_PREFIX,
     TRANSACTION_DEPTH_MAXIMUM,
-    VALUE_BYTES_MAXIMUM,
+    VALUE_BYTES_OLD,
 )
 from raftudp.simulation.keyspace_model import select
 from raftudp.simulation.witness import Model
@@ -371,7 +371,7 @@ def test_writes_keep_a_limited_size_of_values(
     is_new_value: bool, count: int, failure: k.Failure
 ) -> None:
     """Each kept value is copied into the history, so a small command could fill the memory."""
-    large = bytes(VALUE_BYTES_MAXIMUM)
+    large = bytes(VALUE_BYTES_OLD)
     first = (k.PutKey(b"a", large, 0, False, False),) * is_new_value
     transaction = k.Txn((), (*first, *[k.PutKey(b"a", b"", 0, True, False)] * count), ())
     assert receipt_of([Put(b"a", b"" if is_new_value else large)], transaction).failure is failure

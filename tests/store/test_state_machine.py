@@ -16,8 +16,10 @@ from hypothesis import strategies as st
 
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import DecodeError
+from raftudp.feature_level import ONE_REVISION
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
+    COMMAND_BYTES_OLD,
     LIST_BYTES_MAXIMUM,
     LIST_ITEMS_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
@@ -355,6 +357,7 @@ def in_parts(data: bytes, part_bytes: int) -> list[bytes]:
 def test_the_largest_command_in_parts():
     """A compare-and-set with two values of the maximum size is joined and applied."""
     machine = machine_with_session()
+    machine.apply_level(2, ONE_REVISION)
     value = bytes(VALUE_BYTES_MAXIMUM)
     command = write(1, CompareAndSet(b"k", value, value))
     *parts, last = in_parts(encode_command(command), 768)
@@ -364,19 +367,22 @@ def test_the_largest_command_in_parts():
     assert machine.apply_command(index, 1, last) == (command, Result(Outcome.DIFFERENT, index))
 
 
+@pytest.mark.parametrize("reaches_decoding", [True, False])
 @pytest.mark.parametrize(
-    ("size", "reaches_decoding"),
-    [(COMMAND_BYTES_MAXIMUM, True), (COMMAND_BYTES_MAXIMUM + 1, False)],
+    ("level", "bound"),
+    [(ONE_REVISION - 1, COMMAND_BYTES_OLD), (ONE_REVISION, COMMAND_BYTES_MAXIMUM)],
 )
-def test_joined_parts_at_the_bound_and_one_past_it(size: int, reaches_decoding: bool):
-    """Parts of more than COMMAND_BYTES_MAXIMUM in total are dropped, and the result is INVALID."""
+def test_joined_parts_at_the_bound_and_one_past_it(level: int, bound: int, reaches_decoding: bool):
+    """Parts beyond the limit of the log's level are dropped, and the result is INVALID."""
     decoded: list[int] = []
+    size = bound + (not reaches_decoding)
 
     def decode(data: bytes) -> Command:
         decoded.append(len(data))
         return write(1, Delete(b""))
 
     machine = ReplicatedState(decode)
+    machine.apply_level(1, level)
     *parts, last = in_parts(bytes(size), 60_000)
     for part in parts:
         machine.apply_part(machine.last_applied + 1, 1, part)

@@ -36,7 +36,6 @@ from raftudp.limits import (
     APPEND_ENTRIES_OVERHEAD_BYTES,
     BODY_BYTES_MINIMUM,
     COMMAND_BYTES_MAXIMUM,
-    COMMAND_OVERHEAD_BYTES,
     DATAGRAM_BYTES_LOOPBACK,
     DATAGRAM_BYTES_MAXIMUM,
     DISMISSED_MAXIMUM,
@@ -62,6 +61,7 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.store.commands import Command, CompareAndSet
+from raftudp.store.keys import commands as k
 from raftudp.store.keys.items import Item
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import encode_answer, encode_message, encode_request
@@ -184,7 +184,11 @@ def test_the_largest_command():
     operation = CompareAndSet(bytes(KEY_BYTES_MAXIMUM), value, value)
     encoded = encode_command(Command(ID, GREATEST, GREATEST, GREATEST, operation))
     assert len(encoded) <= COMMAND_BYTES_MAXIMUM
-    assert len(encoded) - KEY_BYTES_MAXIMUM - 2 * VALUE_BYTES_MAXIMUM <= COMMAND_OVERHEAD_BYTES
+    key = operation.key
+    compare = k.Compare(key, b"", k.Target.VALUE, k.Relation.EQUAL, value)
+    put, read = k.PutKey(key, value, GREATEST, False, False), k.Range(key, b"", None, False)
+    transaction = Command(ID, GREATEST, GREATEST, GREATEST, k.Txn((compare,), (put,), (read,)))
+    assert len(encode_command(transaction)) <= COMMAND_BYTES_MAXIMUM
 
 
 def test_the_largest_write_of_one_command():

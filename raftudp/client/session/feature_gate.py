@@ -1,7 +1,7 @@
 """Decides whether the cluster supports a write, and asks the leader to make it so.
 
-Older versions drop a request with a transaction, a time to live or a command for a state machine,
-and never answer it. So such a write waits until the log has the feature level, or uses the state
+Older versions drop a request with a command that they don't know, or that exceeds their limits, and
+never answer it. So such a write waits until the log has the feature level, or uses the state
 machine. Once that is so, it is so for every later leader of the recovery epoch.
 
 The leader reports both when it opens a session. So a request is needed only for the cluster's first
@@ -13,13 +13,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from raftudp.client.requests import Administer
+from raftudp.client.requests import Administer, command_bytes
 from raftudp.client.results import Value
 from raftudp.client.session.administrative_requests import ActionAttempt, PendingAction
 from raftudp.client.session.pending import PendingRequests, Submission
 from raftudp.client.session.refusals import refusal_text
 from raftudp.errors import ClientError, NoAnswer, NotDone
-from raftudp.store.commands import Call, Operation, RestoreMachine, level_of
+from raftudp.feature_level import ONE_REVISION
+from raftudp.store.commands import Call, Operation, RestoreMachine, exceeds_old_limits, level_of
 from raftudp.wire.client_messages import (
     LEVEL_SEQUENCE,
     MACHINE_SEQUENCE,
@@ -58,6 +59,8 @@ class FeatureGate:
     def request_for(self, operation: Operation, submitted_us: int) -> FeatureRequest | None:
         """The request that this write must wait for. None if it can be sent."""
         level, needs_machine = level_of(operation), isinstance(operation, Call | RestoreMachine)
+        if self.level < ONE_REVISION and exceeds_old_limits(operation, command_bytes(operation)):
+            level = ONE_REVISION
         if level <= self.level and (self.has_machine or not needs_machine):
             return None
         action = StartMachine() if needs_machine else RaiseLevel(level)

@@ -31,9 +31,11 @@ from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, Sessi
 from raftudp.limits import (
     CLIENT_ID_BYTES_SHOWN,
     COMMANDS_PER_REQUEST_MAXIMUM,
+    KEY_BYTES_OLD,
     KIB,
     LONG_CALLS_AT_A_TIME,
     SESSION_OUTSTANDING_MAXIMUM,
+    VALUE_BYTES_OLD,
 )
 from raftudp.store.commands import (
     Call,
@@ -417,8 +419,13 @@ class Writes:
         session = self._current
         while session.opened_at and (writes := window.take_new(now_us, session.room())):
             for write in writes:
-                if type(write.operation) is not Put:  # the most frequent operation
-                    if request := self._gate.request_for(write.operation, write.submitted_us):
+                operation = write.operation
+                if (
+                    type(operation) is not Put  # the most frequent operation
+                    or len(operation.key) > KEY_BYTES_OLD
+                    or len(operation.value) > VALUE_BYTES_OLD
+                ):
+                    if request := self._gate.request_for(operation, write.submitted_us):
                         self._held[write] = request
                         window.remove(write, is_answered=False)
                         continue

@@ -210,6 +210,8 @@ class RestoreKey(NamedTuple):
     create_revision: int
     version: int
     lease: int
+    ttl_ms: int = 0
+    """The key's own time to live, from the feature level `ONE_REVISION` on; 0 if it has none."""
 
 
 KeyspaceWrite: TypeAlias = (

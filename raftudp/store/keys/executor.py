@@ -362,7 +362,7 @@ class KeyspaceExecutor:
 
     def _restore(self, operation: RestoreKey, index: int) -> Failure:
         store = self.store
-        key, expected, value, create_revision, version, lease = operation
+        key, expected, value, create_revision, version, lease, ttl_ms = operation
         if not store.has_value(key, expected):
             return Failure.DIFFERENT
         if lease and store.shared_leases.get(lease) is None:
@@ -371,4 +371,6 @@ class KeyspaceExecutor:
         revision = index + store.revisions.offset
         item = KeyValue(key, value, min(create_revision, revision), revision, version, lease)
         store.write(item, index)
+        if ttl_ms:
+            store.leases.begin(key, index, ttl_ms)
         return Failure.NONE

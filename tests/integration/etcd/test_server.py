@@ -162,7 +162,7 @@ def test_invalid_grpc_is_refused(client: Grpc, port: int) -> None:
     """An invalid message ends its call, and an invalid frame ends its connection."""
     with pytest.raises(grpc.RpcError, match="unmarshalling"):
         client.channel.unary_unary("/etcdserverpb.KV/Put")(b"\xff\xff", TIMEOUT_S)
-    assert client.error("Put", key=b"k" * 1_025) == "etcdserver: request is too large"
+    assert client.error("Put", key=b"k" * 4_097) == "etcdserver: request is too large"
     with socket.create_connection(("127.0.0.1", port), TIMEOUT_S) as connection:
         connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes(9))
         while connection.recv(1_000):
@@ -178,8 +178,8 @@ def test_invalid_requests_are_explained(client: Grpc) -> None:
         assert "unknown kind" in client.error("Txn", compare=[{"key": b"a", **comparison}])
     assert "begin and end by themselves" in client.error("Alarm", action="ACTIVATE")
     with client.stream("Watch") as stream:
-        assert "too large" in stream.ask(create_request={"key": b"k" * 1_025}).cancel_reason
-        assert not stream.ask(create_request={"key": b"k" * 1_024}).canceled
+        assert "too large" in stream.ask(create_request={"key": b"k" * 4_097}).cancel_reason
+        assert not stream.ask(create_request={"key": b"k" * 4_096}).canceled
 
 
 def test_progress_is_reported_after_all_earlier_events(client: Grpc) -> None:

@@ -1,6 +1,6 @@
 // The keys below a prefix, as folders or as the result of a search, and their changes.
 
-const PAGE_KEYS = 200, SEARCH_PAGE_KEYS = 1000, CHANGES_SHOWN = 50, KEY_BYTES_MAXIMUM = 1024;
+const PAGE_KEYS = 200, SEARCH_PAGE_KEYS = 1000, CHANGES_SHOWN = 50, KEY_BYTES_OLD = 1024, KEY_BYTES_MAXIMUM = 4096;
 
 /** The rows for one prefix and search text. It reads pages, and a watch keeps it current. */
 class Listing {
@@ -46,9 +46,10 @@ class Listing {
     if (items.length) this.#continueAfter(bytesOf(items.at(-1).key));
   }
 
-  /** The rest of a folder is skipped. */
+  /** The rest of a folder is skipped. Older replicas refuse a longer key than `KEY_BYTES_OLD`. */
   #continueAfter(key) {
-    this.#after = this.#folderOf(key)?.padEnd(KEY_BYTES_MAXIMUM, "\xff") ?? key;
+    const end = this.#folderOf(key)?.padEnd(key.length > KEY_BYTES_OLD ? KEY_BYTES_MAXIMUM : KEY_BYTES_OLD, "\xff");
+    this.#after = end ?? key;
   }
 
   apply(change) {
