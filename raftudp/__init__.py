@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from raftudp.client.async_client import AsyncClient
     from raftudp.client.inspection.comparison import Comparison, ServerDigest
+    from raftudp.client.keys.leases import AsyncLease, Lease
+    from raftudp.client.keys.types import LeaseInfo
     from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock, Held, Lock
     from raftudp.client.locks.lock_progress import Holder
     from raftudp.client.results import (
@@ -63,6 +65,7 @@ __all__ = [
     "Administered",
     "AsyncClient",
     "AsyncHeld",
+    "AsyncLease",
     "AsyncLock",
     "AsyncMirror",
     "AsyncWatch",
@@ -84,6 +87,8 @@ __all__ = [
     "InvalidRequest",
     "Item",
     "Items",
+    "Lease",
+    "LeaseInfo",
     "LeaseNotFound",
     "Listing",
     "LocalCluster",
@@ -119,7 +124,9 @@ _HOMES = (
     "raftudp.client.results",
     "raftudp.diagnosis.reports",
     "raftudp.client.locks.lock_progress",
+    "raftudp.client.keys.types",
     "raftudp.client.locks.held_lock",
+    "raftudp.client.keys.leases",
     "raftudp.client.watches.watch_iterator",
     "raftudp.client.watches.mirror",
     "raftudp.client.inspection.comparison",

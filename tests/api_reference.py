@@ -29,6 +29,7 @@ This page is made from the docstrings, by `python -m tests.api_reference`.
 SECTIONS = {
     "Clients": ("client.udp_client", "client.async_client"),
     "Results": ("client.results", "store.", "client.inspection.", "diagnosis."),
+    "Leases": ("client.keys.leases", "client.keys.types"),
     "Locks": ("client.locks.",),
     "Watches and mirrors": ("client.watches.",),
     "Errors": ("errors",),

@@ -90,7 +90,9 @@ def test_each_folder_has_a_page_for_developers() -> None:
 def test_each_subcommand_is_described() -> None:
     """The list has exactly these, and at least one other page has the whole command."""
     listing = ROOT / "raftudp/docs/commands.md"
-    assert set(re.findall(r"^\| `raftudp ([\w-]+)`", listing.read_text(), re.M)) == set(COMMANDS)
+    assert set(re.findall(r"^\| `raftudp ([\w-]+)`", listing.read_text(), re.MULTILINE)) == set(
+        COMMANDS
+    )
     pages = set(ROOT.glob("raftudp/docs/*.md")) - {listing}
     manual = "\n".join(page.read_text() for page in pages)
     manual += SHELL + "\n".join(page.read_text() for page in ROOT.glob("deploy/*.md"))

@@ -17,6 +17,7 @@ from raftudp.client.calls import (
     NO_CONDITION,
     STATUS_TIMEOUT_S,
     Expected,
+    LeaseOrId,
     NoCondition,
     ValueT,
 )
@@ -24,7 +25,8 @@ from raftudp.client.client_base import ClientBase
 from raftudp.client.connection.link import Link
 from raftudp.client.inspection.comparison import PAUSE_S as COMPARISON_PAUSE_S
 from raftudp.client.inspection.comparison import Comparison, ComparisonProgress
-from raftudp.client.keys import Keyspace
+from raftudp.client.keys import Keyspace, LeaseInfo
+from raftudp.client.keys.leases import AsyncLease, TaskKeeper
 from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock
 from raftudp.client.locks.leader_loop import run_as_leader_async
 from raftudp.client.locks.lock_attempt import LockWanted
@@ -188,7 +190,9 @@ class AsyncClient(ClientBase):
     def keys(self) -> Keyspace:
         """The calls that other parts of raftudp build on."""
         long_comparisons = Slots(LONG_CALLS_AT_A_TIME)
-        return Keyspace(self._result_of, self._timeout_s, self._cluster, long_comparisons)
+        return Keyspace(
+            self._result_of, self._timeout_s, self._cluster, long_comparisons, self._results_of
+        )
 
     async def put(
         self,
@@ -390,6 +394,42 @@ class AsyncClient(ClientBase):
         """Who holds the lock `name`; None if nobody does."""
         return holder_of(await self.get(key_of(name), timeout=timeout))
 
+    # -- leases -----------------------------------------------------------------------------------
+
+    def lease(
+        self, ttl: int = 10, *, timeout: float | None = None
+    ) -> AbstractAsyncContextManager[AsyncLease]:
+        """A lease that is kept alive during an `async with` block. See `Client.lease`."""
+        timeout_s = calls.call_timeout(timeout, self._timeout_s)
+        return self._keeper.keep(calls.lease_seconds(ttl), timeout_s)
+
+    @cached_property
+    def _keeper(self) -> TaskKeeper:
+        return TaskKeeper(self.keys, self._own_locks)
+
+    async def grant_lease(self, ttl: int, *, timeout: float | None = None) -> LeaseInfo:
+        """Create a lease that nothing renews. See `Client.grant_lease`."""
+        return await self.keys.grant(calls.lease_seconds(ttl), timeout=timeout)
+
+    async def renew_lease(self, lease: LeaseOrId, *, timeout: float | None = None) -> LeaseInfo:
+        """Start the time to live of a lease again. Raises LeaseNotFound if it has ended."""
+        return await self.keys.keep_alive(calls.lease_id(lease), timeout=timeout)
+
+    async def revoke_lease(self, lease: LeaseOrId, *, timeout: float | None = None) -> int:
+        """End a lease, and delete its keys. See `Client.revoke_lease`."""
+        return await self.keys.revoke(calls.lease_id(lease), timeout=timeout)
+
+    async def lease_info(
+        self, lease: LeaseOrId, keys: bool = False, *, timeout: float | None = None
+    ) -> LeaseInfo:
+        """The times of a lease, and with `keys` its keys. Raises LeaseNotFound if it has ended."""
+        lease_id = calls.lease_id(lease)
+        return await self.keys.time_to_live(lease_id, with_keys=keys, timeout=timeout)
+
+    async def leases(self, *, timeout: float | None = None) -> builtins.list[int]:
+        """The IDs of all leases in the cluster."""
+        return [*(await self.keys.leases(timeout=timeout)).leases]
+
     # -- servers ----------------------------------------------------------------------------------
 
     async def status(
@@ -529,6 +569,20 @@ class AsyncClient(ClientBase):
         except asyncio.CancelledError:
             if self._outcomes.get(handle) is outcome:  # otherwise it has ended
                 self._cancel(handle)
+            raise
+
+    async def _results_of(
+        self, operations: Sequence[Operation], timeout_s: float
+    ) -> builtins.list[Value | ClientError]:
+        """Run operations at the same time. All are submitted before the caller can be cancelled."""
+        handles = [self._begin(operation, timeout_s) for operation in operations]
+        outcomes = [self._outcomes[handle] for handle in handles]
+        try:
+            return [await outcome for outcome in outcomes]
+        except asyncio.CancelledError:
+            for handle, outcome in zip(handles, outcomes, strict=True):
+                if self._outcomes.get(handle) is outcome:
+                    self._cancel(handle)
             raise
 
     def _cancel(self, handle: int) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
 from math import inf, isfinite
-from typing import Any, Final, TypeAlias, TypeGuard, TypeVar
+from typing import Any, Final, Protocol, TypeAlias, TypeGuard, TypeVar
 
 from raftudp.client.requests import (
     Administer,
@@ -19,6 +19,7 @@ from raftudp.client.results import Deleted, PrefixDeleted, Replied, Reported, Tr
 from raftudp.common.clock import monotonic_us
 from raftudp.encoding.keyspace import decode_result
 from raftudp.errors import CallRejected, ClientError, ConfigurationError, InvalidRequest, NotDone
+from raftudp.limits import INTEGER_MAXIMUM, SHARED_LEASE_MS_MAXIMUM
 from raftudp.store.commands import (
     Call,
     CallStatus,
@@ -142,6 +143,40 @@ def in_ms(ttl: object) -> int:
     if is_number(ttl) and isfinite(ttl):
         return round(ttl * 1_000)
     raise InvalidRequest(f"ttl is a number of seconds, not {ttl!r}")
+
+
+class HasLeaseId(Protocol):
+    """A lease, or what is known about one."""
+
+    @property
+    def id(self) -> int:
+        """The ID of the lease."""
+
+
+LeaseOrId: TypeAlias = HasLeaseId | int
+
+
+def lease_seconds(ttl: object) -> int:
+    """The time to live of a lease. Raises InvalidRequest."""
+    most_s = SHARED_LEASE_MS_MAXIMUM // 1_000
+    if is_number(ttl) and 1 <= ttl <= most_s and ttl == int(ttl):
+        return int(ttl)
+    raise InvalidRequest(
+        f"the ttl of a lease is a whole number of seconds from 1 to {most_s:,}, not {ttl!r}"
+    )
+
+
+def lease_id(lease: object) -> int:
+    """The ID of a lease that is given as a number, or as an object. Raises InvalidRequest."""
+    number = getattr(lease, "id", lease)
+    if type(number) is int and -INTEGER_MAXIMUM - 1 <= number <= INTEGER_MAXIMUM:
+        return number
+    advice = ""
+    if isinstance(lease, str):
+        advice = ". Convert a hexadecimal ID with int(text, 16)"
+    elif hasattr(lease, "__enter__") or hasattr(lease, "__aenter__"):
+        advice = ". Write `with client.lease(...) as lease:`"
+    raise InvalidRequest(f"expected a lease or its ID (64 bits), not {lease!r}{advice}")
 
 
 def get(key: str | bytes, *, stale: bool) -> Get:

@@ -40,6 +40,7 @@ from raftudp.store.keys.commands import (
     PlainPut,
     PutKey,
     RestoreKey,
+    RevokeLease,
     Txn,
     is_keyspace_operation,
 )
@@ -66,10 +67,10 @@ the replica has failed.
 
 
 class Release(NamedTuple):
-    """The end of a lock's use. It is executed also if its caller stops waiting."""
+    """The end of a lock or a lease. It is executed also if its caller stops waiting."""
 
-    write: Transaction | RenewLease
-    """It names the exact value or revision that this client has written."""
+    write: Transaction | RenewLease | RevokeLease
+    """It names the exact value, revision or lease that this client has written."""
     cluster: Cluster | None
     """If it names a revision: the recovery epoch to which this belongs. The release is not executed
     in another one.

@@ -8,9 +8,9 @@ import time
 import warnings
 import weakref
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
-from functools import partial
+from functools import cached_property, partial
 from itertools import islice
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
@@ -23,6 +23,7 @@ from raftudp.client.calls import (
     NO_CONDITION,
     STATUS_TIMEOUT_S,
     Expected,
+    LeaseOrId,
     NoCondition,
     ValueT,
 )
@@ -100,7 +101,8 @@ from raftudp.wire.client_messages import (
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.connection.link import Link
     from raftudp.client.inspection.comparison import Comparison
-    from raftudp.client.keys import Keyspace
+    from raftudp.client.keys import Keyspace, LeaseInfo
+    from raftudp.client.keys.leases import Lease, ThreadKeeper
     from raftudp.client.locks.held_lock import Held, Lock
     from raftudp.client.watches.mirror import Mirror
     from raftudp.client.watches.watch_iterator import Watch
@@ -158,7 +160,7 @@ class Client(ClientBase):
         """Close the client. Pending calls raise ClientError.
 
         Blocks that hold a lock in other threads are told by `Held.lost`. Their locks are not
-        renewed any more, and released when the blocks end.
+        renewed any more, and released when the blocks end. The leases of `lease` are revoked.
         """
         self._finalizer.detach()
         self._thread.end()
@@ -182,7 +184,12 @@ class Client(ClientBase):
         async def result_of(operation: Operation, timeout_s: float) -> Value | ClientError:
             return self._result_of(operation, timeout_s)
 
-        return Keyspace(result_of, self._timeout_s, self._cluster)
+        async def results_of(
+            operations: Sequence[Operation], timeout_s: float
+        ) -> Sequence[Value | ClientError]:
+            return self._results_of(operations, timeout_s)
+
+        return Keyspace(result_of, self._timeout_s, self._cluster, results_of=results_of)
 
     def put(
         self,
@@ -262,8 +269,8 @@ class Client(ClientBase):
         return self._call(calls.renew(key, revision, ttl), Renewed, timeout)
 
     def lifetime(self, key: str | bytes, *, timeout: float | None = None) -> float | None:
-        """How many seconds `key` lives at most, if nobody renews it. None if it is absent, or stays
-        for ever.
+        """How many seconds `key` lives at most, if nobody renews its time to live or its lease.
+        None if it is absent, or has neither.
         """
         found = self._call(calls.lifetime(key), LifetimeAnswer, timeout)
         return None if found.left_us is None else found.left_us / 1_000_000
@@ -274,9 +281,8 @@ class Client(ClientBase):
         """Each key with its `lifetime`, faster than one call for each. For the shell."""
         remaining, timeout_s = iter(keys), calls.call_timeout(timeout, self._timeout_s)
         while some := [*islice(remaining, LIFETIMES_AT_A_TIME)]:
-            asked = [(one, self._begin(one, timeout_s)) for one in map(calls.lifetime, some)]
-            for key, (operation, outcome) in zip(some, asked, strict=True):
-                answer = self._thread.wait(operation, timeout_s, outcome)
+            answers = self._results_of([*map(calls.lifetime, some)], timeout_s)
+            for key, answer in zip(some, answers, strict=True):
                 left_us = calls.value_or_raise(answer, LifetimeAnswer).left_us
                 yield key, None if left_us is None else left_us / 1_000_000
 
@@ -487,6 +493,53 @@ class Client(ClientBase):
             calls.read_page(prefix, after, server, limit, size_bytes), Listing, timeout
         )
 
+    # -- leases -----------------------------------------------------------------------------------
+
+    def lease(
+        self, ttl: int = 10, *, timeout: float | None = None
+    ) -> AbstractContextManager[Lease]:
+        """A new lease that is kept alive during a `with` block, and revoked at its end.
+
+            with client.lease(ttl=10) as lease:
+                client.put("workers/7", "10.0.0.7", lease=lease)
+
+        `ttl` is in whole seconds. If this client fails, the lease expires after that time, and its
+        keys are deleted. `close` revokes it too. `timeout` is for granting it. See `Lease`.
+        """
+        timeout_s = calls.call_timeout(timeout, self._timeout_s)
+        return self._keeper.keep(calls.lease_seconds(ttl), timeout_s)
+
+    @cached_property
+    def _keeper(self) -> ThreadKeeper:
+        from raftudp.client.keys.leases import ThreadKeeper
+
+        return ThreadKeeper(self.keys, self._own_locks)
+
+    def grant_lease(self, ttl: int, *, timeout: float | None = None) -> LeaseInfo:
+        """Create a lease. It expires after `ttl` whole seconds, unless `renew_lease` is called."""
+        return self._run(self.keys.grant(calls.lease_seconds(ttl), timeout=timeout))
+
+    def renew_lease(self, lease: LeaseOrId, *, timeout: float | None = None) -> LeaseInfo:
+        """Start the time to live of a lease again. Raises LeaseNotFound if it has ended."""
+        return self._run(self.keys.keep_alive(calls.lease_id(lease), timeout=timeout))
+
+    def revoke_lease(self, lease: LeaseOrId, *, timeout: float | None = None) -> int:
+        """End a lease, and delete all its keys at once. Returns the revision after that. Raises
+        LeaseNotFound if it has ended already.
+        """
+        return self._run(self.keys.revoke(calls.lease_id(lease), timeout=timeout))
+
+    def lease_info(
+        self, lease: LeaseOrId, keys: bool = False, *, timeout: float | None = None
+    ) -> LeaseInfo:
+        """The times of a lease, and with `keys` its keys. Raises LeaseNotFound if it has ended."""
+        lease_id = calls.lease_id(lease)
+        return self._run(self.keys.time_to_live(lease_id, with_keys=keys, timeout=timeout))
+
+    def leases(self, *, timeout: float | None = None) -> builtins.list[int]:
+        """The IDs of all leases in the cluster."""
+        return [*(self._run(self.keys.leases(timeout=timeout))).leases]
+
     # -- servers ----------------------------------------------------------------------------------
 
     def status(self, *, timeout: float | None = STATUS_TIMEOUT_S) -> builtins.list[ServerReport]:
@@ -627,6 +680,27 @@ class Client(ClientBase):
         except BaseException:  # Ctrl-C, or what another signal's handler raises
             self._thread.interrupt(outcome)
             raise
+
+    def _results_of(
+        self, operations: Sequence[Operation], timeout_s: float
+    ) -> builtins.list[Value | ClientError]:
+        """Run operations at the same time."""
+        outcomes: builtins.list[ResultQueue] = []
+        try:
+            outcomes.extend(self._begin(operation, timeout_s) for operation in operations)
+            waiting = zip(operations, outcomes, strict=True)
+            return [self._thread.wait(one, timeout_s, outcome) for one, outcome in waiting]
+        except BaseException:
+            for outcome in outcomes:
+                self._thread.interrupt(outcome)
+            raise
+
+    @staticmethod
+    def _run(call: Coroutine[Any, Any, T]) -> T:
+        """Make a call of `keys`."""
+        from raftudp.client.keys import blocking
+
+        return blocking(call)
 
     def _begin(self, operation: Operation, timeout_s: float) -> ResultQueue:
         """Start a call without waiting for its result."""

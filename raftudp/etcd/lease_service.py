@@ -25,7 +25,7 @@ async def grant(caller: EtcdCaller, request: Proto) -> Proto:
     with caller.audited("grant"):
         lease = await caller.space.grant(max(request.TTL, TTL_S_MINIMUM), request.ID)
     response = caller.response(pb.LeaseGrantResponse, lease.revision)
-    response.ID, response.TTL = lease.lease, lease.granted_s
+    response.ID, response.TTL = lease.id, lease.ttl
     return response
 
 
@@ -56,7 +56,7 @@ async def keep_alive(caller: EtcdCaller, stream: MessageStream) -> None:
             for piece, work in pieces(leases, lambda _: 1):
                 await share.take(work)
                 await stream.send(
-                    *[kind(header=header, ID=one, TTL=renewed[one].granted_s) for one in piece]
+                    *[kind(header=header, ID=one, TTL=renewed[one].ttl) for one in piece]
                 )
 
     await until_first_ends(answer_all(), caller.wait_for_end())
@@ -75,7 +75,7 @@ async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:
         for key in keys:
             caller.may_read(key, b"")
     response = caller.response(pb.LeaseTimeToLiveResponse, lease.revision)
-    response.ID, response.TTL, response.grantedTTL = request.ID, int(lease.left_s), lease.granted_s
+    response.ID, response.TTL, response.grantedTTL = request.ID, int(lease.left_s), lease.ttl
     response.keys.extend(lease.keys)
     return response
 

@@ -14,6 +14,7 @@ from math import inf
 from typing import Any, Final, TypeAlias, TypeVar
 
 from raftudp.client import keys as api
+from raftudp.client.keys.calls import renewed_in_log
 from raftudp.client.keys.transactions import command_of
 from raftudp.client.requests import Operation
 from raftudp.client.results import Replied, Value
@@ -25,7 +26,7 @@ from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 from raftudp.simulation.keyspace_model import Execution, Items, KeyspaceModel, select
-from raftudp.store.keys.commands import DeletePrefix
+from raftudp.store.keys.commands import DeletePrefix, KeepLease
 
 KEYS: Final = tuple(b"e%d" % number for number in range(6))
 RANGES: Final = ((b"e", b"f"), (b"e1", b"e4"), (b"e2", b""), (b"\0", b"\0"), (b"k", b"l"))
@@ -254,7 +255,7 @@ class KeyspaceUser(SimulatedCaller):
 
     async def _renew(self, ttl_s: int, *, in_log: bool = False) -> None:
         """A client of version 0.5.0 renews in the log."""
-        renew = self._space.renew_in_log if in_log else self._space.keep_alive
+        renew = self._renew_in_log if in_log else self._space.keep_alive
         lease = self._lease
         try:
             await self._expect_life(renew(lease), ttl_s)
@@ -262,6 +263,14 @@ class KeyspaceUser(SimulatedCaller):
             self._lease, cluster = 0, self._answered_by[-1]
             if cluster is not None and self._granted == (lease, cluster):
                 self._seen.checks.append((cluster, _check_of_end(lease)))
+
+    async def _renew_in_log(self, lease: int) -> api.LeaseInfo:
+        result = renewed_in_log(lease, await self._result_of(KeepLease(lease), self._timeout_s))
+        if isinstance(result, ClientError):
+            raise result
+        if not result.ttl:
+            raise api.LeaseNotFound
+        return result
 
     async def _expect_life(self, call: Awaitable[api.LeaseInfo], ttl_s: int) -> None:
         """If the call succeeds, the lease must not expire within its time to live from now."""

@@ -50,9 +50,7 @@ class Leader:
         return self.error or w.RenewalAnswer(0, 1, ttls_ms)
 
     async def renew(self, *leases: int) -> dict[int, int]:
-        return {
-            lease: info.granted_s for lease, info in (await self.renewals.renew(leases)).items()
-        }
+        return {lease: info.ttl for lease, info in (await self.renewals.renew(leases)).items()}
 
 
 async def settle() -> None:

@@ -156,9 +156,9 @@ def test_a_lease_ends_with_all_its_keys(cluster: LocalCluster) -> None:
             await space.grant(600, -7)
         await space.txn(Txn((), tuple(PutKey(key, lease=-7) for key in (b"a", b"b", b"c"))))
         watch = space.watch(*ALL, after=(await client.put("c", "stays")).revision)
-        assert (await space.keep_alive(-7)).granted_s == 600
+        assert (await space.keep_alive(-7)).ttl == 600
         info = await space.time_to_live(-7, with_keys=True)
-        assert info.keys == (b"a", b"b") and info.left_s <= info.granted_s == 600
+        assert info.keys == (b"a", b"b") and int(info.left_s) <= info.ttl == 600
         assert (await space.leases()).leases == (-7,)
         assert await client.lifetime("a") is not None
         revision = await space.revoke(-7)
@@ -212,7 +212,7 @@ def test_the_keys_of_a_lease_are_read_in_pages(cluster: LocalCluster) -> None:
     """Each key comes once."""
 
     async def check(space: Keyspace, _: AsyncClient) -> None:
-        lease = (await space.grant(600)).lease
+        lease = (await space.grant(600)).id
         keys = [(b"%04d" % number).ljust(KEY_BYTES_MAXIMUM, b".") for number in range(1_500)]
         for some in (keys[:750], keys[750:]):
             await space.txn(Txn((), tuple(PutKey(key, lease=lease) for key in some)))

@@ -100,7 +100,7 @@ def test_leases_are_renewed_by_old_and_new_leaders(tmp_path: Path) -> None:
     """At each step of an update from version 0.5.0, which renews only in the log."""
 
     async def renew(space: Keyspace) -> list[int]:
-        return [one.granted_s for one in (await Renewals(space).renew([7, 8])).values()]
+        return [one.ttl for one in (await Renewals(space).renew([7, 8])).values()]
 
     source = released_source(tmp_path, BEFORE_RENEWALS_COMMIT)
     with (
@@ -129,7 +129,7 @@ def test_a_restore_keeps_leases_and_numbers(tmp_path: Path) -> None:
     async def check_leases(space: Keyspace) -> None:
         assert (await space.leases()).leases == (7, 8)
         lease = await space.time_to_live(7, with_keys=True)
-        assert (lease.granted_s, lease.keys) == (600, (b"b",))
+        assert (lease.ttl, lease.keys) == (600, (b"b",))
 
     def numbers(cluster: RealCluster) -> list[KeyValue]:
         return [item._replace(mod_revision=0) for item in items(cluster)]

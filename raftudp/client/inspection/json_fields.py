@@ -10,6 +10,7 @@ from raftudp.diagnosis.path_figures import follower_losses
 from raftudp.wire.client_messages import DiagnosisAnswer, Follower, StatusAnswer
 
 if TYPE_CHECKING:
+    from raftudp.client.keys.types import LeaseInfo
     from raftudp.client.locks.lock_progress import Holder
     from raftudp.client.results import Change, ServerReport
     from raftudp.diagnosis.reports import Explanation
@@ -43,6 +44,35 @@ def item_fields(item: Item | Change) -> JsonObject:
     """A key with its value and revision."""
     key, value = text_or_base64(item.key), text_or_base64(item.value)
     return {"key": key, "value": value, "revision": item.revision}
+
+
+def number_fields(item: Item | None) -> JsonObject:
+    """The create revision, the version and the lease of a key. All are null if it is absent."""
+    if item is None:
+        return dict.fromkeys(("create_revision", "version", "lease"))
+    lease = lease_text(item.lease) if item.lease else None
+    return {"create_revision": item.create_revision, "version": item.version, "lease": lease}
+
+
+def lease_text(lease: int) -> str:
+    """The ID of a lease as `etcdctl` shows it. As a number, it would be too large for JSON."""
+    return f"{lease:016x}"
+
+
+def parse_lease(text: str) -> int:
+    """The inverse of `lease_text`. Leading zeros can be left out. Raises ValueError."""
+    digits = text.removeprefix("-")
+    if 0 < len(digits) <= 16 and not digits.strip("0123456789abcdefABCDEF"):
+        if (lease := int(text, 16)) and -(2**63) <= lease < 2**63:
+            return lease
+    raise ValueError(
+        f"'{text}' is not the ID of a lease, which is a hexadecimal number such as 694d77aa9e38260f"
+    )
+
+
+def lease_fields(lease: LeaseInfo) -> JsonObject:
+    """A lease, without its keys."""
+    return {"lease": lease_text(lease.id), "ttl_s": lease.ttl, "left_s": round(lease.left_s, 3)}
 
 
 def change_fields(change: Change) -> JsonObject:

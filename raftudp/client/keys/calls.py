@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
 
 from raftudp.client.calls import ValueT, call_timeout, value_or_raise
 from raftudp.client.keys import ranges, transactions
@@ -61,8 +61,14 @@ VERY_LONG_READ_PAGES: Final = 8
 _NOTHING: Final = commands.Txn((), (), ())
 _NO_KEYS: Final = commands.Range(b"", b"", 0, False)
 
+Outcomes: TypeAlias = Sequence[Value | ClientError]
 T = TypeVar("T")
 AnswerT = TypeVar("AnswerT", wire.RangeAnswer, wire.LeaseAnswer, wire.LeasesAnswer)
+
+
+def new_lease_id() -> int:
+    """A random ID for a lease."""
+    return 1 + secrets.randbelow(INTEGER_MAXIMUM)
 
 
 def blocking(call: Coroutine[Any, Any, T]) -> T:
@@ -92,11 +98,14 @@ class Keyspace:
         timeout_s: float,
         cluster: Callable[[], Cluster | None],
         long_comparisons: AbstractAsyncContextManager[None] | None = None,
+        results_of: Callable[[Sequence[Operation], float], Awaitable[Outcomes]] | None = None,
     ) -> None:
         """`result_of` runs an operation of a session. `timeout_s` is for calls without their own.
         `cluster` returns the one that answered last. `long_comparisons` limits how many long
-        transactions that only read run at a time.
+        transactions that only read run at a time. `results_of` runs several operations at the same
+        time.
         """
+        self.results_of: Final = results_of or self._one_by_one
         self._result_of = result_of
         self._timeout_s = timeout_s
         self._cluster = cluster
@@ -269,47 +278,49 @@ class Keyspace:
             most = SHARED_LEASE_MS_MAXIMUM // 1_000
             raise InvalidRequest(f"a lease lasts 1 to {most:,} seconds, not {ttl_s:,}")
         while True:
-            chosen = lease or 1 + secrets.randbelow(INTEGER_MAXIMUM)
+            chosen = lease or new_lease_id()
             try:
                 receipt = await self._write(commands.GrantLease(chosen, ttl_s * 1_000), timeout)
             except LeaseExists:
                 if lease:
                     raise
             else:
-                return LeaseInfo(receipt.revision, chosen, ttl_s, ttl_s)
+                return LeaseInfo(chosen, ttl_s, ttl_s, (), receipt.revision)
 
     async def revoke(self, lease: int, *, timeout: float | None = None) -> int:
         """End a lease and delete its keys. Returns the revision after that."""
         return (await self._write(commands.RevokeLease(lease), timeout)).revision
 
     async def keep_alive(self, lease: int, *, timeout: float | None = None) -> LeaseInfo:
-        """Start the time to live of a lease again. `Renewals` does that for many."""
-        revision, (ttl_s,) = await self.renew_at_leader([lease], timeout=timeout)
-        if ttl_s is None:
-            return await self.renew_in_log(lease, timeout=timeout)
-        if not ttl_s:
+        """Start the time to live of a lease again."""
+        result = (await self.renew([lease], timeout=timeout))[lease]
+        if isinstance(result, ClientError):
+            raise result
+        if not result.ttl:
             raise error_of(Failure.LEASE_NOT_FOUND)
-        return LeaseInfo(revision, lease, ttl_s, ttl_s)
+        return result
 
-    async def renew_at_leader(
+    async def renew(
         self, leases: Sequence[int], *, timeout: float | None = None
-    ) -> tuple[int, Sequence[int | None]]:
-        """Renew up to `RENEWALS_MAXIMUM` leases without a log entry. Returns the revision, and for
-        each lease its seconds, 0 if it does not exist, or None if it needs `renew_in_log`.
+    ) -> dict[int, LeaseInfo | ClientError]:
+        """The same for many leases, with few requests and normally no log entry. A lease that does
+        not exist gets the time 0.
         """
-        question = Question(wire.renewal_of(b"".join(map(lease_name, leases))))
-        timeout_s = call_timeout(timeout, self._timeout_s)
-        answer = await self._result_of(question, timeout_s)
-        if isinstance(answer, wire.LeaseAnswer):  # the leader runs version 0.5.0
-            return answer.revision, [None] * len(leases)
-        _, revision, ttls_ms = value_or_raise(answer, wire.RenewalAnswer)
-        return revision, [ttl_ms and ttl_ms // 1_000 for ttl_ms in ttls_ms]
-
-    async def renew_in_log(self, lease: int, *, timeout: float | None = None) -> LeaseInfo:
-        """Renew a lease with a command."""
-        receipt = await self._write(commands.KeepLease(lease), timeout)
-        ttl_s = receipt.numbers[0] // 1_000
-        return LeaseInfo(receipt.revision, lease, ttl_s, ttl_s)
+        timeout_s, size = call_timeout(timeout, self._timeout_s), wire.RENEWALS_MAXIMUM
+        batches = [leases[at : at + size] for at in range(0, len(leases), size)]
+        questions = [Question(wire.renewal_of(b"".join(map(lease_name, one)))) for one in batches]
+        results: dict[int, LeaseInfo | ClientError] = {}
+        for batch, answer in zip(batches, await self.results_of(questions, timeout_s), strict=True):
+            if isinstance(answer, ClientError):
+                results |= dict.fromkeys(batch, answer)
+            elif isinstance(answer, wire.RenewalAnswer):  # version 0.5.0 sends another answer
+                for lease, ttl_ms in zip(batch, answer.ttls_ms, strict=True):
+                    if ttl_ms is not None:
+                        results[lease] = _renewed(lease, ttl_ms, answer.revision)
+        if rest := [commands.KeepLease(lease) for lease in leases if lease not in results]:
+            for keep, outcome in zip(rest, await self.results_of(rest, timeout_s), strict=True):
+                results[keep.lease] = renewed_in_log(keep.lease, outcome)
+        return results
 
     async def keys_of_lease(self, lease: int, first: bytes) -> tuple[Sequence[bytes], bool]:
         """One page of the keys of a lease from `first` on, and whether more follow."""
@@ -319,7 +330,7 @@ class Keyspace:
     async def time_to_live(
         self, lease: int, *, with_keys: bool = False, timeout: float | None = None
     ) -> LeaseInfo:
-        """How long a lease still lasts, in whole seconds."""
+        """How long a lease still lasts."""
         request = wire.LeaseRequest(0, lease, b"" if with_keys else None)
         answer = await self._read(request, wire.LeaseAnswer, timeout)
         keys = list(answer.keys)
@@ -327,8 +338,8 @@ class Keyspace:
             request = request._replace(first_key=keys[-1] + b"\0")
             answer = await self._read(request, wire.LeaseAnswer, timeout)
             keys += answer.keys
-        left_s = answer.left_us // 1_000_000
-        return LeaseInfo(answer.revision, lease, answer.ttl_ms // 1_000, left_s, tuple(keys))
+        left_s = answer.left_us / 1_000_000
+        return LeaseInfo(lease, answer.ttl_ms // 1_000, left_s, tuple(keys), answer.revision)
 
     async def leases(self, *, timeout: float | None = None) -> LeaseList:
         """The IDs of all leases."""
@@ -346,6 +357,9 @@ class Keyspace:
         """Run any operation of a session, whose result has this type."""
         timeout_s = call_timeout(timeout, self._timeout_s)
         return value_or_raise(await self._result_of(operation, timeout_s), kind)
+
+    async def _one_by_one(self, operations: Sequence[Operation], timeout_s: float) -> Outcomes:
+        return [await self._result_of(operation, timeout_s) for operation in operations]
 
     async def _write(self, command: commands.KeyspaceWrite, timeout: float | None) -> Receipt:
         return _decoded((await self.call(command, Replied, timeout)).data)[0]
@@ -405,6 +419,20 @@ def _decoded(data: bytes) -> tuple[Receipt, tuple[Page | None, ...]]:
     if receipt.failure:
         raise error_of(receipt.failure)
     return receipt, pages
+
+
+def renewed_in_log(lease: int, outcome: Value | ClientError) -> LeaseInfo | ClientError:
+    """The result of a `KeepLease`, as `Keyspace.renew` returns it."""
+    if isinstance(outcome, ClientError):
+        return outcome
+    receipt, _ = decode_result(value_or_raise(outcome, Replied).data)
+    if receipt.failure not in (Failure.NONE, Failure.LEASE_NOT_FOUND):
+        return error_of(receipt.failure)
+    return _renewed(lease, 0 if receipt.failure else receipt.numbers[0], receipt.revision)
+
+
+def _renewed(lease: int, ttl_ms: int, revision: int) -> LeaseInfo:
+    return LeaseInfo(lease, ttl_ms // 1_000, ttl_ms // 1_000, (), revision)
 
 
 def _is_very_long(fetch: commands.Range, first: Page) -> bool:

@@ -33,7 +33,7 @@ class ReservedKey(NotDone):
 _ERRORS: Final[dict[Failure, tuple[type[NotDone], str]]] = {
     Failure.COMPACTED: (Compacted, "the revision was compacted"),
     Failure.FUTURE_REVISION: (FutureRevision, "the revision is in the future"),
-    Failure.LEASE_NOT_FOUND: (LeaseNotFound, "there is no such lease"),
+    Failure.LEASE_NOT_FOUND: (LeaseNotFound, "there is no such lease. It may have expired"),
     Failure.LEASE_EXISTS: (LeaseExists, "the lease exists already"),
     Failure.KEY_NOT_FOUND: (KeyNotFound, "the key is absent"),
     Failure.RESERVED_KEY: (ReservedKey, f"keys below {RESERVED_PREFIX.decode()} are reserved"),

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
-from contextlib import suppress
 from typing import Final
 
 from raftudp.client.keys.calls import Keyspace
 from raftudp.client.keys.types import LeaseInfo
-from raftudp.errors import LeaseNotFound
+from raftudp.errors import ClientError
 from raftudp.wire.client_messages import RENEWALS_MAXIMUM
 
 REQUESTS_MAXIMUM: Final = 32
@@ -19,7 +18,7 @@ REQUESTS_MAXIMUM: Final = 32
 class _Batch:
     """The leases of one request."""
 
-    task: asyncio.Task[dict[int, LeaseInfo]]
+    task: asyncio.Task[dict[int, LeaseInfo | ClientError]]
 
     def __init__(self) -> None:
         self.leases: list[int] = []
@@ -52,7 +51,12 @@ class Renewals:
                 if not batch.callers:
                     self._close(batch)
                     batch.task.cancel()  # it also keeps asyncio from logging an unread error
-        return {lease: results[batch][lease] for lease, batch in batch_of.items()}
+        renewed = {}
+        for lease, batch in batch_of.items():
+            if isinstance(result := results[batch][lease], ClientError):
+                raise result
+            renewed[lease] = result
+        return renewed
 
     def _add(self, lease: int) -> _Batch:
         batch = self._filling
@@ -71,23 +75,7 @@ class Renewals:
             for lease in batch.leases:
                 del self._unsent[lease]
 
-    async def _send(self, batch: _Batch) -> dict[int, LeaseInfo]:
+    async def _send(self, batch: _Batch) -> dict[int, LeaseInfo | ClientError]:
         async with self._slots:
             self._close(batch)
-            revision, ttls_s = await self._space.renew_at_leader(batch.leases)
-            found = {
-                lease: LeaseInfo(revision, lease, ttl_s, ttl_s)
-                for lease, ttl_s in zip(batch.leases, ttls_s, strict=True)
-                if ttl_s is not None
-            }
-            rest = [self._renew_in_log(lease) for lease in batch.leases if lease not in found]
-            for result in await asyncio.gather(*rest, return_exceptions=True):
-                if isinstance(result, BaseException):
-                    raise result
-                found[result.lease] = result
-            return found
-
-    async def _renew_in_log(self, lease: int) -> LeaseInfo:
-        with suppress(LeaseNotFound):
-            return await self._space.renew_in_log(lease)
-        return LeaseInfo(await self._space.revision(), lease, 0, 0)
+            return await self._space.renew(batch.leases)

@@ -100,13 +100,18 @@ PartResult: TypeAlias = RangeResult | PutResult | DeleteResult | TxnResult
 
 
 class LeaseInfo(NamedTuple):
-    """A shared lease."""
+    """What the leader knows about a lease. See raftudp/docs/keys.md#leases."""
 
+    id: int
+    """The shell and `etcdctl` show it in hexadecimal."""
+    ttl: int
+    """The time to live with which it was granted, in seconds."""
+    left_s: float
+    """In about so many seconds it expires, if nobody renews it."""
+    keys: tuple[bytes, ...]
+    """Its keys in order, if they were asked for."""
     revision: int
-    lease: int
-    granted_s: int
-    left_s: int
-    keys: tuple[bytes, ...] = ()
+    """The current revision at the time of the answer."""
 
 
 class LeaseList(NamedTuple):

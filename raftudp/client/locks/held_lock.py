@@ -18,6 +18,7 @@ from raftudp.client.locks.lock_attempt import (
     take_renewal,
 )
 from raftudp.client.locks.lock_progress import LockProgress
+from raftudp.client.locks.lost_events import AsyncLostEvent, LostEvent
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.requests import Operation
 from raftudp.client.results import Value
@@ -121,40 +122,12 @@ def why_lost(held: _Validity) -> str:
     return "the process stood still until its `ttl` was over"
 
 
-class _LostEvent(threading.Event):
-    """An event that is also set by the clock."""
-
-    def __init__(self, validity: _Validity) -> None:
-        super().__init__()
-        self._validity = validity
-
-    def is_set(self) -> bool:
-        """Whether the lock is lost."""
-        return super().is_set() or not self._validity.left_s
-
-    def wait(self, timeout: float | None = None) -> bool:
-        """Wait until the lock is lost. A forked process has no thread that could tell it."""
-        return self.is_set() or super().wait(timeout)
-
-
-class _AsyncLost(asyncio.Event):
-    """The same for asyncio."""
-
-    def __init__(self, validity: _Validity) -> None:
-        super().__init__()
-        self._validity = validity
-
-    def is_set(self) -> bool:
-        """Whether the lock is lost."""
-        return super().is_set() or not self._validity.left_s
-
-
 class Held(_Validity):
     """A lock that this client holds."""
 
     def __init__(self, name: str, progress: LockProgress) -> None:
         super().__init__(name, progress)
-        self.lost: Final[threading.Event] = _LostEvent(self)
+        self.lost: Final[threading.Event] = LostEvent(lambda: self.left_s)
         """Set when this client may no longer hold the lock, and before another one can get it. Also
         set when the client is closed. Then end the block, so that the lock is released.
         """
@@ -175,7 +148,7 @@ class AsyncHeld(_Validity):
 
     def __init__(self, name: str, progress: LockProgress) -> None:
         super().__init__(name, progress)
-        self.lost: Final[asyncio.Event] = _AsyncLost(self)
+        self.lost: Final[asyncio.Event] = AsyncLostEvent(lambda: self.left_s)
         """As `Held.lost`."""
 
     def client_closed(self) -> None:
