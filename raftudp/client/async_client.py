@@ -38,6 +38,7 @@ from raftudp.client.results import (
     Administered,
     Deleted,
     Dump,
+    Executed,
     Found,
     Items,
     Listing,
@@ -200,10 +201,17 @@ class AsyncClient(ClientBase):
         value: str | bytes,
         *,
         ttl: float | None = None,
+        lease: LeaseOrId | None = None,
+        keep_lease: bool = False,
         timeout: float | None = None,
     ) -> Written:
         """Write a key, perhaps for a limited time. See `Client.put`."""
-        return await self._call(calls.put(key, value, ttl), Written, timeout)
+        if lease is None and not keep_lease:
+            return await self._call(calls.put(key, value, ttl), Written, timeout)
+        call = self.keys.put_with_lease(
+            key, value, lease, keep_lease=keep_lease, ttl=ttl, timeout=timeout
+        )
+        return Written(*(await call)[1:])
 
     async def get(
         self, key: str | bytes, *, stale: bool = False, timeout: float | None = None
@@ -228,7 +236,7 @@ class AsyncClient(ClientBase):
         self, prefix: str | bytes, *, timeout: float | None = None
     ) -> PrefixDeleted:
         """Delete all keys that begin with `prefix`, at once. See `Client.delete_prefix`."""
-        return calls.prefix_result(await self._call(calls.delete_prefix(prefix), Replied, timeout))
+        return calls.prefix_result(await self._call(calls.delete_prefix(prefix), Executed, timeout))
 
     async def compare_and_set(
         self,
@@ -237,9 +245,22 @@ class AsyncClient(ClientBase):
         value: str | bytes,
         *,
         ttl: float | None = None,
+        lease: LeaseOrId | None = None,
+        keep_lease: bool = False,
         timeout: float | None = None,
     ) -> Swapped:
         """Write a key if it has the value or revision `expected`. See `Client.compare_and_set`."""
+        if lease is not None or keep_lease:
+            call = self.keys.put_with_lease(
+                key,
+                value,
+                lease,
+                keep_lease=keep_lease,
+                ttl=ttl,
+                expected=expected,
+                timeout=timeout,
+            )
+            return await call
         operation = calls.compare_and_set(key, expected, value, ttl)
         if isinstance(operation, Transaction):
             return Swapped(*await self._call(operation, Transacted, timeout))

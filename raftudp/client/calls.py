@@ -15,9 +15,16 @@ from raftudp.client.requests import (
     Question,
     TimedQuestions,
 )
-from raftudp.client.results import Deleted, PrefixDeleted, Replied, Reported, Transacted, Value
+from raftudp.client.results import (
+    Deleted,
+    Executed,
+    PrefixDeleted,
+    Replied,
+    Reported,
+    Transacted,
+    Value,
+)
 from raftudp.common.clock import monotonic_us
-from raftudp.encoding.keyspace import decode_result
 from raftudp.errors import CallRejected, ClientError, ConfigurationError, InvalidRequest, NotDone
 from raftudp.limits import INTEGER_MAXIMUM, SHARED_LEASE_MS_MAXIMUM
 from raftudp.store.commands import (
@@ -30,7 +37,9 @@ from raftudp.store.commands import (
     RenewLease,
     Transaction,
 )
-from raftudp.store.keys.commands import DeletePrefix
+from raftudp.store.keys.commands import (
+    DeletePrefix,
+)
 from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import (
     AddMember,
@@ -194,17 +203,17 @@ def delete_prefix(prefix: str | bytes) -> DeletePrefix:
     return DeletePrefix(in_bytes(prefix))
 
 
-def prefix_result(replied: Replied) -> PrefixDeleted:
+def prefix_result(executed: Executed) -> PrefixDeleted:
     """The result of that request."""
-    receipt, _ = decode_result(replied.data)
-    return PrefixDeleted(None if receipt.failure else receipt.numbers[0], replied.revision)
+    receipt = executed.receipt
+    return PrefixDeleted(None if receipt.failure else receipt.numbers[0], executed.revision)
 
 
 def compare_and_set(
     key: str | bytes, expected: Expected, value: str | bytes, ttl: float | None = None
 ) -> CompareAndSet | PutLeased | Transaction:
     """Build the request to write a key if it has the expected value or revision."""
-    condition = _expectation(expected)
+    condition = expectation(expected)
     if ttl is not None:
         return PutLeased(in_bytes(key), in_bytes(value), in_ms(ttl), condition, None)
     if condition == 0:  # the key is absent
@@ -258,13 +267,14 @@ def transact(
     if isinstance(delete, str | bytes):
         raise InvalidRequest(f"delete is a list of keys, not one key: [{delete!r}]")
     return Transaction(
-        tuple((in_bytes(key), _expectation(content)) for key, content in (expect or {}).items()),
+        tuple((in_bytes(key), expectation(content)) for key, content in (expect or {}).items()),
         tuple((in_bytes(key), in_bytes(value)) for key, value in (put or {}).items()),
         tuple(in_bytes(key) for key in delete),
     )
 
 
-def _expectation(content: Expected) -> bytes | int:
+def expectation(content: Expected) -> bytes | int:
+    """The expected value or revision. Revision 0 means that the key is absent."""
     if content is None:
         return 0
     if isinstance(content, int) and not isinstance(content, bool):

@@ -36,11 +36,14 @@ from raftudp.store.commands import Operation as LoggedOperation
 from raftudp.store.keys.commands import (
     Compare,
     DeletePrefix,
+    DeleteRange,
     KeyspaceWrite,
     PlainPut,
     PutKey,
+    Range,
     RestoreKey,
     RevokeLease,
+    Target,
     Txn,
     is_keyspace_operation,
 )
@@ -165,6 +168,10 @@ TimedQuestions: TypeAlias = list[tuple[Question, float]]
 """Questions to different servers, each with its timeout in seconds."""
 
 
+class KnownLevel:
+    """Ask the session what it knows about the log's feature level. Nothing is sent."""
+
+
 class Administer(NamedTuple):
     """An administrative request to one server, or to the leader (None)."""
 
@@ -173,14 +180,22 @@ class Administer(NamedTuple):
 
 
 _Other: TypeAlias = (
-    WriteOperation | Release | Get | ListKeys | AskMachine | Question | ReadChanges | Administer
+    WriteOperation
+    | KnownLevel
+    | Release
+    | Get
+    | ListKeys
+    | AskMachine
+    | Question
+    | ReadChanges
+    | Administer
 )
 Operation: TypeAlias = _Other | KeyspaceWrite
 
 
 def changes_nothing(operation: Operation) -> bool:
     """Whether it is certain that this operation only reads."""
-    return isinstance(operation, Get | ListKeys | Question | AskMachine | ReadChanges)
+    return isinstance(operation, KnownLevel | Get | ListKeys | Question | AskMachine | ReadChanges)
 
 
 def is_long(operation: LoggedOperation) -> bool:
@@ -259,7 +274,7 @@ def _check_other(operation: _Other) -> None:
             check_limits(write)
         case ReadChanges(prefix):
             _check_key_length("a prefix", prefix)
-        case Question() | Administer():
+        case Question() | Administer() | KnownLevel():
             pass
         case _:
             assert_never(operation)
@@ -293,9 +308,26 @@ def _count_parts(branches: Txn, depth: int) -> int:
         if isinstance(part, PutKey):
             _check_key(part.key)
             _check_value("value", part.value)
-        elif isinstance(part, Compare) and isinstance(part.operand, bytes):
-            _check_value("compared value", part.operand)
+            _check_number("the ID of a lease", part.lease)
+        elif isinstance(part, Compare):
+            _check_operand(part.target, part.operand)
+        if isinstance(part, Compare | Range | DeleteRange):
+            _check_key_length("the start or end of a range", max(part.key, part.end, key=len)[1:])
     return count
+
+
+def _check_operand(target: Target, operand: bytes | int) -> None:
+    if target == Target.KEY or (target == Target.VALUE) != isinstance(operand, bytes):
+        raise InvalidRequest(f"{operand!r} can't be compared with the field {Target(target).name}")
+    if isinstance(operand, bytes):
+        _check_value("compared value", operand)
+    else:
+        _check_number("a compared number", operand)
+
+
+def _check_number(what: str, number: int) -> None:
+    if not -INTEGER_MAXIMUM - 1 <= number <= INTEGER_MAXIMUM:
+        raise InvalidRequest(f"{what} has at most 64 bits with a sign, not {number}")
 
 
 def _check_transaction(transaction: Transaction) -> None:

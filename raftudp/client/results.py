@@ -7,6 +7,7 @@ from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis.reports import ServerReport as ServerReport  # noqa: PLC0414 (a result too)
 from raftudp.store.commands import CallStatus
 from raftudp.store.keys.changes import KeyChange
+from raftudp.store.keys.commands import Page, Receipt
 from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import Answer, BackupBlock, StatusAnswer
 
@@ -89,6 +90,17 @@ class Replied(NamedTuple):
     """The log index of the command; for a query, the index up to which commands were executed."""
 
 
+class Executed(NamedTuple):
+    """The result of a command of `store.keys.commands`."""
+
+    receipt: Receipt
+    pages: tuple[Page | None, ...]
+    """The first page of each range that was executed. None if it must be asked for."""
+    revision: int
+    """The position of the command, also if the replicas no longer have its receipt."""
+    request_id: str
+
+
 class Found(NamedTuple):
     """The result of a get."""
 
@@ -145,6 +157,12 @@ class Administered(NamedTuple):
     """`host:port` of the replica that accepted it."""
 
 
+class LevelAtLeast(NamedTuple):
+    """The log has this feature level, or a higher one. It is 0 before the first write."""
+
+    level: int
+
+
 class Reported(NamedTuple):
     """The status of one server, from `Client.ask_status`."""
 
@@ -165,6 +183,8 @@ Value: TypeAlias = (
     | Swapped
     | Transacted
     | Replied
+    | Executed
+    | LevelAtLeast
     | Renewed
     | Found
     | Listing

@@ -42,6 +42,7 @@ from raftudp.client.results import (
     Administered,
     Deleted,
     Dump,
+    Executed,
     Fetched,
     Found,
     Items,
@@ -61,7 +62,6 @@ from raftudp.common.clock import monotonic_s, monotonic_us
 from raftudp.congestion.backlog import Backlog
 from raftudp.consensus.vocabulary import Cluster, Membership
 from raftudp.diagnosis.reports import Explanation
-from raftudp.encoding.keyspace import decode_result
 from raftudp.errors import ClientError, NotDone
 from raftudp.limits import (
     INTEGER_MAXIMUM,
@@ -197,14 +197,26 @@ class Client(ClientBase):
         value: str | bytes,
         *,
         ttl: float | None = None,
+        lease: LeaseOrId | None = None,
+        keep_lease: bool = False,
         timeout: float | None = None,
     ) -> Written:
         """Write a key.
 
         With `ttl`, the key lives for at least so many seconds. Then it is deleted, unless it was
         written or renewed. A write without `ttl` makes it stay.
+
+        With `lease` (a lease or its ID), the key ends with that lease. Raises LeaseNotFound if it
+        has ended. With `keep_lease`, the key keeps its lease, or its time to live begins again.
         """
-        return self._call(calls.put(key, value, ttl), Written, timeout)
+        if lease is None and not keep_lease:
+            return self._call(calls.put(key, value, ttl), Written, timeout)
+        from raftudp.client.keys import blocking
+
+        call = self.keys.put_with_lease(
+            key, value, lease, keep_lease=keep_lease, ttl=ttl, timeout=timeout
+        )
+        return Written(*blocking(call)[1:])
 
     def get(
         self, key: str | bytes, *, stale: bool = False, timeout: float | None = None
@@ -239,7 +251,7 @@ class Client(ClientBase):
         `raftudp/system/`. The first call in a cluster needs all members to run. After it, the
         cluster can't go back to a version without this call.
         """
-        return calls.prefix_result(self._call(calls.delete_prefix(prefix), Replied, timeout))
+        return calls.prefix_result(self._call(calls.delete_prefix(prefix), Executed, timeout))
 
     def compare_and_set(
         self,
@@ -248,11 +260,27 @@ class Client(ClientBase):
         value: str | bytes,
         *,
         ttl: float | None = None,
+        lease: LeaseOrId | None = None,
+        keep_lease: bool = False,
         timeout: float | None = None,
     ) -> Swapped:
         """Write a key if it has the value `expected`, or (a number) this revision. None means that
-        the key is absent. The result is false if the key was different. `ttl` is as for `put`.
+        the key is absent. The result is false if the key was different. `ttl`, `lease` and
+        `keep_lease` are as for `put`.
         """
+        if lease is not None or keep_lease:
+            from raftudp.client.keys import blocking
+
+            call = self.keys.put_with_lease(
+                key,
+                value,
+                lease,
+                keep_lease=keep_lease,
+                ttl=ttl,
+                expected=expected,
+                timeout=timeout,
+            )
+            return blocking(call)
         operation = calls.compare_and_set(key, expected, value, ttl)
         if isinstance(operation, Transaction):
             return Swapped(*self._call(operation, Transacted, timeout))
@@ -782,7 +810,7 @@ class Client(ClientBase):
 
     def advance_revision(self, minimum: int, *, timeout: float) -> None:
         """Show etcd's clients only revisions above this one from now on."""
-        self._call(AdvanceRevision(min(minimum, REVISION_MINIMUM_MAXIMUM)), Replied, timeout)
+        self._call(AdvanceRevision(min(minimum, REVISION_MINIMUM_MAXIMUM)), Executed, timeout)
 
     def grant_leases(self, ttls_ms: Mapping[int, int], *, timeout: float) -> None:
         """Create shared leases with these IDs, unless they exist."""
@@ -790,7 +818,7 @@ class Client(ClientBase):
         for first in range(0, len(grants), CHANGES_AT_A_TIME):
             some = grants[first : first + CHANGES_AT_A_TIME]
             for grant, outcome in [(grant, self._begin(grant, timeout)) for grant in some]:
-                calls.value_or_raise(self._thread.wait(grant, timeout, outcome), Replied)
+                calls.value_or_raise(self._thread.wait(grant, timeout, outcome), Executed)
 
     def list_page(self, after: bytes | None, limit: int, *, timeout: float) -> Sequence[Item]:
         """Up to `limit` keys after `after`, in order, with about 16 MiB at most. The read is
@@ -884,8 +912,8 @@ class Client(ClientBase):
 
 def _is_not_made(result: Value) -> bool:
     """Whether a conditional change may have found another value."""
-    if isinstance(result, Replied):
-        return bool(decode_result(result.data)[0].failure)
+    if isinstance(result, Executed):
+        return bool(result.receipt.failure)
     return isinstance(result, Swapped | Transacted) and not result
 
 

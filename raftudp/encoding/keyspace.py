@@ -3,6 +3,8 @@
 A command is a CBOR array of its fields. A transaction is one flat array, because CBOR's depth is
 limited. Each element is an array with its kind and its fields. For a transaction these are the
 numbers of its comparisons and of the steps in each branch, which follow it in this order.
+
+The prefixes of `within` are a last field, which is left out if it is None.
 """
 
 from __future__ import annotations
@@ -24,6 +26,7 @@ from raftudp.limits import (
     REVISION_BYTES,
     REVISION_MINIMUM_MAXIMUM,
     SHARED_LEASE_MS_MAXIMUM,
+    TOKEN_PREFIXES_MAXIMUM,
     TRANSACTION_DEPTH_MAXIMUM,
     TRANSACTION_KEYS_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
@@ -34,8 +37,10 @@ from raftudp.store.keys.commands import (
     Failure,
     KeyspaceOperation,
     Page,
+    Prefixes,
     Receipt,
     Relation,
+    RevokeLease,
     Step,
     Target,
     Txn,
@@ -101,7 +106,6 @@ _FIELDS: Final[dict[type[Any], _Checks]] = {
     commands.DeletePrefix: (key,),
     commands.GrantLease: (_lease, lambda v: integer(v, SHARED_LEASE_MS_MAXIMUM, LEASE_MS_MINIMUM)),
     commands.KeepLease: (signed,),
-    commands.RevokeLease: (signed,),
     commands.ExpireSharedLease: (_lease, integer),
     commands.Compact: (integer,),
     commands.AdvanceRevision: (_revision,),
@@ -129,16 +133,30 @@ _KINDS: Final = (
 
 def encode_operation(operation: KeyspaceOperation) -> bytes:
     """The fields of an operation."""
+    if isinstance(operation, Txn):
+        return cbor.encode(tuple(elements_of(operation)))
+    if isinstance(operation, RevokeLease):
+        return cbor.encode((operation.lease, *_optional(operation.within)))
     if type(operation) is commands.RestoreKey and not operation.ttl_ms:
         return cbor.encode(operation[:-1])  # as in version 0.5.0
-    is_flat = not isinstance(operation, Txn)
-    return cbor.encode(operation if is_flat else tuple(elements_of(operation)))
+    return cbor.encode(operation)
+
+
+def _optional(within: Prefixes | None) -> tuple[Prefixes, ...]:
+    return () if within is None else (within,)
+
+
+def _split_within(fields: object, count: int) -> tuple[object, Prefixes | None]:
+    """The first `count` fields, and the prefixes if they follow."""
+    if type(fields) is tuple and len(fields) == count + 1:
+        return fields[:count], each(key, fields[count], TOKEN_PREFIXES_MAXIMUM)
+    return fields, None
 
 
 def elements_of(element: Any) -> Iterator[tuple[Any, ...]]:
     """A transaction as a flat sequence."""
     if isinstance(element, Txn):
-        yield (0, *map(len, element))
+        yield (0, *map(len, element[:3]), *_optional(element.within))
         for part in (*element.compares, *element.success, *element.failure):
             yield from elements_of(part)
     else:
@@ -153,6 +171,9 @@ def decode_operation(kind: type[Any], data: bytes) -> KeyspaceOperation:
         operation = _element_from(elements, (Txn,), TRANSACTION_DEPTH_MAXIMUM)
         if list(elements):
             raise DecodeError("there are elements after the end of a transaction")
+    elif kind is RevokeLease:
+        lease, within = _split_within(fields, 1)
+        operation = RevokeLease(signed(array(lease, 1)[0]), within)
     else:
         operation = _checked(kind, fields)
     if cbor.encode(fields) != data:
@@ -171,7 +192,7 @@ def decode_reading(data: bytes) -> Txn:
     """Decode a transaction that only reads, or raise `DecodeError`."""
     branches = decode_operation(Txn, data)
     assert isinstance(branches, Txn)
-    if branches.may_write:
+    if branches.may_write or branches.within is not None:
         raise DecodeError("a transaction that writes needs a session")
     return branches
 
@@ -195,13 +216,16 @@ def _element_from(elements: Iterator[object], kinds: Sequence[type[Any]], depth_
         if kind is Compare and (element.target is Target.VALUE) != (type(element.operand) is bytes):
             raise DecodeError("the operand of a comparison has the wrong type")
         return element
+    counts, within = _split_within(fields[1:], 3)
+    if within is not None and depth_left < TRANSACTION_DEPTH_MAXIMUM:
+        raise DecodeError("a nested transaction has prefixes")
     compares: list[type[Any]] = [Compare]
     steps: list[type[Any]] = [each for each in _KINDS if each is not Compare]
     parts: list[tuple[Step, ...]] = [
         tuple([_element_from(elements, allowed, depth_left - 1) for _ in range(integer(count))])
-        for allowed, count in zip((compares, steps, steps), array(fields[1:], 3), strict=True)
+        for allowed, count in zip((compares, steps, steps), array(counts, 3), strict=True)
     ]
-    return Txn._make(parts)
+    return Txn._make((*parts, within))
 
 
 def encode_result(receipt: Receipt, pages: Sequence[Page | None]) -> bytes:

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext, suppress
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from raftudp.client.keys import Keyspace, LeaseNotFound
+from raftudp.client.keys import Keyspace
 from raftudp.client.keys.renewals import Renewals
 from raftudp.etcd import failures
 from raftudp.etcd.change_feed import ChangeFeed
@@ -26,6 +25,7 @@ from raftudp.serving.known_caller import KnownCaller
 from raftudp.serving.quota import Quota
 from raftudp.serving.responses import HttpError
 from raftudp.serving.turns import Share, Turns
+from raftudp.store.keys.commands import Prefixes
 
 MEMBER_ID: Final = 1
 """Callers see the cluster as one member, which is always the leader."""
@@ -122,24 +122,14 @@ class EtcdCaller:
         """Refuse the call unless the token may write the whole range."""
         _require(self.token.rights.write, key, end)
 
-    async def may_use_leases(self, leases: Iterable[int]) -> None:
-        """Refuse the call unless the token may write all keys of these leases."""
-        prefixes = self._write_prefixes()
-        for lease in () if b"" in prefixes else leases:
-            with suppress(LeaseNotFound):  # the request reports this, if it comes to use the lease
-                if not await self.lease_rights.may_use(lease, prefixes):
-                    raise EtcdError(*failures.DENIED)
-
-    async def may_renew(self, leases: Iterable[int]) -> None:
-        """The same, but a recent check of a lease still counts."""
-        prefixes = self._write_prefixes()
-        if b"" not in prefixes and not await self.lease_rights.may_renew(leases, prefixes):
+    def lease_prefixes(self) -> Prefixes | None:
+        """The prefixes that all keys of a lease must have, if this token is to use it. None if it
+        may write all keys. Refuses the call if it may write none.
+        """
+        prefixes = self.token.rights.write.prefixes
+        if not prefixes:
             raise EtcdError(*failures.DENIED)
-
-    def _write_prefixes(self) -> tuple[bytes, ...]:
-        if not self.token.rights.write.prefixes:
-            raise EtcdError(*failures.DENIED)
-        return self.token.rights.write.prefixes
+        return None if b"" in prefixes else prefixes
 
     def response(self, kind: Proto, revision: int) -> Proto:
         """A new message of this class, with its header."""

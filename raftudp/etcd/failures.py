@@ -10,6 +10,7 @@ from raftudp.client.keys import (
     FutureRevision,
     KeyNotFound,
     LeaseExists,
+    LeaseForbidden,
     LeaseNotFound,
     ReservedKey,
 )
@@ -112,6 +113,7 @@ _REFUSALS: Final = (
     (FutureRevision, FUTURE),
     (KeyNotFound, KEY_NOT_FOUND),
     (LeaseExists, LEASE_EXISTS),
+    (LeaseForbidden, DENIED),
     (LeaseNotFound, LEASE_NOT_FOUND),
     (ReservedKey, DENIED),
     (StoreFull, NO_SPACE),

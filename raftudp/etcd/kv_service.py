@@ -4,21 +4,16 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final, TypeAlias, assert_never
+from typing import Final, TypeAlias
 
 from raftudp.client.keys import (
-    Compare,
-    DeleteRange,
-    DeleteResult,
-    KeyValue,
-    PutKey,
-    PutResult,
+    Compacted,
+    FutureRevision,
     Range,
     RangeResult,
-    Relation,
-    Target,
-    Txn,
+    StepResult,
     TxnResult,
+    ranges,
 )
 from raftudp.etcd import failures
 from raftudp.etcd.etcd_caller import EtcdCaller
@@ -27,20 +22,29 @@ from raftudp.etcd.key_ranges import NO_END
 from raftudp.etcd.messages import Proto, pb
 from raftudp.limits import ETCD_OPERATIONS_MAXIMUM, KEY_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
 from raftudp.serving.turns import CALL_WORK, Share, pieces, work_of
+from raftudp.store.keys import commands
+from raftudp.store.keys.commands import (
+    Compare,
+    DeleteRange,
+    Failure,
+    Prefixes,
+    PutKey,
+    Refuse,
+    Relation,
+    Step,
+    Target,
+    Txn,
+)
+from raftudp.store.keys.records import KeyValue
 
 SMALL_TRANSACTION_PARTS: Final = 16
 PART_WORK: Final = 4
 
-_Part: TypeAlias = Range | PutKey | DeleteRange | Txn
-_Result: TypeAlias = RangeResult | PutResult | DeleteResult | TxnResult
+_Earlier: TypeAlias = dict[Range, RangeResult | Failure | None]
+"""The reads of a transaction at earlier revisions. None until they are made."""
+_NO_KEYS: Final = commands.Range(b"", b"", 0)
 _OPERANDS: Final = ("version", "create_revision", "mod_revision", "value", "lease")
 """The field of a comparison for each of etcd's targets."""
-_RESPONSE_FIELDS: Final = {
-    RangeResult: "response_range",
-    PutResult: "response_put",
-    DeleteResult: "response_delete_range",
-    TxnResult: "response_txn",
-}
 
 
 async def read_range(caller: EtcdCaller, request: Proto) -> Proto:
@@ -50,7 +54,9 @@ async def read_range(caller: EtcdCaller, request: Proto) -> Proto:
     if part.end and part.limit != 1:
         async with caller.origin.large_calls:
             result = await caller.reads.range(part, stale=request.serializable)
-            return await _response(caller, pb.RangeResponse, result)
+            response = caller.response(pb.RangeResponse, result.revision)
+            await _fill_range(response, result, caller.share)
+            return response
     result = await caller.reads.range(part, stale=request.serializable)
     response = caller.response(pb.RangeResponse, result.revision)
     response.more, response.count = result.more, result.total
@@ -61,20 +67,27 @@ async def read_range(caller: EtcdCaller, request: Proto) -> Proto:
 
 async def put(caller: EtcdCaller, request: Proto) -> Proto:
     """KV.Put."""
-    part = _put(request)
-    await _permit(caller, [part])
-    with caller.audited("put", part.key, size_bytes=_size([part])):
-        result = await caller.space.put(part)
-    return await _response(caller, pb.PutResponse, result)
+    steps = _put(request)
+    within = _permit(caller, steps)
+    with caller.audited("put", request.key, size_bytes=_size(steps)):
+        if isinstance(first := steps[0], PutKey):
+            written = await caller.space.put(first, within=within)
+            return caller.response(pb.PutResponse, written.revision)
+        result = await caller.space.txn(Txn((), steps), within=within)
+    response = caller.response(pb.PutResponse, result.revision)
+    _Responses(result, {}, caller.share).fill_put(response, request)
+    return response
 
 
 async def delete_range(caller: EtcdCaller, request: Proto) -> Proto:
     """KV.DeleteRange."""
-    part = _delete(request)
-    await _permit(caller, [part])
-    with caller.audited("delete-range" if part.end else "delete", *_named([part])):
-        result = await caller.space.delete(part)
-    return await _response(caller, pb.DeleteRangeResponse, result)
+    steps = _delete(request)
+    _permit(caller, steps)
+    with caller.audited("delete-range" if request.range_end else "delete", *_named(steps)):
+        result = await caller.space.txn(Txn((), steps))
+    response = caller.response(pb.DeleteRangeResponse, result.revision)
+    await _Responses(result, {}, caller.share).fill_delete(response, request)
+    return response
 
 
 async def transact(caller: EtcdCaller, request: Proto) -> Proto:
@@ -90,18 +103,33 @@ async def _transact(caller: EtcdCaller, request: Proto, step_work: int) -> Proto
     """A large transaction waits for a turn before each of its steps."""
     if step_work:
         await caller.share.take(step_work)
-    transaction = _transaction(request)
-    _refuse_duplicates([transaction])
-    parts = [*_all_parts([transaction])]
-    await _permit(caller, parts)
+    earlier: _Earlier = {}
+    txn = _transaction(request, earlier)
+    _refuse_duplicates([txn])
+    parts = [*txn.parts()]
+    within = _permit(caller, parts)
+    if earlier:
+        earlier = {wanted: await _read_earlier(caller, wanted) for wanted in earlier}
+        txn = _transaction(request, earlier)
     if step_work:
         await caller.share.take(step_work)
     if keys := [*_named(parts)]:
         with caller.audited("transaction", *keys, size_bytes=_size(parts)):
-            result = await caller.space.txn(transaction)
+            result = await caller.space.txn(txn, within=within)
     else:
-        result = await caller.space.txn(transaction)
-    return await _response(caller, pb.TxnResponse, result)
+        result = await caller.space.txn(txn)
+    response = caller.response(pb.TxnResponse, result.revision)
+    await _Responses(result, earlier, caller.share).fill_txn(response, request)
+    return response
+
+
+async def _read_earlier(caller: EtcdCaller, wanted: Range) -> RangeResult | Failure:
+    try:
+        return await caller.space.range(wanted)
+    except Compacted:
+        return Failure.COMPACTED
+    except FutureRevision:
+        return Failure.FUTURE_REVISION
 
 
 async def compact(caller: EtcdCaller, request: Proto) -> Proto:
@@ -144,24 +172,29 @@ def _range(request: Proto) -> Range:
     )
 
 
-def _put(request: Proto) -> PutKey:
-    part = PutKey(
-        _key(request),
-        request.value,
-        request.lease,
-        request.prev_kv,
-        request.ignore_value,
-        request.ignore_lease,
-    )
-    if part.ignore_value and part.value:
+def _put(request: Proto) -> tuple[Step, ...]:
+    """The previous value is read by a step before the change."""
+    key = _key(request)
+    step = PutKey(key, request.value, request.lease, request.ignore_value, request.ignore_lease)
+    if step.keeps_value and step.value:
         raise EtcdError(*failures.VALUE_PROVIDED)
-    if part.ignore_lease and part.lease:
+    if step.keeps_lease and step.lease:
         raise EtcdError(*failures.LEASE_PROVIDED)
-    return part
+    return (commands.Range(key), step) if request.prev_kv else (step,)
 
 
-def _delete(request: Proto) -> DeleteRange:
-    return DeleteRange(_key(request), request.range_end, request.prev_kv)
+def _delete(request: Proto) -> tuple[Step, ...]:
+    step = DeleteRange(*ranges.bounds(_key(request), request.range_end))
+    return (commands.Range(*step), step) if request.prev_kv else (step,)
+
+
+def _read(request: Proto, earlier: _Earlier) -> Step:
+    """A command can't read at an earlier revision. It only learns whether that read has failed."""
+    wanted = _range(request)
+    outcome = earlier.setdefault(wanted, None) if wanted.revision else None
+    if outcome is None:
+        return ranges.fetch_of(wanted)
+    return Refuse(outcome) if isinstance(outcome, Failure) else _NO_KEYS
 
 
 def _comparison(request: Proto) -> Compare:
@@ -169,7 +202,9 @@ def _comparison(request: Proto) -> Compare:
     if not (0 <= request.target < len(_OPERANDS) and 0 <= request.result < len(Relation)):
         raise EtcdError(Code.INVALID_ARGUMENT, "raftudp: a comparison has an unknown kind")
     target, operand = Target(request.target + 1), getattr(request, _OPERANDS[request.target])
-    return Compare(key, request.range_end, target, Relation(request.result), operand)
+    return Compare(
+        *ranges.bounds(key, request.range_end), target, Relation(request.result), operand
+    )
 
 
 def _count_parts(request: Proto, room: int) -> int:
@@ -188,29 +223,29 @@ def _count_parts(request: Proto, room: int) -> int:
     return count
 
 
-def _transaction(request: Proto) -> Txn:
+def _transaction(request: Proto, earlier: _Earlier) -> Txn:
     return Txn(
         tuple(map(_comparison, request.compare)),
-        tuple(map(_part, request.success)),
-        tuple(map(_part, request.failure)),
+        tuple([step for each in request.success for step in _steps(each, earlier)]),
+        tuple([step for each in request.failure for step in _steps(each, earlier)]),
     )
 
 
-def _part(request: Proto) -> _Part:
+def _steps(request: Proto, earlier: _Earlier) -> tuple[Step | Txn, ...]:
     match request.WhichOneof("choice"):
         case "request_range":
-            return _range(request.request_range)
+            return (_read(request.request_range, earlier),)
         case "request_put":
             return _put(request.request_put)
         case "request_delete_range":
             return _delete(request.request_delete_range)
         case "request_txn":
-            return _transaction(request.request_txn)
+            return (_transaction(request.request_txn, earlier),)
         case _:
             raise EtcdError(*failures.KEY_NOT_FOUND)
 
 
-def _refuse_duplicates(parts: Sequence[_Part]) -> tuple[set[bytes], list[DeleteRange]]:
+def _refuse_duplicates(parts: Sequence[Step | Txn]) -> tuple[set[bytes], list[DeleteRange]]:
     """Refuse a key that is put twice, or put and deleted. Returns the puts and the deletes.
 
     This accepts what etcd accepts: it does not look at a delete without an end, or at one in a
@@ -237,7 +272,7 @@ def _refuse_duplicates(parts: Sequence[_Part]) -> tuple[set[bytes], list[DeleteR
 
 
 def _deletes_any(deletes: Sequence[DeleteRange], sorted_keys: Sequence[bytes]) -> bool:
-    for start, end, _ in deletes:
+    for start, end in deletes:
         at = bisect_left(sorted_keys, start)
         if at < len(sorted_keys) and (sorted_keys[at] < end if end else sorted_keys[at] == start):
             return True
@@ -247,34 +282,23 @@ def _deletes_any(deletes: Sequence[DeleteRange], sorted_keys: Sequence[bytes]) -
 # -- rights and audit -----------------------------------------------------------------------------
 
 
-def _all_parts(parts: Iterable[_Part]) -> Iterator[Compare | Range | PutKey | DeleteRange]:
+def _permit(caller: EtcdCaller, parts: Iterable[Compare | Step]) -> Prefixes | None:
+    """Refuse what the token may not do. Returns the prefixes for the keys of the leases, if there
+    are any leases.
+    """
+    has_lease = False
     for part in parts:
-        if isinstance(part, Txn):
-            yield from part.compares
-            yield from _all_parts((*part.success, *part.failure))
-        else:
-            yield part
-
-
-async def _permit(
-    caller: EtcdCaller, parts: Sequence[Compare | Range | PutKey | DeleteRange]
-) -> None:
-    leases = set()
-    for part in parts:
-        if isinstance(part, Compare | Range):
+        if isinstance(part, PutKey):
+            caller.may_write(part.key, b"")
+            has_lease = has_lease or bool(part.lease)
+        elif isinstance(part, DeleteRange):
+            caller.may_write(*part)
+        elif not isinstance(part, Refuse):
             caller.may_read(part.key, part.end)
-            continue
-        end = part.end if isinstance(part, DeleteRange) else b""
-        caller.may_write(part.key, end)
-        if part.with_previous:
-            caller.may_read(part.key, end)
-        if isinstance(part, PutKey) and part.lease:
-            leases.add(part.lease)
-    if leases:
-        await caller.may_use_leases(leases)
+    return caller.lease_prefixes() if has_lease else None
 
 
-def _named(parts: Iterable[Compare | _Part]) -> Iterator[bytes]:
+def _named(parts: Iterable[Compare | Step]) -> Iterator[bytes]:
     """The keys for the audit log. A range is named by its start and its end."""
     for part in parts:
         if isinstance(part, PutKey | DeleteRange):
@@ -283,7 +307,7 @@ def _named(parts: Iterable[Compare | _Part]) -> Iterator[bytes]:
             yield part.end[:KEY_BYTES_MAXIMUM]
 
 
-def _size(parts: Iterable[Compare | _Part]) -> int:
+def _size(parts: Iterable[Compare | Step]) -> int:
     return sum(len(part.key) + len(part.value) for part in parts if isinstance(part, PutKey))
 
 
@@ -300,33 +324,57 @@ def fill_item(message: Proto, item: KeyValue) -> None:
     message.lease = item.lease
 
 
-async def _response(caller: EtcdCaller, kind: Proto, result: _Result) -> Proto:
-    response = caller.response(kind, result.revision)
-    await _fill(response, result, caller.share)
-    return response
+async def _fill_range(response: Proto, result: RangeResult, share: Share) -> None:
+    await _add_items(response.kvs, result.items, share)
+    response.more, response.count = result.more, result.total
 
 
-async def _fill(response: Proto, result: _Result, share: Share) -> None:
-    match result:
-        case RangeResult():
-            await _add_items(response.kvs, result.items, share)
-            response.more, response.count = result.more, result.total
-        case PutResult():
-            if result.previous is not None:
-                fill_item(response.prev_kv, result.previous)
-        case DeleteResult():
-            response.deleted = result.deleted
-            await _add_items(response.prev_kvs, result.previous, share)
-        case TxnResult():
-            response.succeeded = result.succeeded
-            if len(result.results) > SMALL_TRANSACTION_PARTS:
-                await share.take(PART_WORK * len(result.results))
-            for each in result.results:
-                inner = getattr(response.responses.add(), _RESPONSE_FIELDS[type(each)])
-                inner.header.revision = 0 if isinstance(each, TxnResult) else each.revision
-                await _fill(inner, each, share)
-        case _:
-            assert_never(result)
+class _Responses:
+    """Follows a request through the steps that were executed for it, once."""
+
+    def __init__(self, result: TxnResult, earlier: _Earlier, share: Share) -> None:
+        self._outcomes = iter(result.outcomes)
+        self._steps: Iterator[StepResult] = iter(result.steps)
+        self._earlier = earlier
+        self._share = share
+
+    async def fill_txn(self, response: Proto, request: Proto) -> None:
+        """Fill a TxnResponse."""
+        response.succeeded = next(self._outcomes)
+        branch = request.success if response.succeeded else request.failure
+        if len(branch) > SMALL_TRANSACTION_PARTS:
+            await self._share.take(PART_WORK * len(branch))
+        for each in branch:
+            inner = response.responses.add()
+            match each.WhichOneof("choice"):
+                case "request_range":
+                    await self._fill_read(inner.response_range, _range(each.request_range))
+                case "request_put":
+                    self.fill_put(inner.response_put, each.request_put)
+                case "request_delete_range":
+                    await self.fill_delete(inner.response_delete_range, each.request_delete_range)
+                case _:
+                    inner.response_txn.header.revision = 0
+                    await self.fill_txn(inner.response_txn, each.request_txn)
+
+    def fill_put(self, response: Proto, request: Proto) -> None:
+        """Fill a PutResponse."""
+        if request.prev_kv and (previous := next(self._steps).items):
+            fill_item(response.prev_kv, previous[0])
+        response.header.revision = next(self._steps).revision
+
+    async def fill_delete(self, response: Proto, request: Proto) -> None:
+        """Fill a DeleteRangeResponse."""
+        if request.prev_kv:
+            await _add_items(response.prev_kvs, next(self._steps).items, self._share)
+        response.header.revision, _, response.deleted = next(self._steps)
+
+    async def _fill_read(self, response: Proto, wanted: Range) -> None:
+        step = next(self._steps)
+        result = self._earlier[wanted] if wanted.revision else ranges.result_of(wanted, *step)
+        assert isinstance(result, RangeResult), "otherwise the command has failed"
+        response.header.revision = step.revision
+        await _fill_range(response, result, self._share)
 
 
 async def _add_items(messages: Proto, items: Sequence[KeyValue], share: Share) -> None:

@@ -1,4 +1,4 @@
-"""Whether a token may write all keys of a lease."""
+"""Remembers which leases a token with prefixes may renew. No command checks a renewal."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ from collections.abc import Iterable
 from typing import Final
 
 from raftudp.client.keys import Keyspace, LeaseNotFound
-from raftudp.etcd.key_ranges import NO_END, prefix_end
 
 REMEMBERED_S: Final = 300.0
 """A check holds for the renewals of this long, or of up to twice as long, by the lease's ID. So
@@ -28,23 +27,9 @@ class LeaseRights:
         self._permitted: OrderedDict[tuple[int, tuple[bytes, ...]], float] = OrderedDict()
         """Until when a lease may be renewed with these prefixes, the oldest check first."""
 
-    async def may_use(self, lease: int, prefixes: tuple[bytes, ...]) -> bool:
-        """Read one page of keys for each prefix at most, and skip the rest of the prefix. Raises
-        LeaseNotFound.
-        """
-        first = b""
-        while first != NO_END:
-            keys, more = await self._space.keys_of_lease(lease, first)
-            if not all(key.startswith(prefixes) for key in keys):
-                return False
-            if not more:
-                break
-            first = prefix_end(min(filter(keys[-1].startswith, prefixes)))
-        return True
-
-    async def may_renew(self, leases: Iterable[int], prefixes: tuple[bytes, ...]) -> bool:
-        """The same with the results of earlier checks, so that a renewal needs no request of its
-        own. Leases that don't exist are no matter of rights.
+    async def check(self, leases: Iterable[int], prefixes: tuple[bytes, ...]) -> None:
+        """Raise LeaseForbidden if a lease has other keys. A recent check of a lease still counts.
+        Leases that don't exist are no matter of rights.
         """
         now_s = time.monotonic()
         unchecked = [one for one in leases if self._permitted.get((one, prefixes), 0) <= now_s]
@@ -53,18 +38,13 @@ class LeaseRights:
             for result in await asyncio.gather(*checks, return_exceptions=True):
                 if isinstance(result, BaseException):
                     raise result
-                if not result:
-                    return False
-        return True
 
-    async def _check(self, lease: int, prefixes: tuple[bytes, ...]) -> bool:
+    async def _check(self, lease: int, prefixes: tuple[bytes, ...]) -> None:
         self._permitted.pop((lease, prefixes), None)
         try:
-            if not await self.may_use(lease, prefixes):
-                return False
+            await self._space.check_lease(lease, prefixes)
         except LeaseNotFound:
-            return True
+            return
         self._permitted[lease, prefixes] = time.monotonic() + REMEMBERED_S * (1 + lease % 97 / 97)
         if len(self._permitted) > REMEMBERED_MAXIMUM:
             self._permitted.popitem(last=False)
-        return True

@@ -19,7 +19,7 @@ TTL_S_MAXIMUM: Final = 9_000_000_000
 
 async def grant(caller: EtcdCaller, request: Proto) -> Proto:
     """Lease.LeaseGrant."""
-    await caller.may_use_leases([])
+    caller.lease_prefixes()  # it needs any right to write
     if request.TTL > TTL_S_MAXIMUM:
         raise EtcdError(*failures.LEASE_TOO_LONG)
     with caller.audited("grant"):
@@ -31,9 +31,9 @@ async def grant(caller: EtcdCaller, request: Proto) -> Proto:
 
 async def revoke(caller: EtcdCaller, request: Proto) -> Proto:
     """Lease.LeaseRevoke."""
-    await caller.may_use_leases([request.ID])
+    within = caller.lease_prefixes()
     with caller.audited("revoke", b"%x" % request.ID):
-        revision = await caller.space.revoke(request.ID)
+        revision = await caller.space.revoke(request.ID, within=within)
     return caller.response(pb.LeaseRevokeResponse, revision)
 
 
@@ -48,7 +48,8 @@ async def keep_alive(caller: EtcdCaller, stream: MessageStream) -> None:
             await share.take(len(requests))
             leases = [request.ID for request in requests]
             await caller.confirm()
-            await caller.may_renew(dict.fromkeys(leases))
+            if within := caller.lease_prefixes():
+                await caller.lease_rights.check(dict.fromkeys(leases), within)
             renewed = await caller.renewals.renew(leases)
             revision = max([each.revision for each in renewed.values()])
             kind = pb.LeaseKeepAliveResponse
@@ -65,6 +66,8 @@ async def keep_alive(caller: EtcdCaller, stream: MessageStream) -> None:
 async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:
     """Lease.LeaseTimeToLive."""
     try:
+        if request.keys and b"" not in (readable := caller.token.rights.read.prefixes):
+            await caller.space.check_lease(request.ID, readable)  # before all keys are read
         lease = await caller.space.time_to_live(request.ID, with_keys=request.keys)
     except LeaseNotFound:
         response = caller.response(pb.LeaseTimeToLiveResponse, await caller.space.revision())
@@ -72,7 +75,7 @@ async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:
         return response
     for keys, work in pieces(lease.keys, lambda _: 1):
         await caller.share.take(work)
-        for key in keys:
+        for key in keys:  # some may be new since the check
             caller.may_read(key, b"")
     response = caller.response(pb.LeaseTimeToLiveResponse, lease.revision)
     response.ID, response.TTL, response.grantedTTL = request.ID, int(lease.left_s), lease.ttl

@@ -66,6 +66,7 @@ PROPOSAL: Final = "revisions"
 RETRY_US: Final = 100_000
 PAGE_BYTES: Final = KEY_BYTES_MAXIMUM + LONG_HEAD_BYTES + VALUE_BYTES_MAXIMUM + ITEM_OVERHEAD_BYTES
 """The largest key fits."""
+SHORT_LEASE_PAGE_KEYS: Final = 16
 _PAGE_OVERHEAD_BYTES: Final = 16
 _NO_PAGE: Final = Page(0, (), ())
 _Fetches: TypeAlias = list[tuple[Range, int]]
@@ -159,7 +160,7 @@ class KeyspaceRequests:
             case TxnRequest():
                 return (yield from self._transaction(request, failure))
             case LeaseRequest():
-                yield 1 if request.first_key is None else LIST_ITEMS_MAXIMUM
+                yield 1 if request.first_key is None else _lease_page_keys(request.first_key)
                 return (yield from self._lease(request, failure, now_us))
             case LeasesRequest(number, after):
                 yield LIST_ITEMS_MAXIMUM
@@ -218,12 +219,11 @@ class KeyspaceRequests:
         left_us = max(0, (self.expiry.left_us(lease_name(lease), now_us) or 0) - SHARED_MARGIN_US)
         keys: list[bytes] = []
         revision = store.revision
+        count = _lease_page_keys(first_key or b"")
         while first_key is not None and not keys:  # the index may still have deleted keys
-            keys, first_key = store.shared_leases.keys_of(lease, first_key, LIST_ITEMS_MAXIMUM)
-            revision, visited = (
-                store.revision,
-                len(keys) if first_key is None else LIST_ITEMS_MAXIMUM,
-            )
+            keys, first_key = store.shared_leases.keys_of(lease, first_key, count)
+            revision, visited = store.revision, len(keys) if first_key is None else count
+            count = LIST_ITEMS_MAXIMUM
             yield work_of(SEEK_WORK + 2 * visited, sum(map(len, keys)))
         count = bisect_right([*accumulate(map(len, keys))], LIST_BYTES_MAXIMUM)
         more, keys = first_key is not None or count < len(keys), keys[:count]
@@ -235,12 +235,17 @@ class KeyspaceRequests:
         return None if record is None else self.expiry.left_us(lease_name(lease_of(record)), now_us)
 
 
+def _lease_page_keys(first_key: bytes) -> int:
+    """A check of rights needs only one key of each prefix. So a page is long only if it continues
+    a listing, just after a key.
+    """
+    return LIST_ITEMS_MAXIMUM if first_key.endswith(b"\0") else SHORT_LEASE_PAGE_KEYS
+
+
 def _fetches(operation: KeyspaceOperation, receipt: Receipt) -> _Fetches:
     if receipt.failure or not isinstance(operation, Txn):
         return []
-    outcomes = iter(receipt.succeeded)
-    steps = zip(operation.steps(lambda _: next(outcomes)), receipt.changes, strict=True)
-    return [(step, entries) for step, entries in steps if isinstance(step, Range)]
+    return receipt.ranges_of(operation)
 
 
 def next_events(state_machine: ReplicatedState, request: EventsRequest) -> Steps[EventsAnswer]:

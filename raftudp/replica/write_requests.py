@@ -53,6 +53,7 @@ from raftudp.store.keys.commands import (
     DeletePrefix,
     KeepLease,
     PlainPut,
+    RevokeLease,
     Txn,
     is_keyspace_operation,
 )
@@ -421,6 +422,7 @@ class WriteRequests:
             if type(operation) is PlainPut and index + revisions.offset > revisions.floor:
                 revision = index + revisions.offset  # also below the level ONE_REVISION
             elif type(operation) is not PlainPut or not revisions.since:
+                self._tell_level_for_leases(origin, client_id, operation)
                 data = self._keyspace.result_of(operation, index)
                 # Only a DeletePrefix shows this number. It must be unique for large answers.
                 number = revision if type(operation) is DeletePrefix else index
@@ -442,6 +444,17 @@ class WriteRequests:
                 told = WriteResult(MACHINE_SEQUENCE, Outcome.DONE, own.in_use.version)
                 self._responses.add_written(origin, client_id, told)
         return 0
+
+    def _tell_level_for_leases(
+        self, origin: Origin, client_id: bytes, operation: Operation
+    ) -> None:
+        """A client that uses leases without prefixes does not know that commands can check them.
+        Its session may be older than the level.
+        """
+        if (type(operation) is Txn or type(operation) is RevokeLease) and operation.within is None:
+            if (level := self._state_machine.level) >= ONE_REVISION and operation.leases:
+                told = WriteResult(LEVEL_SEQUENCE, Outcome.DONE, level)
+                self._responses.add_written(origin, client_id, told)
 
     def _answer_later(self, origin: Origin, called: Called, steps: Steps[bytes]) -> Steps[int]:
         called = called._replace(data=(yield from steps))

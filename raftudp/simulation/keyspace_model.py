@@ -100,6 +100,8 @@ class KeyspaceModel:
     def execute(self, index: int, operation: commands.KeyspaceOperation) -> None:
         """Execute a command that is not a repetition."""
         match operation:
+            case commands.Txn() | commands.RevokeLease() if not self._is_permitted(operation):
+                self.executions[index] = None
             case commands.PlainPut(key, value):
                 self._change(key, index, value)
             case commands.Txn():
@@ -121,6 +123,11 @@ class KeyspaceModel:
                 self._note_moment(index)
             case _:
                 pass
+
+    def _is_permitted(self, operation: commands.Txn | commands.RevokeLease) -> bool:
+        within, leases = operation.within, {*_leases_of(operation)} - {0}
+        keys = [key for key, item in self.keys.items() if item.lease in leases]
+        return within is None or all(key.startswith(within) for key in keys)
 
     def _end_lease(self, lease: int, index: int) -> None:
         if self._leases.pop(lease, None) is not None:
@@ -153,6 +160,14 @@ class KeyspaceModel:
                 )
                 self._lease = 0
         return Execution(tuple(succeeded), tuple(read))
+
+
+def _leases_of(part: object) -> Iterator[int]:
+    if isinstance(part, commands.Txn):
+        for step in (*part.success, *part.failure):
+            yield from _leases_of(step)
+    elif isinstance(part, commands.PutKey | commands.RevokeLease):
+        yield part.lease
 
 
 def _steps(branches: commands.Txn, keys: Keys, succeeded: list[bool]) -> Iterator[commands.Step]:

@@ -15,9 +15,8 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 from raftudp.client import keys as api
 from raftudp.client.keys.calls import renewed_in_log
-from raftudp.client.keys.transactions import command_of
 from raftudp.client.requests import Operation
-from raftudp.client.results import Replied, Value
+from raftudp.client.results import Executed, LevelAtLeast, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
 from raftudp.replica.lease_expiry import SHARED_MARGIN_US
@@ -26,7 +25,7 @@ from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 from raftudp.simulation.keyspace_model import Execution, Items, KeyspaceModel, select
-from raftudp.store.keys.commands import DeletePrefix, KeepLease
+from raftudp.store.keys.commands import DeletePrefix, KeepLease, Range, Step
 
 KEYS: Final = tuple(b"e%d" % number for number in range(6))
 RANGES: Final = ((b"e", b"f"), (b"e1", b"e4"), (b"e2", b""), (b"\0", b"\0"), (b"k", b"l"))
@@ -115,8 +114,9 @@ class KeyspaceUser(SimulatedCaller):
         return result
 
     def _complete(self, _: int, value: Value | ClientError, cluster: Cluster | None) -> None:
-        self._answered_by.append(cluster)
-        if isinstance(value, Replied):
+        if not isinstance(value, LevelAtLeast):  # no replica has answered that
+            self._answered_by.append(cluster)
+        if isinstance(value, Executed):
             self._index = value.revision
         self._schedule.after(0, self._resume, value)
 
@@ -175,7 +175,7 @@ class KeyspaceUser(SimulatedCaller):
     async def _put(self) -> None:
         wanted = api.PutKey(self._random.choice(KEYS), self._new_value())
 
-        def check(model: KeyspaceModel, result: api.PutResult, *_: int) -> None:
+        def check(model: KeyspaceModel, result: api.StepResult, *_: int) -> None:
             item = model.at_revision(result.revision).keys.get(wanted.key)
             is_right = item and (item.value, item.mod_revision) == (wanted.value, result.revision)
             _require(bool(is_right), wanted, "gave", result, "but the key was", item)
@@ -201,20 +201,21 @@ class KeyspaceUser(SimulatedCaller):
     async def _transact(self) -> None:
         keys = self._random.sample(KEYS, len(KEYS))
         txn = self._draw_txn(keys, is_nested=False)
-        command, index = command_of(txn, {}), 0
+        index = 0
 
         def check(model: KeyspaceModel, result: api.TxnResult, before: int, after: int) -> None:
-            told = Execution(tuple(_outcomes(result)), tuple(_reads(result)))
+            told = Execution(result.outcomes, tuple(_reads(txn, result)))
             if index:
                 possible = [model.executions.get(index)]
             else:
-                possible = [
-                    model.transact(command, m.keys, 0) for m in model.between(before, after)
-                ]
+                possible = [model.transact(txn, m.keys, 0) for m in model.between(before, after)]
             _require(told in possible, txn, "gave", told, "and not one of", possible)
 
-        await self._observe(self._space.txn(txn), check)
+        await self._observe(self._space.txn(txn, within=self._draw_prefixes()), check)
         index = self._index
+
+    def _draw_prefixes(self) -> tuple[bytes, ...] | None:
+        return self._random.choice((None, None, (b"e", b"g"), (b"e1", b"e2", b"g")))
 
     def _draw_txn(self, unused_keys: list[bytes], *, is_nested: bool) -> api.Txn:
         random = self._random
@@ -222,19 +223,21 @@ class KeyspaceUser(SimulatedCaller):
         relation = random.choice(tuple(api.Relation))
         compare = api.Compare(*random.choice(RANGES), target, relation, random.randrange(3))
 
-        def draw_part() -> api.Range | api.PutKey | api.DeleteRange | api.Txn:
+        def draw_steps() -> tuple[Step | api.Txn, ...]:
             drawn = random.random()
             if drawn < 0.4 and unused_keys:
-                lease = random.choice((0, self._lease, self._lease))
-                return api.PutKey(unused_keys.pop(), self._new_value(), lease, with_previous=True)
+                key, lease = unused_keys.pop(), random.choice((0, self._lease, self._lease))
+                return Range(key), api.PutKey(key, self._new_value(), lease)
             if drawn < 0.5:
-                return api.DeleteRange(*random.choice(OWN_RANGES), with_previous=True)
+                deleted = random.choice(OWN_RANGES)
+                return Range(*deleted), api.DeleteRange(*deleted)
             if drawn < 0.65 and not is_nested:
-                return self._draw_txn(unused_keys, is_nested=True)
-            return api.Range(*random.choice(RANGES), limit=random.randrange(3))
+                return (self._draw_txn(unused_keys, is_nested=True),)
+            return (Range(*random.choice(RANGES), limit=random.randrange(3) or None),)
 
         success, failure = (
-            tuple(draw_part() for _ in range(random.randrange(4))) for _ in range(2)
+            tuple(step for _ in range(random.randrange(4)) for step in draw_steps())
+            for _ in range(2)
         )
         return api.Txn((compare,), success, failure)
 
@@ -244,7 +247,7 @@ class KeyspaceUser(SimulatedCaller):
             return
         earlier, self._lease = self._lease, 0
         if earlier and self._random.random() < 0.5:  # otherwise it expires
-            await self._space.revoke(earlier)
+            await self._space.revoke(earlier, within=self._draw_prefixes())
         await self._grant(LEASE_S)
         # Nothing else changes this key, so it is there when the lease ends.
         await self._space.put(api.PutKey(b"g%d" % self._lease, self._new_value(), self._lease))
@@ -354,21 +357,12 @@ def _check_of(key_range: tuple[bytes, bytes], after: int, batch: api.Events) -> 
     return check
 
 
-def _outcomes(result: api.TxnResult) -> Iterator[bool]:
-    yield result.succeeded
-    for part in result.results:
-        if isinstance(part, api.TxnResult):
-            yield from _outcomes(part)
-
-
-def _reads(result: api.TxnResult) -> Iterator[Items]:
-    for part in result.results:
-        if isinstance(part, api.TxnResult):
-            yield from _reads(part)
-        elif isinstance(part, api.PutResult):
-            yield () if part.previous is None else (part.previous,)
-        elif isinstance(part, api.DeleteResult):
-            _require(part.deleted == len(part.previous), "the count is wrong in", part)
-            yield part.previous
-        else:
-            yield part.items
+def _reads(txn: api.Txn, result: api.TxnResult) -> Iterator[Items]:
+    """The keys of each range. A deletion follows a read of the same range."""
+    outcomes, read = iter(result.outcomes), 0
+    for step, done in zip(txn.steps(lambda _: next(outcomes)), result.steps, strict=True):
+        if isinstance(step, Range):
+            read = len(done.items)
+            yield tuple(done.items)
+        elif isinstance(step, api.DeleteRange):
+            _require(done.total == read, "the count is wrong in", done)

@@ -17,6 +17,7 @@ from raftudp.store.keys.commands import (
     ExpireSharedLease,
     KeyspaceOperation,
     RestoreKey,
+    RevokeLease,
     Txn,
 )
 from raftudp.store.keys.items import Item as Item  # noqa: PLC0414  # pickles of 0.5.0 name it here
@@ -166,6 +167,8 @@ _LEVELS: Final[dict[type[Operation], int]] = {
 
 def level_of(operation: Operation) -> int:
     """The feature level that the log needs for this operation, unless it `exceeds_old_limits`."""
+    if (type(operation) is Txn or type(operation) is RevokeLease) and operation.within is not None:
+        return ONE_REVISION
     if type(operation) is RestoreKey and operation.ttl_ms:
         return ONE_REVISION
     return _LEVELS.get(type(operation), 0)

@@ -9,10 +9,8 @@ import pytest
 
 from raftudp.client.keys import Keyspace
 from raftudp.client.keys.renewals import REQUESTS_MAXIMUM, Renewals
-from raftudp.client.results import Replied
-from raftudp.encoding.keyspace import encode_result
+from raftudp.client.results import Executed
 from raftudp.errors import NoAnswer
-from raftudp.store.commands import CallStatus
 from raftudp.store.keys.commands import Failure, KeepLease, Page, Receipt
 from raftudp.store.keys.shared_leases import lease_id
 from raftudp.wire import client_messages as w
@@ -37,7 +35,7 @@ class Leader:
             self.logged.append(operation.lease)
             failure = Failure.LEASE_NOT_FOUND if operation.lease == ABSENT else Failure.NONE
             receipt = Receipt(failure, 1, 1, numbers=(10_000,))
-            return Replied(encode_result(receipt, ()), CallStatus(0), 1)
+            return Executed(receipt, (), 1, "")
         if isinstance(operation.message, w.RangeRequest):
             return w.RangeAnswer(0, Failure.NONE, 1, Page(0, (), ()))
         names = operation.message.first_key

@@ -30,6 +30,14 @@ def assert_refused(server: str, call: Call, text: str) -> None:
     [
         (lambda client: client.renew("k", "7", 5), "a revision is an integer, not '7'"),
         (lambda client: client.renew("k", True, 5), "a revision is an integer, not True"),
+        (lambda client: client.put("k", "", lease="7"), "a lease or its ID"),
+        (lambda client: client.put("k", "", lease=True), "a lease or its ID"),
+        (lambda client: client.put("k", "", lease=2**63), "a lease or its ID"),
+        (lambda client: client.put("k", "", lease=7, ttl=5), "use only one of"),
+        (lambda client: client.put("k", "", lease=7, keep_lease=True), "use only one of"),
+        (lambda client: client.put("raftudp/k", "", lease=7), "belong to raftudp"),
+        (lambda client: client.compare_and_set("k", -1, "", lease=7), "not a valid revision"),
+        (lambda client: client.compare_and_set("k", 1, "", ttl=5, keep_lease=True), "only one of"),
         (lambda client: client.list(limit=0), "a limit is an integer of at least 1, not 0"),
         (lambda client: client.list(limit=1.5), "a limit is an integer of at least 1, not 1.5"),
         (lambda client: client.read_page("", size_bytes=-1), "`size_bytes` is an integer of at"),
@@ -60,6 +68,8 @@ def comparing(target: Target, operand: bytes | int) -> Txn:
         (Txn((), (DeleteRange(b"k"),) * TRANSACTION_KEYS_MAXIMUM), "at most 4,096 parts"),
         (comparing(Target.VALUE, 1), "1 can't be compared with the field VALUE"),
         (comparing(Target.CREATE, b"1"), "b'1' can't be compared with the field CREATE"),
+        (comparing(Target.MOD, 2**63), "at most 64 bits"),
+        (Txn((), (DeleteRange(b"k", bytes(99_999)),)), "the start or end of a range has at most"),
         (comparing(Target.KEY, 1), "can't be compared with the field KEY"),
     ],
 )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Sequence
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -12,7 +13,7 @@ from google.protobuf.json_format import MessageToDict
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.client.keys import Event, Events, KeyValue, Range
+from raftudp.client.keys import Event, Events, Keyspace, KeyValue, LeaseForbidden, Range
 from raftudp.errors import NoAnswer
 from raftudp.etcd import api, frames
 from raftudp.etcd.change_feed import LATE_BATCHES_MAXIMUM, ChangeFeed
@@ -23,7 +24,8 @@ from raftudp.etcd.lease_rights import LeaseRights
 from raftudp.etcd.messages import pb
 from raftudp.etcd.shared_reads import SharedReads
 from raftudp.serving.turns import ITERATION_WORK, Share, Turns
-from raftudp.store.keys.commands import PlainPut
+from raftudp.store.keys.commands import Failure, PlainPut
+from raftudp.wire.client_messages import LeaseAnswer
 from tests.client.test_renewals import settle
 from tests.etcd_api.test_connections import MEMBERS, Http2, framed, serve
 from tests.etcd_api.test_translation import BOUNDS, KEYS
@@ -116,15 +118,9 @@ def test_a_large_answer_in_json_takes_many_turns() -> None:
 class Space:
     """In place of a `Keyspace`."""
 
-    def __init__(self, keys: Sequence[bytes] = ()) -> None:
-        self.keys = keys
-        self.pages = self.reads = 0
+    def __init__(self) -> None:
+        self.reads = 0
         self.batches: asyncio.Queue[Events] = asyncio.Queue()
-
-    async def keys_of_lease(self, _lease: int, first: bytes) -> tuple[list[bytes], bool]:
-        self.pages += 1
-        keys = [key for key in self.keys if key >= first]
-        return keys[:10], len(keys) > 10
 
     async def range(self, *_: object, **__: object) -> None:
         self.reads += 1
@@ -144,14 +140,21 @@ class Space:
 def test_the_rights_on_a_lease_cost_a_page_for_each_prefix(foreign: bytes | None) -> None:
     """A renewal that was permitted is not checked again soon, except for other prefixes."""
     keys = [b"%b/%03d" % (prefix, n) for prefix in (b"a", b"c") for n in range(500)]
-    space: Any = Space(sorted([*keys, foreign] if foreign else keys))
+    keys = sorted([*keys, foreign] if foreign else keys)
+    pages = []
+
+    async def result_of(question: Any, _timeout_s: float) -> LeaseAnswer:
+        pages.append(rest := [key for key in keys if key >= question.message.first_key])
+        return LeaseAnswer(0, Failure.NONE, 1, 1, 1, tuple(rest[:10]), len(rest) > 10)
 
     async def main() -> None:
-        rights = LeaseRights(space)
+        rights = LeaseRights(Keyspace(result_of, 1, lambda: None))
         for _ in range(2):
-            assert await rights.may_renew([7], (b"a/", b"c/")) is (foreign is None)
-        assert foreign or space.pages == 3
-        assert not await rights.may_renew([7], (b"a/",))
+            with pytest.raises(LeaseForbidden) if foreign else nullcontext():
+                await rights.check([7], (b"a/", b"c/"))
+        assert foreign or len(pages) == 3
+        with pytest.raises(LeaseForbidden):
+            await rights.check([7], (b"a/",))
 
     asyncio.run(main())
 

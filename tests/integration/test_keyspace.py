@@ -13,7 +13,6 @@ from raftudp.client.keys import (
     Compacted,
     Compare,
     DeleteRange,
-    DeleteResult,
     Event,
     FutureRevision,
     KeyNotFound,
@@ -22,19 +21,17 @@ from raftudp.client.keys import (
     LeaseExists,
     LeaseNotFound,
     PutKey,
-    PutResult,
     Range,
-    RangeResult,
     RangeWatch,
     Relation,
     ReservedKey,
     Target,
     Txn,
-    TxnResult,
     blocking,
 )
 from raftudp.client.requests import Operation, Question
 from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
+from raftudp.store.keys import commands
 from raftudp.store.keys.commands import Failure
 from raftudp.wire.client_messages import RangeRequest
 
@@ -84,7 +81,7 @@ def test_both_kinds_of_clients_share_the_keys(cluster: LocalCluster) -> None:
         with pytest.raises(ReservedKey):
             await space.put(PutKey(b"raftudp/a"))
         with pytest.raises(KeyNotFound):
-            await space.put(PutKey(b"b", ignore_value=True))
+            await space.put(PutKey(b"b", keeps_value=True))
         assert not (await space.range(Range(b"a" * 5_000, b"b" * 5_000))).total
 
     run(cluster, check)
@@ -120,26 +117,19 @@ def test_reads_in_a_transaction_see_its_earlier_steps(cluster: LocalCluster) -> 
     async def check(space: Keyspace, _: AsyncClient) -> None:
         old = (await space.put(PutKey(b"a", b"1"))).revision
         is_old = (Compare(b"a", b"", Target.VALUE, Relation.EQUAL, b"1"),)
-        nested = Txn(is_old, (Range(b"a"), Range(b"a", revision=old)))
-        steps = (Range(b"a"), PutKey(b"a", b"2", with_previous=True), nested, DeleteRange(b"x"))
+        read = commands.Range(b"a")
+        steps = (read, PutKey(b"a", b"2"), Txn(is_old, (read,)), DeleteRange(b"x"))
         result = await space.txn(Txn(is_old, steps))
         new = result.revision
         before, after = KeyValue(b"a", b"1", old, old, 1, 0), KeyValue(b"a", b"2", old, new, 2, 0)
-        reads = (RangeResult(new, (after,), False, 1), RangeResult(new, (before,), False, 1))
-        assert result.results == (
-            RangeResult(old, (before,), False, 1),
-            PutResult(new, before),
-            TxnResult(new, True, reads),
-            DeleteResult(new, 0, ()),
-        )
-        assert await space.txn(Txn(is_old, (), (Range(b"a"),))) == (new, False, reads[:1])
+        assert result.outcomes == (True, True)
+        assert result.steps == ((old, [before], 1), (new, (), 0), (new, [after], 1), (new, (), 0))
+        assert await space.txn(Txn(is_old, (), (read,))) == (new, (False,), ((new, [after], 1),))
         with pytest.raises(FutureRevision):
-            await space.txn(Txn((), (PutKey(b"b"), Range(b"a", revision=new + 10**6))))
+            await space.txn(Txn((), (PutKey(b"b"), commands.Refuse(Failure.FUTURE_REVISION))))
         assert await space.compact(new) == new
         with pytest.raises(Compacted):
             await space.compact(-1)
-        with pytest.raises(Compacted):
-            await space.txn(Txn((), (PutKey(b"b"), Range(b"a", revision=old))))
         with pytest.raises(Compacted) as raised:
             await space.watch(b"a", after=old - 1).read()
         assert raised.value.revision == new == await space.revision()
@@ -187,8 +177,8 @@ def test_results_can_be_larger_than_a_message(cluster: LocalCluster) -> None:
         items = (await space.range(Range(*ALL))).items
         assert [item.key for item in items] == keys + large
         watch = space.watch(*ALL, after=revision - 1, with_previous=True)
-        deleted = await space.delete(DeleteRange(*ALL, with_previous=True))
-        assert deleted[1:] == (len(items), items)
+        read, deleted = (await space.txn(Txn((), (commands.Range(*ALL), DeleteRange(*ALL))))).steps
+        assert (tuple(read.items), deleted.total) == (items, len(items))
         assert (await space.range(Range(*ALL, revision=revision))).items == items
         events = await events_of(watch, 1 + len(items))
         assert tuple(event.previous for event in events[1:]) == items
@@ -256,10 +246,12 @@ def test_a_read_begins_again_if_its_revision_is_lost(cluster: LocalCluster) -> N
         found = await Forgetful(client, 1).keys.range(wanted)
         assert [item.key for item in found.items] == keys
         assert found.revision == await space.revision()
-        (in_txn,) = (await Forgetful(client, 1).keys.txn(Txn((), (wanted,)))).results
-        assert in_txn.items == found.items
+        (in_txn,) = (
+            await Forgetful(client, 1).keys.txn(Txn((), (commands.Range(*wanted[:2]),)))
+        ).steps
+        assert tuple(in_txn.items) == found.items
         busy = Forgetful(client, 99).keys
-        for read in (busy.range(wanted), busy.txn(Txn((), (wanted,)))):
+        for read in (busy.range(wanted), busy.txn(Txn((), (commands.Range(*wanted[:2]),)))):
             with pytest.raises(NoAnswer, match="Read a smaller range"):
                 await read
 
@@ -271,7 +263,7 @@ def test_a_write_whose_result_is_lost_is_not_repeated(cluster: LocalCluster) -> 
 
     async def check(space: Keyspace, client: AsyncClient) -> None:
         await write_pages(space)
-        txn = Txn((), (PutKey(b"once"), DeleteRange(b"k", b"l", with_previous=True)))
+        txn = Txn((), (PutKey(b"once"), commands.Range(b"k", b"l"), DeleteRange(b"k", b"l")))
         with pytest.raises(OutcomeUnknown, match="the write was committed"):
             await Forgetful(client, 1).keys.txn(txn)
         items = (await space.range(Range(b"k", b"p"))).items

@@ -17,12 +17,13 @@ from raftudp import limits
 from raftudp.consensus.vocabulary import Role
 from raftudp.encoding.changes import decode_changes
 from raftudp.encoding.keyspace import decode_result, encode_operation
-from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.feature_level import LEVEL_SUPPORTED, ONE_REVISION
 from raftudp.limits import (
     COMMANDS_PER_REQUEST_MAXIMUM,
     DATAGRAMS_PER_WAKEUP,
     KEY_BYTES_MAXIMUM,
     LIST_ITEMS_MAXIMUM,
+    TOKEN_PREFIXES_MAXIMUM,
     TRANSACTION_KEYS_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
     WATCHES_MAXIMUM,
@@ -37,7 +38,7 @@ from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
 from raftudp.wire import client_messages as w
 from raftudp.wire.parts import parts_received
-from tests.replica.in_memory_cluster import BODY_BYTES, CLUSTER, Node
+from tests.replica.in_memory_cluster import BODY_BYTES, CLUSTER, InMemoryClient, Node
 from tests.replica.metered_cluster import KEYS, VALUE, Events, MeteredCluster, key, million_keys
 
 pytestmark = pytest.mark.thorough
@@ -641,6 +642,19 @@ def test_a_huge_lease_whose_keys_were_just_deleted(start: Start) -> None:
     assert each(cluster, w.LeaseRequest(0, 1, b""), 1)[0].keys == (b"n/%07d" % (MANY - 1),)
     assert receipts(cluster.execute([k.RevokeLease(1)]))[0].failure is k.Failure.NONE
     assert len(cluster.store) == KEYS + len(LARGE_KEYS)
+
+
+@row(k.Txn, k.RevokeLease)
+def test_the_rights_on_a_huge_lease(start: Start) -> None:
+    """With the most prefixes, and then with an index that is full of deleted keys."""
+    cluster = with_huge_lease(start, HOUR_MS)
+    InMemoryClient(cluster.cluster).command(cluster.leader, w.RaiseLevel(ONE_REVISION))
+    put = k.Txn((), (k.PutKey(b"own", b"", 1),))
+    tenths = tuple(b"n/%04d" % number for number in range(TOKEN_PREFIXES_MAXIMUM))
+    results = cluster.execute([put._replace(within=tenths), k.RevokeLease(1, tenths)] * 16)
+    assert {one.failure for one in receipts(results)} == {k.Failure.LEASE_FORBIDDEN}
+    results = cluster.execute([steps(k.DeleteRange(b"n", b"o")), put._replace(within=(b"own",))])
+    assert {one.failure for one in receipts(results)} == {k.Failure.NONE}
 
 
 @row(c.ExpireLease, k.ExpireSharedLease)

@@ -199,7 +199,9 @@ compares = st.one_of(
 
 
 def branches(steps: st.SearchStrategy[k.Step | k.Txn]) -> st.SearchStrategy[k.Txn]:
-    return st.builds(k.Txn, tuples_of(compares, 2), tuples_of(steps, 2), tuples_of(steps, 2))
+    return st.builds(
+        k.Txn, tuples_of(compares, 2), tuples_of(steps, 2), tuples_of(steps, 2), st.none()
+    )
 
 
 steps = st.one_of(
@@ -217,7 +219,8 @@ keyspace_writes = st.one_of(
     st.builds(k.DeletePrefix, keys),
     st.builds(k.GrantLease, leases, times_to_live),
     st.builds(k.KeepLease, signed),
-    st.builds(k.RevokeLease, signed),
+    st.builds(k.RevokeLease, signed, st.none() | tuples_of(keys, 2)),
+    st.builds(k.Txn, st.just(()), tuples_of(steps, 2), st.just(()), tuples_of(keys, 2)),
     st.builds(k.Compact, st.integers(0, 2**63 - 1)),
     st.builds(k.AdvanceRevision, revisions),
     st.builds(k.RestoreKey, keys, st.none() | values, values, revisions, revisions, signed),

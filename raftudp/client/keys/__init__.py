@@ -7,31 +7,27 @@ from raftudp.client.keys.calls import Keyspace, RangeWatch, blocking
 from raftudp.client.keys.failures import (
     KeyNotFound,
     LeaseExists,
+    LeaseForbidden,
     ReservedKey,
 )
 from raftudp.client.keys.types import (
-    DeleteRange,
-    DeleteResult,
     Event,
     Events,
     LeaseInfo,
     LeaseList,
-    PutKey,
-    PutResult,
     Range,
     RangeResult,
-    Txn,
+    StepResult,
     TxnResult,
 )
 from raftudp.errors import Compacted, FutureRevision, LeaseNotFound, StoreFull
-from raftudp.store.keys.commands import Compare, Relation, Target
+from raftudp.store.keys.commands import Compare, DeleteRange, PutKey, Relation, Target, Txn
 from raftudp.store.keys.records import KeyValue
 
 __all__ = [
     "Compacted",
     "Compare",
     "DeleteRange",
-    "DeleteResult",
     "Event",
     "Events",
     "FutureRevision",
@@ -39,16 +35,17 @@ __all__ = [
     "KeyValue",
     "Keyspace",
     "LeaseExists",
+    "LeaseForbidden",
     "LeaseInfo",
     "LeaseList",
     "LeaseNotFound",
     "PutKey",
-    "PutResult",
     "Range",
     "RangeResult",
     "RangeWatch",
     "Relation",
     "ReservedKey",
+    "StepResult",
     "StoreFull",
     "Target",
     "Txn",

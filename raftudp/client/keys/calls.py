@@ -4,53 +4,68 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from contextlib import AbstractAsyncContextManager, nullcontext
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from typing import Any, Final, TypeAlias, TypeVar
 
-from raftudp.client.calls import ValueT, call_timeout, value_or_raise
+from raftudp.client.calls import (
+    NO_CONDITION,
+    Expected,
+    LeaseOrId,
+    NoCondition,
+    ValueT,
+    call_timeout,
+    value_or_raise,
+)
 from raftudp.client.keys import ranges, transactions
 from raftudp.client.keys.failures import LeaseExists, error_of
 from raftudp.client.keys.transactions import Fetched
 from raftudp.client.keys.types import (
-    DeleteRange,
-    DeleteResult,
     Events,
     LeaseInfo,
     LeaseList,
-    PutKey,
-    PutResult,
     Range,
     RangeResult,
-    Txn,
+    StepResult,
     TxnResult,
 )
 from raftudp.client.keys.watches import EventProgress
-from raftudp.client.requests import Operation, Question, check_limits, is_long
-from raftudp.client.results import Replied, Value, Written
+from raftudp.client.requests import KnownLevel, Operation, Question, check_limits, is_long
+from raftudp.client.results import Executed, LevelAtLeast, Swapped, Value, Written
 from raftudp.client.slots import Slots
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.errors import (
     ChangesLost,
     ClientError,
-    Compacted,
-    FutureRevision,
     InvalidRequest,
+    LeaseNotFound,
     NoAnswer,
     NotDone,
 )
+from raftudp.feature_level import ONE_REVISION
 from raftudp.limits import (
     INTEGER_MAXIMUM,
     LEASE_MS_MINIMUM,
     LONG_CALLS_AT_A_TIME,
-    RESERVED_PREFIX,
     SHARED_LEASE_MS_MAXIMUM,
     SHORT_READ_KEYS,
 )
 from raftudp.store.keys import commands
-from raftudp.store.keys.commands import Failure, Page, Receipt
+from raftudp.store.keys.commands import (
+    ANY_KEY,
+    DeleteRange,
+    Failure,
+    Page,
+    Prefixes,
+    PutKey,
+    Receipt,
+    RevokeLease,
+    Txn,
+)
+from raftudp.store.keys.intervals import ABOVE_ALL_KEYS, prefix_end
 from raftudp.store.keys.records import key_value_of
 from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.keys.visibility import USER_KEYS
 from raftudp.wire import client_messages as wire
 
 STARTS_MAXIMUM: Final = 3
@@ -58,11 +73,12 @@ STARTS_MAXIMUM: Final = 3
 VERY_LONG_READS_MAXIMUM: Final = 2
 VERY_LONG_READ_PAGES: Final = 8
 """Reads with more pages wait for each other, because each keeps all its keys in memory."""
-_NOTHING: Final = commands.Txn((), (), ())
+_NOTHING: Final = Txn()
 _NO_KEYS: Final = commands.Range(b"", b"", 0, False)
 
 Outcomes: TypeAlias = Sequence[Value | ClientError]
 T = TypeVar("T")
+CommandT = TypeVar("CommandT", Txn, RevokeLease)
 AnswerT = TypeVar("AnswerT", wire.RangeAnswer, wire.LeaseAnswer, wire.LeasesAnswer)
 
 
@@ -109,6 +125,8 @@ class Keyspace:
         self._result_of = result_of
         self._timeout_s = timeout_s
         self._cluster = cluster
+        self._one_revision_in: Cluster | None = None
+        """The recovery epoch whose log is known to have the level `ONE_REVISION`."""
         self._long_reads = Slots(LONG_CALLS_AT_A_TIME)
         """While these are full, another range is first asked for a few keys. If it has more, it
         waits for a slot and begins again.
@@ -158,45 +176,74 @@ class Keyspace:
             return ranges.result_of(wanted, first.revision, *fetched)
         raise _too_many_changes()
 
-    async def put(self, wanted: PutKey, *, timeout: float | None = None) -> PutResult:
-        """Write a key."""
+    async def put(
+        self, wanted: PutKey, *, within: Prefixes | None = None, timeout: float | None = None
+    ) -> StepResult:
+        """Write a key. `within` is as for `txn`."""
         key, value, *options = wanted
-        if any(options) or key.startswith(RESERVED_PREFIX):
-            (result,) = (await self.txn(Txn((), (wanted,)), timeout=timeout)).results
-            assert isinstance(result, PutResult)
-            return result
+        if any(options) or not USER_KEYS.shows(key):
+            return (await self.txn(Txn((), (wanted,)), within=within, timeout=timeout)).steps[0]
         timeout_s = call_timeout(timeout, self._timeout_s)
         written = await self._result_of(commands.PlainPut(key, value), timeout_s)
         if isinstance(written, Written):
-            return PutResult(written.revision, None)
+            return StepResult(written.revision, (), 0)
         raise written if isinstance(written, ClientError) else error_of(Failure.FORGOTTEN)
 
-    async def delete(self, wanted: DeleteRange, *, timeout: float | None = None) -> DeleteResult:
+    async def put_with_lease(
+        self,
+        key: str | bytes,
+        value: str | bytes,
+        lease: LeaseOrId | None,
+        *,
+        keep_lease: bool = False,
+        ttl: float | None = None,
+        expected: Expected | NoCondition = NO_CONDITION,
+        within: Prefixes = ANY_KEY,
+        timeout: float | None = None,
+    ) -> Swapped:
+        """`Client.put` and `Client.compare_and_set` with `lease` or `keep_lease`. `within` is as
+        for `txn`.
+
+        It raises the level to `ONE_REVISION`. Below that, its callers know log indexes only.
+        """
+        if (lease is not None) + bool(keep_lease) + (ttl is not None) > 1:
+            raise InvalidRequest("use only one of `ttl`, `lease` and `keep_lease`")
+        txn = transactions.put_with_lease(key, value, lease, keep_lease, expected)
+        receipt, _, _, request_id = await self.call(txn._replace(within=within), Executed, timeout)
+        if receipt.failure:
+            raise error_of(receipt.failure)
+        return Swapped(receipt.succeeded[0], receipt.revision, request_id)
+
+    async def delete(self, wanted: DeleteRange, *, timeout: float | None = None) -> StepResult:
         """Delete a range, with one command."""
-        (result,) = (await self.txn(Txn((), (wanted,)), timeout=timeout)).results
-        assert isinstance(result, DeleteResult)
-        return result
+        return (await self.txn(Txn((), (wanted,)), timeout=timeout)).steps[0]
 
     async def txn(
-        self, txn: Txn, *, stale: bool = False, timeout: float | None = None
+        self,
+        txn: Txn,
+        *,
+        within: Prefixes | None = None,
+        stale: bool = False,
+        timeout: float | None = None,
     ) -> TxnResult:
-        """Execute a transaction. If it only reads, it needs no log entry and can be `stale`."""
-        earlier = {
-            wanted: await self._read_earlier(wanted, timeout)
-            for wanted in dict.fromkeys(transactions.earlier_reads(txn))
-        }
-        command = transactions.command_of(txn, earlier)
-        may_write = command.may_write
+        """Execute a transaction. If it only reads, it needs no log entry and can be `stale`.
+
+        With `within`, raises LeaseForbidden if a put names a lease that has a key without one of
+        these prefixes.
+        """
+        may_write = txn.may_write
+        if may_write and txn.leases:
+            txn = await self._restricted(txn, within, timeout)
         for start in range(STARTS_MAXIMUM):
             if may_write:
-                data = (await self.call(command, Replied, timeout)).data
+                receipt, pages, *_ = await self.call(txn, Executed, timeout)
             else:
-                data = await self._read_only(command, stale and not start, timeout)
-            receipt, pages = _decoded(data)
+                receipt, pages = await self._read_only(txn, stale and not start, timeout)
+            if receipt.failure:
+                raise error_of(receipt.failure)
             try:
                 fetched = []
-                fetches = transactions.fetches_of(command, receipt)
-                for (fetch, entries), page in zip(fetches, pages, strict=True):
+                for (fetch, entries), page in zip(receipt.ranges_of(txn), pages, strict=True):
                     request = wire.RangeRequest(0, False, fetch, receipt.before, entries)
                     fetched.append(await self._read_rest(request, page, timeout))
             except (_RevisionLost, NoAnswer, NotDone) as error:
@@ -205,24 +252,19 @@ class Keyspace:
                 if not isinstance(error, _RevisionLost):
                     raise
             else:
-                return transactions.Results(receipt, fetched, earlier).of(txn)
+                steps = transactions.step_results(txn, receipt, fetched)
+                return TxnResult(receipt.revision, receipt.succeeded, steps)
         raise _too_many_changes()
 
-    async def _read_earlier(self, wanted: Range, timeout: float | None) -> RangeResult | Failure:
-        try:
-            return await self.range(wanted, timeout=timeout)
-        except Compacted:
-            return Failure.COMPACTED
-        except FutureRevision:
-            return Failure.FUTURE_REVISION
-
-    async def _read_only(self, command: commands.Txn, stale: bool, timeout: float | None) -> bytes:
-        check_limits(command)
-        question = Question(wire.TxnRequest(0, stale, encode_operation(command)))
-        async with self._long_comparisons if is_long(command) else nullcontext():
-            result = (await self.call(question, wire.TxnAnswer, timeout)).result
-        if decode_result(result)[0].failure is Failure.NOT_ENABLED:
-            return (await self.call(command, Replied, timeout)).data  # that raises the level
+    async def _read_only(
+        self, txn: Txn, stale: bool, timeout: float | None
+    ) -> tuple[Receipt, tuple[Page | None, ...]]:
+        check_limits(txn)
+        question = Question(wire.TxnRequest(0, stale, encode_operation(txn)))
+        async with self._long_comparisons if is_long(txn) else nullcontext():
+            result = decode_result((await self.call(question, wire.TxnAnswer, timeout)).result)
+        if result[0].failure is Failure.NOT_ENABLED:
+            return (await self.call(txn, Executed, timeout))[:2]  # that raises the level
         return result
 
     async def _read_rest(
@@ -287,9 +329,14 @@ class Keyspace:
             else:
                 return LeaseInfo(chosen, ttl_s, ttl_s, (), receipt.revision)
 
-    async def revoke(self, lease: int, *, timeout: float | None = None) -> int:
-        """End a lease and delete its keys. Returns the revision after that."""
-        return (await self._write(commands.RevokeLease(lease), timeout)).revision
+    async def revoke(
+        self, lease: int, *, within: Prefixes | None = None, timeout: float | None = None
+    ) -> int:
+        """End a lease and delete its keys. Returns the revision after that. `within` is as for
+        `txn`.
+        """
+        command = await self._restricted(RevokeLease(lease), within, timeout)
+        return (await self._write(command, timeout)).revision
 
     async def keep_alive(self, lease: int, *, timeout: float | None = None) -> LeaseInfo:
         """Start the time to live of a lease again."""
@@ -322,10 +369,48 @@ class Keyspace:
                 results[keep.lease] = renewed_in_log(keep.lease, outcome)
         return results
 
-    async def keys_of_lease(self, lease: int, first: bytes) -> tuple[Sequence[bytes], bool]:
-        """One page of the keys of a lease from `first` on, and whether more follow."""
-        answer = await self._read(wire.LeaseRequest(0, lease, first), wire.LeaseAnswer, None)
-        return answer.keys, answer.more
+    async def check_lease(
+        self, lease: int, within: Prefixes, *, timeout: float | None = None
+    ) -> None:
+        """Raise LeaseForbidden if a lease now has a key without one of these prefixes. It reads one
+        short page for each prefix at most. Raises LeaseNotFound.
+        """
+        first = b""
+        while first != ABOVE_ALL_KEYS:
+            page = await self._read(wire.LeaseRequest(0, lease, first), wire.LeaseAnswer, timeout)
+            if not all(key.startswith(within) for key in page.keys):
+                raise error_of(Failure.LEASE_FORBIDDEN)
+            if not page.more:
+                return
+            first = prefix_end(min(filter(page.keys[-1].startswith, within)))
+
+    async def _restricted(
+        self, command: CommandT, within: Prefixes | None, timeout: float | None
+    ) -> CommandT:
+        """The command with the prefixes for its leases. Below the level `ONE_REVISION` it can't
+        have them, and this must not raise the level. Then the leases are checked now.
+        """
+        if await self._has_one_revision(within is not None, timeout):
+            return command._replace(within=ANY_KEY if within is None else within)
+        if within is not None:
+            for lease in command.leases:
+                with suppress(LeaseNotFound):  # the command reports this, if it uses the lease
+                    await self.check_lease(lease, within, timeout=timeout)
+        return command
+
+    async def _has_one_revision(self, must_know: bool, timeout: float | None) -> bool:
+        """Whether the log is known to have that level. Leaders tell it when they open a session,
+        and when they answer a command whose leases have no prefixes.
+        """
+        if self._one_revision_in is not None and self._one_revision_in == self._cluster():
+            return True
+        level = (await self.call(KnownLevel(), LevelAtLeast, timeout)).level
+        if not level and must_know:
+            await self.enable(timeout=timeout)
+            level = (await self.call(KnownLevel(), LevelAtLeast, timeout)).level
+        if level >= ONE_REVISION:
+            self._one_revision_in = self._cluster()
+        return level >= ONE_REVISION
 
     async def time_to_live(
         self, lease: int, *, with_keys: bool = False, timeout: float | None = None
@@ -362,7 +447,10 @@ class Keyspace:
         return [await self._result_of(operation, timeout_s) for operation in operations]
 
     async def _write(self, command: commands.KeyspaceWrite, timeout: float | None) -> Receipt:
-        return _decoded((await self.call(command, Replied, timeout)).data)[0]
+        receipt = (await self.call(command, Executed, timeout)).receipt
+        if receipt.failure:
+            raise error_of(receipt.failure)
+        return receipt
 
     async def _read(
         self, request: wire.KeyspaceRead, kind: type[AnswerT], timeout: float | None
@@ -414,18 +502,11 @@ class RangeWatch:
                 return events
 
 
-def _decoded(data: bytes) -> tuple[Receipt, tuple[Page | None, ...]]:
-    receipt, pages = decode_result(data)
-    if receipt.failure:
-        raise error_of(receipt.failure)
-    return receipt, pages
-
-
 def renewed_in_log(lease: int, outcome: Value | ClientError) -> LeaseInfo | ClientError:
     """The result of a `KeepLease`, as `Keyspace.renew` returns it."""
     if isinstance(outcome, ClientError):
         return outcome
-    receipt, _ = decode_result(value_or_raise(outcome, Replied).data)
+    receipt = value_or_raise(outcome, Executed).receipt
     if receipt.failure not in (Failure.NONE, Failure.LEASE_NOT_FOUND):
         return error_of(receipt.failure)
     return _renewed(lease, 0 if receipt.failure else receipt.numbers[0], receipt.revision)

@@ -22,6 +22,10 @@ class LeaseExists(NotDone):
     """Another lease has this ID."""
 
 
+class LeaseForbidden(NotDone):
+    """A lease has a key outside the prefixes that the caller may use."""
+
+
 class KeyNotFound(NotDone):
     """A write would keep the value or the lease of a key that is absent."""
 
@@ -35,6 +39,7 @@ _ERRORS: Final[dict[Failure, tuple[type[NotDone], str]]] = {
     Failure.FUTURE_REVISION: (FutureRevision, "the revision is in the future"),
     Failure.LEASE_NOT_FOUND: (LeaseNotFound, "there is no such lease. It may have expired"),
     Failure.LEASE_EXISTS: (LeaseExists, "the lease exists already"),
+    Failure.LEASE_FORBIDDEN: (LeaseForbidden, "the lease has keys that the caller may not use"),
     Failure.KEY_NOT_FOUND: (KeyNotFound, "the key is absent"),
     Failure.RESERVED_KEY: (ReservedKey, f"keys below {RESERVED_PREFIX.decode()} are reserved"),
     Failure.DIFFERENT: (NotDone, "the key has another value"),

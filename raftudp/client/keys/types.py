@@ -6,9 +6,10 @@ means all keys from it on.
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypeAlias
+from collections.abc import Sequence
+from typing import NamedTuple
 
-from raftudp.store.keys.commands import Compare, Target
+from raftudp.store.keys.commands import Target
 from raftudp.store.keys.records import KeyValue
 
 
@@ -30,38 +31,6 @@ class Range(NamedTuple):
     max_create_revision: int = 0
 
 
-class PutKey(NamedTuple):
-    """Write a key."""
-
-    key: bytes
-    value: bytes = b""
-    lease: int = 0
-    with_previous: bool = False
-    ignore_value: bool = False
-    """Keep its present value. The key must exist."""
-    ignore_lease: bool = False
-    """Keep its present lease. The key must exist."""
-
-
-class DeleteRange(NamedTuple):
-    """Delete keys."""
-
-    key: bytes
-    end: bytes = b""
-    with_previous: bool = False
-
-
-class Txn(NamedTuple):
-    """Execute `success` if all comparisons hold, and otherwise `failure`."""
-
-    compares: tuple[Compare, ...] = ()
-    success: tuple[TxnPart, ...] = ()
-    failure: tuple[TxnPart, ...] = ()
-
-
-TxnPart: TypeAlias = Range | PutKey | DeleteRange | Txn
-
-
 class RangeResult(NamedTuple):
     """The keys that were read."""
 
@@ -73,30 +42,25 @@ class RangeResult(NamedTuple):
     """The number of keys in the range, without filters and limit."""
 
 
-class PutResult(NamedTuple):
-    """A key was written."""
+class StepResult(NamedTuple):
+    """What one step of a transaction did."""
 
     revision: int
-    previous: KeyValue | None
-
-
-class DeleteResult(NamedTuple):
-    """Keys were deleted."""
-
-    revision: int
-    deleted: int
-    previous: tuple[KeyValue, ...]
+    """As in etcd, this is the new revision from the transaction's first change on."""
+    items: Sequence[KeyValue]
+    """The keys that a range has read."""
+    total: int
+    """The number of keys in a range, without its limit; or the number of deleted keys."""
 
 
 class TxnResult(NamedTuple):
-    """The results of the branch that was executed."""
+    """What a transaction did."""
 
     revision: int
-    succeeded: bool
-    results: tuple[PartResult, ...]
-
-
-PartResult: TypeAlias = RangeResult | PutResult | DeleteResult | TxnResult
+    outcomes: tuple[bool, ...]
+    """Whether the comparisons held: its own, then those of each nested transaction on the way."""
+    steps: tuple[StepResult, ...]
+    """For each step that was executed, also in nested transactions."""
 
 
 class LeaseInfo(NamedTuple):

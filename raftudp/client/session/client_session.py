@@ -24,6 +24,7 @@ from raftudp.client.requests import (
     Administer,
     AskMachine,
     Get,
+    KnownLevel,
     ListKeys,
     Operation,
     Question,
@@ -31,7 +32,7 @@ from raftudp.client.requests import (
     Release,
     check_limits,
 )
-from raftudp.client.results import Value
+from raftudp.client.results import LevelAtLeast, Value
 from raftudp.client.session.address_requests import AddressRequests
 from raftudp.client.session.administrative_requests import PendingAction
 from raftudp.client.session.change_requests import PendingChanges, WatchedServers
@@ -186,6 +187,8 @@ class Session:
                 PendingChanges(submission, operation, self._watched, self._deadlines)
             case Administer():
                 PendingAction(submission, operation, self._client_name)
+            case KnownLevel():
+                self._complete(handle, LevelAtLeast(self._writes.level))
             case Release(_, cluster) if cluster not in (None, self.roster.cluster):
                 self._complete(handle, NotDone(RECOVERED))
             case Release():

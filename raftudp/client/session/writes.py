@@ -17,7 +17,16 @@ from random import Random
 from typing import Final, assert_never
 
 from raftudp.client.requests import LONG_VALUE_BYTES, is_long
-from raftudp.client.results import Deleted, Renewed, Replied, Swapped, Transacted, Value, Written
+from raftudp.client.results import (
+    Deleted,
+    Executed,
+    Renewed,
+    Replied,
+    Swapped,
+    Transacted,
+    Value,
+    Written,
+)
 from raftudp.client.session.feature_gate import FeatureGate, FeatureRequest
 from raftudp.client.session.pending import PendingOperation, PendingRequests
 from raftudp.client.session.refusals import PERMANENT, TEXTS, not_sent, overloaded
@@ -26,6 +35,7 @@ from raftudp.client.session.response_timer import ResponseTimer, SentRequest
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.client.session.window import Window
 from raftudp.common.quick import new_tuple
+from raftudp.encoding.keyspace import decode_result
 from raftudp.encoding.records import encode_command, encode_put
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, SessionExpired, StoreFull
 from raftudp.limits import (
@@ -156,6 +166,12 @@ class PendingWrite(PendingOperation):
                 raise AssertionError("a Called answers it")
             case OpenSession() | UseMachine() | CompareMachines() | ExpireLease():
                 raise AssertionError("no caller waits for the opening of a session")
+
+    def value_of_call(self, answer: Called) -> Executed | Replied:
+        """The result for the caller. Raises DecodeError."""
+        if is_keyspace_operation(self.operation):
+            return Executed(*decode_result(answer.data), answer.revision, self.request_id)
+        return Replied(answer.data, answer.status, answer.revision)
 
     def give_up(self, why: NoAnswer | None = None) -> None:
         """End as not done or unknown."""
@@ -296,6 +312,11 @@ class Writes:
         """Whether the session may have no room for a renewal."""
         waiting_count = self.renewals.waiting_count + self.others.waiting_count
         return self._current.room() - waiting_count < SESSION_OUTSTANDING_MAXIMUM // 2
+
+    @property
+    def level(self) -> int:
+        """The highest feature level that a leader has told in this recovery epoch."""
+        return self._gate.level
 
     def has_session(self, client_id: bytes) -> bool:
         """Whether answers for this client ID are for these writes."""
@@ -589,7 +610,9 @@ class Writes:
             self._quiet_since_us = server.answered_us or 0
 
     def receive_call(self, source: Source, answer: Called) -> None:
-        """Process the answer of the user's own state machine, which takes the place of a result."""
+        """Process the answer of the user's own state machine, or the receipt of a key command. It
+        takes the place of a result. Raises DecodeError.
+        """
         session = self._sessions.get(answer.client_id)
         server = self._roster.server_of(source)
         self._search.confirm(server)
@@ -597,7 +620,7 @@ class Writes:
         if write is not None and write.handle is not None:
             if server is not None:
                 self._note_round_trip(write, server)
-            self.finish(write, Replied(answer.data, answer.status, answer.revision))
+            self.finish(write, write.value_of_call(answer))
 
     def _take_result(self, write: PendingWrite, result: WriteResult) -> None:
         session = write.session

@@ -31,6 +31,8 @@ class Failure(IntEnum):
     """The command was executed, but this replica has only a snapshot from after it."""
     TOO_LARGE = 10
     """A transaction would stop the replicas for too long."""
+    LEASE_FORBIDDEN = 11
+    """A lease has a key that is not `within` the prefixes of the command."""
 
 
 class Target(IntEnum):
@@ -74,27 +76,29 @@ class Range(NamedTuple):
     """Read a range. It sees the changes of earlier steps."""
 
     key: bytes
-    end: bytes
-    limit: int | None
+    end: bytes = b""
+    limit: int | None = None
     """None: all keys. 0: only count them."""
-    keys_only: bool
+    keys_only: bool = False
 
 
 class PutKey(NamedTuple):
     """Write a key."""
 
     key: bytes
-    value: bytes
-    lease: int
-    keeps_value: bool
-    keeps_lease: bool
+    value: bytes = b""
+    lease: int = 0
+    keeps_value: bool = False
+    """Keep its present value. The key must exist."""
+    keeps_lease: bool = False
+    """Keep its lease, or begin its own time to live again. The key must exist."""
 
 
 class DeleteRange(NamedTuple):
     """Delete a range."""
 
     key: bytes
-    end: bytes
+    end: bytes = b""
 
 
 class Refuse(NamedTuple):
@@ -108,14 +112,20 @@ class Refuse(NamedTuple):
 
 
 Step: TypeAlias = Range | PutKey | DeleteRange | Refuse
+Prefixes: TypeAlias = tuple[bytes, ...]
+ANY_KEY: Final[Prefixes] = (b"",)
 
 
 class Txn(NamedTuple):
     """etcd's transaction. All comparisons, also nested ones, see the state before it."""
 
-    compares: tuple[Compare, ...]
-    success: tuple[Step | Txn, ...]
-    failure: tuple[Step | Txn, ...]
+    compares: tuple[Compare, ...] = ()
+    success: tuple[Step | Txn, ...] = ()
+    failure: tuple[Step | Txn, ...] = ()
+    within: Prefixes | None = None
+    """The transaction fails if one of its `leases` has a key without one of these prefixes. Only
+    the outermost one can have them, and only from the level `ONE_REVISION` on.
+    """
 
     @property
     def may_write(self) -> bool:
@@ -131,6 +141,21 @@ class Txn(NamedTuple):
         steps = (*self.success, *self.failure)
         nested = sum([step.size for step in steps if isinstance(step, Txn)])
         return len(self.compares) + len(steps) + nested
+
+    @property
+    def leases(self) -> list[int]:
+        """The leases that its puts name, in all branches."""
+        named = [part.lease for part in self.parts() if isinstance(part, PutKey) and part.lease]
+        return [*dict.fromkeys(named)]
+
+    def parts(self) -> Iterator[Compare | Step]:
+        """Its comparisons and steps, in all branches."""
+        yield from self.compares
+        for step in (*self.success, *self.failure):
+            if isinstance(step, Txn):
+                yield from step.parts()
+            else:
+                yield step
 
     def steps(self, succeeds: Callable[[Txn], bool]) -> Iterator[Step]:
         """The steps that are executed. `succeeds` is called for each transaction on the way."""
@@ -171,6 +196,13 @@ class RevokeLease(NamedTuple):
     """End a shared lease, and delete its keys."""
 
     lease: int
+    within: Prefixes | None = None
+    """As for a `Txn`."""
+
+    @property
+    def leases(self) -> list[int]:
+        """Its only lease."""
+        return [self.lease]
 
 
 class ExpireSharedLease(NamedTuple):
@@ -249,6 +281,12 @@ class Receipt(NamedTuple):
     """For each step, how many entries the command had added to the history after it."""
     numbers: tuple[int, ...] = ()
     """For each step, how many keys it deleted. For a KeepLease, the time to live."""
+
+    def ranges_of(self, txn: Txn) -> list[tuple[Range, int]]:
+        """Each read that was executed, with the number of the transaction's changes before it."""
+        outcomes = iter(self.succeeded)
+        steps = zip(txn.steps(lambda _: next(outcomes)), self.changes, strict=True)
+        return [(step, entries) for step, entries in steps if isinstance(step, Range)]
 
 
 class Page(NamedTuple):

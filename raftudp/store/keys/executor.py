@@ -33,6 +33,7 @@ from raftudp.store.keys.commands import (
     KeepLease,
     KeyspaceOperation,
     PlainPut,
+    Prefixes,
     PutKey,
     Receipt,
     Refuse,
@@ -46,7 +47,7 @@ from raftudp.store.keys.intervals import Interval
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.range_reads import SEEK_WORK, window_at
 from raftudp.store.keys.records import KeyValue, head_bytes, key_value_of, lease_of
-from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.keys.shared_leases import FIND_WORK, lease_name
 from raftudp.store.keys.visibility import USER_KEYS, deletable_intervals
 from raftudp.store.work import BYTES_PER_KEY, CHANGE_WORK, STEP_WORK, Steps, finish, work_of
 
@@ -122,6 +123,15 @@ class _Comparisons:
         return not is_empty or (target is not Target.VALUE and relates(0, operand))
 
 
+def _restricted_leases(operation: KeyspaceOperation) -> list[tuple[int, Prefixes]]:
+    """The leases whose keys a command must check, each with the prefixes."""
+    if (type(operation) is Txn or type(operation) is RevokeLease) and operation.within is not None:
+        return [
+            (lease, operation.within) for lease in operation.leases if b"" not in operation.within
+        ]
+    return []
+
+
 class KeyspaceExecutor:
     """Executes commands on one store, and keeps the latest receipts.
 
@@ -141,7 +151,9 @@ class KeyspaceExecutor:
         if isinstance(operation, PlainPut):
             self.store.put(operation.key, operation.value, index)
             return
-        if isinstance(operation, Txn):
+        if not (yield from self._is_permitted(operation)):
+            receipt = Receipt(Failure.LEASE_FORBIDDEN, self.store.revision, self.store.revision)
+        elif isinstance(operation, Txn):
             receipt = yield from self._transact(operation, index)
         else:
             before = self.store.revision
@@ -151,6 +163,13 @@ class KeyspaceExecutor:
             self._older_receipts, self._receipts, self._numbers_kept = self._receipts, {}, 0
         self._receipts[index] = receipt
         self._numbers_kept += 1 + len(receipt.succeeded) + len(receipt.numbers)
+
+    def _is_permitted(self, operation: KeyspaceOperation) -> Steps[bool]:
+        """Whether the leases of a command have only keys that its sender may write."""
+        for lease, prefixes in _restricted_leases(operation):
+            if not (yield from self.store.shared_leases.is_within(lease, prefixes)):
+                return False
+        return True
 
     def receipt_at(self, index: int) -> Receipt:
         """What the command at this log index did."""
@@ -171,6 +190,10 @@ class KeyspaceExecutor:
 
     def work_of(self, operation: KeyspaceOperation) -> int:
         """An estimate of the work if the operation was executed now, without its bytes."""
+        finds = sum([1 + len(prefixes) for _, prefixes in _restricted_leases(operation)])
+        return FIND_WORK * finds + self._work_of_changes(operation)
+
+    def _work_of_changes(self, operation: KeyspaceOperation) -> int:
         match operation:
             case Txn():
                 return self._work_of_branches(operation)

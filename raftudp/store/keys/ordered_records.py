@@ -122,6 +122,14 @@ class OrderedRecords:
             block = self.blocks[position]
             yield from sorted(block if first < position < last else _inside(block, start, end))
 
+    def first_between(self, start: bytes, end: bytes) -> bytes | None:
+        """The lowest of these keys, or None. Up to two blocks are visited, and none is sorted."""
+        first, last = self._positions(start, end)
+        for position in range(first, last + 1):
+            if keys := _inside(self.blocks[position], start, end):
+                return min(keys)
+        return None
+
     def items_between(self, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
         """The same keys with their records."""
         first, last = self._positions(start, end)

@@ -6,10 +6,16 @@ from itertools import islice
 from typing import Final
 
 from raftudp.limits import LEASE_ID_BYTES
-from raftudp.store.keys.intervals import ABOVE_ALL_KEYS
+from raftudp.store.keys.commands import Prefixes
+from raftudp.store.keys.intervals import ABOVE_ALL_KEYS, prefix_end
 from raftudp.store.keys.leases import Lease, Leases
-from raftudp.store.keys.ordered_records import OrderedRecords
+from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM, OrderedRecords
 from raftudp.store.keys.records import lease_of
+from raftudp.store.work import PASSED_PER_KEY, Steps
+
+FIND_WORK: Final = BLOCK_KEYS_MAXIMUM // PASSED_PER_KEY
+"""To find the next key of a lease in the index."""
+_STALE_PER_STEP: Final = 256
 
 
 def lease_name(lease: int) -> bytes:
@@ -59,6 +65,29 @@ class SharedLeases:
         keys = [entry[LEASE_ID_BYTES:] for entry in islice(entries, count + 1)]
         following = keys.pop() if len(keys) > count else None
         return [key for key in keys if self._has(key, lease)], following
+
+    def is_within(self, lease: int, prefixes: Prefixes) -> Steps[bool]:
+        """Whether each key of a lease has one of the prefixes. It looks at one key for each prefix.
+
+        Replicas differ in the deleted keys that their index still has. These don't count. They are
+        dropped on the way, so only the first command that meets them takes longer.
+        """
+        name = start = lease_name(lease)
+        end = name + ABOVE_ALL_KEYS
+        while True:
+            entry = self.index.first_between(start, end)
+            yield FIND_WORK
+            if entry is None:
+                return True
+            key = entry[LEASE_ID_BYTES:]
+            if key.startswith(prefixes):
+                start = name + prefix_end(min(filter(key.startswith, prefixes)))
+            elif self._has(key, lease):
+                return False
+            else:
+                for stale in [*islice(self.index.keys_between(entry, end), _STALE_PER_STEP)]:
+                    self.detach(lease, stale[LEASE_ID_BYTES:])
+                yield FIND_WORK + 2 * _STALE_PER_STEP
 
     def count_keys(self, lease: int) -> int:
         """At most how many keys a lease has. They are not visited."""
