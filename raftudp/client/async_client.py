@@ -214,9 +214,17 @@ class AsyncClient(ClientBase):
         return Written(*(await call)[1:])
 
     async def get(
-        self, key: str | bytes, *, stale: bool = False, timeout: float | None = None
+        self,
+        key: str | bytes,
+        *,
+        revision: int | None = None,
+        stale: bool = False,
+        timeout: float | None = None,
     ) -> Item | None:
         """The value and revision of `key`; None if it is absent. See `Client.get`."""
+        if revision is not None:
+            wanted = calls.get_at(key, revision, stale=stale)
+            return calls.item_at(wanted, await self._call(wanted, Listing, timeout))
         return (await self._call(calls.get(key, stale=stale), Found, timeout)).item
 
     async def delete(
@@ -317,7 +325,7 @@ class AsyncClient(ClientBase):
                 if await self.delete(key, expected=before, timeout=left.seconds()):
                     return None
             elif swapped := await self.compare_and_set(key, before, value, timeout=left.seconds()):
-                return Item(calls.in_bytes(key), value, swapped.revision)
+                return calls.updated(key, item, value, swapped.revision)
 
     async def list(
         self,
@@ -325,11 +333,12 @@ class AsyncClient(ClientBase):
         *,
         after: str | bytes | None = None,
         limit: int | None = None,
+        revision: int | None = None,
         stale: bool = False,
         timeout: float | None = None,
     ) -> Items:
         """The keys that begin with `prefix`, in order. See `Client.list`."""
-        operation = calls.list_keys(prefix, after, limit, stale=stale)
+        operation = calls.list_keys(prefix, after, limit, stale=stale, revision=revision)
         listing = await self._call(operation, Listing, timeout)
         return Items(listing.items, listing.revision)
 
@@ -340,11 +349,12 @@ class AsyncClient(ClientBase):
         *,
         limit: int | None = None,
         size_bytes: int = 0,
+        revision: int | None = None,
         server: str | None = None,
         timeout: float | None = None,
     ) -> Listing:
         """As many keys after `after` as one answer has, up to `limit`. See `Client.read_page`."""
-        operation = calls.read_page(prefix, after, server, limit, size_bytes)
+        operation = calls.read_page(prefix, after, server, limit, size_bytes, revision=revision)
         return await self._call(operation, Listing, timeout)
 
     def watch(

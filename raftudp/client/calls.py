@@ -14,10 +14,12 @@ from raftudp.client.requests import (
     ListKeys,
     Question,
     TimedQuestions,
+    check_limits,
 )
 from raftudp.client.results import (
     Deleted,
     Executed,
+    Listing,
     PrefixDeleted,
     Replied,
     Reported,
@@ -193,6 +195,26 @@ def get(key: str | bytes, *, stale: bool) -> Get:
     return Get(in_bytes(key), stale)
 
 
+def get_at(key: str | bytes, revision: int, *, stale: bool) -> ListKeys:
+    """Build the request to read a key at a revision."""
+    check_limits(wanted := get(key, stale=stale))
+    return ListKeys(wanted.key, None, 1, stale, revision=_revision(revision), is_one_key=True)
+
+
+def item_at(wanted: ListKeys, listing: Listing) -> Item | None:
+    """The result of that request."""
+    return next((item for item in listing.items if item.key == wanted.prefix), None)
+
+
+def _revision(revision: object) -> int:
+    """0 stands for None: the current one."""
+    if revision is None:
+        return 0
+    if type(revision) is not int or not 1 <= revision <= INTEGER_MAXIMUM:
+        raise InvalidRequest(f"a revision is an integer from 1 to 2^63 - 1, not {revision!r}")
+    return revision
+
+
 def delete(key: str | bytes) -> Delete:
     """Build the request to delete a key."""
     return Delete(in_bytes(key))
@@ -299,6 +321,12 @@ def call_update(
     return before, None if value is None else in_bytes(value)
 
 
+def updated(key: str | bytes, before: Item | None, value: bytes, revision: int) -> Item:
+    """A key after an ordinary write."""
+    item = Item(in_bytes(key), value, revision)
+    return item.with_numbers((before.create_revision, before.version + 1, 0)) if before else item
+
+
 class TimeLeft:
     """The remaining time of a call that needs several requests."""
 
@@ -314,11 +342,16 @@ class TimeLeft:
 
 
 def list_keys(
-    prefix: str | bytes, after: str | bytes | None, limit: int | None, *, stale: bool
+    prefix: str | bytes,
+    after: str | bytes | None,
+    limit: int | None,
+    *,
+    stale: bool,
+    revision: int | None = None,
 ) -> ListKeys:
     """Build the request for the keys that begin with a prefix."""
     last = None if after is None else in_bytes(after)
-    return ListKeys(in_bytes(prefix), last, limit, stale)
+    return ListKeys(in_bytes(prefix), last, limit, stale, revision=_revision(revision))
 
 
 def read_page(
@@ -327,16 +360,19 @@ def read_page(
     server: str | None,
     limit: int | None = None,
     size_bytes: int = 0,
+    *,
+    revision: int | None = None,
 ) -> ListKeys:
     """Build the request for one page of keys, from the leader or from one server's own store."""
     return ListKeys(
         in_bytes(prefix),
-        after,
+        None if after is None else in_bytes(after),
         limit,
         server is not None,
         server,
         is_one_page=True,
         page_bytes=size_bytes,
+        revision=_revision(revision),
     )
 
 

@@ -125,6 +125,30 @@ class ListKeys(NamedTuple):
     """With `is_one_page`: add more answers to the page until its keys and values have this size."""
     watch: WatchKey | None = None
     """The watch that begins with these keys."""
+    revision: int = 0
+    """0: the current one."""
+    is_one_key: bool = False
+    """Whether only the key `prefix` is wanted. Older replicas may still give the next one."""
+
+    @property
+    def continues(self) -> bool:
+        """Whether it reads a later page at the revision of an earlier one."""
+        return bool(self.revision) and self.is_one_page and self.after is not None
+
+
+class ReadRange(NamedTuple):
+    """Read one of etcd's ranges at one revision, page by page."""
+
+    fetch: Range
+    revision: int = 0
+    """0: the current one."""
+    entries: int | None = None
+    """Not None if it continues an earlier read. See `RangeRequest`."""
+    stale: bool = False
+    server: str | None = None
+    """Only with `stale`: the address of the server to ask."""
+    size_bytes: int | None = None
+    """End with the page with which keys and values reach this size. None: read all."""
 
 
 class AskMachine(NamedTuple):
@@ -185,6 +209,7 @@ _Other: TypeAlias = (
     | Release
     | Get
     | ListKeys
+    | ReadRange
     | AskMachine
     | Question
     | ReadChanges
@@ -195,7 +220,9 @@ Operation: TypeAlias = _Other | KeyspaceWrite
 
 def changes_nothing(operation: Operation) -> bool:
     """Whether it is certain that this operation only reads."""
-    return isinstance(operation, KnownLevel | Get | ListKeys | Question | AskMachine | ReadChanges)
+    return isinstance(
+        operation, KnownLevel | Get | ListKeys | ReadRange | Question | AskMachine | ReadChanges
+    )
 
 
 def is_long(operation: LoggedOperation) -> bool:
@@ -274,7 +301,7 @@ def _check_other(operation: _Other) -> None:
             check_limits(write)
         case ReadChanges(prefix):
             _check_key_length("a prefix", prefix)
-        case Question() | Administer() | KnownLevel():
+        case Question() | ReadRange() | Administer() | KnownLevel():
             pass
         case _:
             assert_never(operation)

@@ -1,14 +1,15 @@
 """The results of a client's calls."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple, TypeAlias
 
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis.reports import ServerReport as ServerReport  # noqa: PLC0414 (a result too)
 from raftudp.store.commands import CallStatus
 from raftudp.store.keys.changes import KeyChange
-from raftudp.store.keys.commands import Page, Receipt
+from raftudp.store.keys.commands import Failure, Page, Receipt
 from raftudp.store.keys.items import Item
+from raftudp.store.keys.records import KeyValue
 from raftudp.wire.client_messages import Answer, BackupBlock, StatusAnswer
 
 
@@ -115,9 +116,9 @@ class Listing(NamedTuple):
 
     items: tuple[Item, ...]
     applied_index: int
-    """The index up to which the answering replica had applied the log, at the last page."""
+    """The earlier name of `revision`."""
     first_applied_index: int
-    """The same at the first page. Keys may have changed between the two."""
+    """The same, unless a replica of version 0.1.0 has read the pages at different moments."""
     cluster: Cluster | None
     """The cluster that answered, with its recovery epoch."""
     more: bool = False
@@ -136,6 +137,18 @@ class Items(list[Item]):
         super().__init__(items)
         self.revision: int = revision
         """The keys are those of this revision."""
+
+
+class RangeKeys(NamedTuple):
+    """The result of `ReadRange`."""
+
+    failure: Failure
+    revision: int
+    """The keys are those of this revision."""
+    current: int
+    items: Sequence[KeyValue]
+    total: int
+    """The number of keys in the whole range."""
 
 
 class Changes(NamedTuple):
@@ -188,6 +201,7 @@ Value: TypeAlias = (
     | Renewed
     | Found
     | Listing
+    | RangeKeys
     | Changes
     | Administered
     | Answer
@@ -215,4 +229,5 @@ class Dump(NamedTuple):
 
     name: str
     applied_index: int
+    """The revision of these keys."""
     items: tuple[Item, ...]

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import OrderedDict
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    import asyncio
+from typing import Final
 
 OLDEST_EVERY: Final = 8
 """In an overload the oldest call gets one of so many turns, so that none waits for ever."""
@@ -35,8 +33,6 @@ class Slots:
         if self._free:
             self._free -= 1
             return
-        import asyncio
-
         turn = asyncio.get_running_loop().create_future()
         self._waiting[turn] = None
         try:

@@ -219,12 +219,23 @@ class Client(ClientBase):
         return Written(*blocking(call)[1:])
 
     def get(
-        self, key: str | bytes, *, stale: bool = False, timeout: float | None = None
+        self,
+        key: str | bytes,
+        *,
+        revision: int | None = None,
+        stale: bool = False,
+        timeout: float | None = None,
     ) -> Item | None:
         """The value and revision of `key`. None if it is absent.
 
         The read is linearizable. With `stale`, any server answers, and the value may be old.
+
+        With `revision`, the key as it was then. Raises Compacted if the history no longer has that
+        revision, and FutureRevision if it does not exist yet. See raftudp/docs/keys.md#reads.
         """
+        if revision is not None:
+            wanted = calls.get_at(key, revision, stale=stale)
+            return calls.item_at(wanted, self._call(wanted, Listing, timeout))
         return self._call(calls.get(key, stale=stale), Found, timeout).item
 
     def delete(
@@ -372,7 +383,7 @@ class Client(ClientBase):
                 if self.delete(key, expected=before, timeout=left.seconds()):
                     return None
             elif swapped := self.compare_and_set(key, before, value, timeout=left.seconds()):
-                return Item(calls.in_bytes(key), value, swapped.revision)
+                return calls.updated(key, item, value, swapped.revision)
 
     def list(
         self,
@@ -380,16 +391,20 @@ class Client(ClientBase):
         *,
         after: str | bytes | None = None,
         limit: int | None = None,
+        revision: int | None = None,
         stale: bool = False,
         timeout: float | None = None,
     ) -> Items:
         """The keys that begin with `prefix`, in order: only those after `after`, and at most
         `limit`.
 
-        They are read page by page. Each page is linearizable (unless `stale`), the whole list is
-        not. The timeout applies to each page.
+        The list shows one moment, and its `revision` names it. The read is linearizable, unless it
+        is `stale` or has a `revision`: these are as for `get`.
+
+        The timeout applies to each page of a long list. If the history loses its revision
+        meanwhile, the list begins again. After five attempts it raises NoAnswer.
         """
-        operation = calls.list_keys(prefix, after, limit, stale=stale)
+        operation = calls.list_keys(prefix, after, limit, stale=stale, revision=revision)
         listing = self._call(operation, Listing, timeout)
         return Items(listing.items, listing.revision)
 
@@ -507,6 +522,7 @@ class Client(ClientBase):
         *,
         limit: int | None = None,
         size_bytes: int = 0,
+        revision: int | None = None,
         server: str | None = None,
         timeout: float | None = None,
     ) -> Listing:
@@ -516,9 +532,15 @@ class Client(ClientBase):
 
         With `size_bytes`, further answers are added until keys and values have this size. Over a
         long distance, that is much faster than asking for each one.
+
+        To page through one moment, pass the `revision` of the first page with each later `after`.
+        That raises Compacted if the history has lost it. A replica of version 0.5.0 or older gives
+        its present keys instead, so the page has another revision.
         """
         return self._call(
-            calls.read_page(prefix, after, server, limit, size_bytes), Listing, timeout
+            calls.read_page(prefix, after, server, limit, size_bytes, revision=revision),
+            Listing,
+            timeout,
         )
 
     # -- leases -----------------------------------------------------------------------------------

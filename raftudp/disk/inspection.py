@@ -22,7 +22,6 @@ from raftudp.disk.snapshot_file import read_snapshot, snapshot_index, snapshot_n
 from raftudp.encoding.records import decode_command
 from raftudp.errors import DamageError, DecodeError
 from raftudp.feature_level import MACHINES
-from raftudp.limits import LIST_ITEMS_MAXIMUM
 from raftudp.store.commands import Command, level_of
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.slices import RecordsSlice
@@ -162,11 +161,7 @@ def read_items(files: Files, found: Inspection) -> Iterator[Item]:
             state_machine.apply_level(index, data)
         else:
             state_machine.apply_other(index, term)
-    after, has_more = None, True
-    while has_more:
-        items, has_more = state_machine.list(b"", after, LIST_ITEMS_MAXIMUM)
-        yield from items
-        after = items[-1].key if items else None
+    yield from state_machine.store.items()
 
 
 def _decode_for_keys(data: bytes) -> Command:

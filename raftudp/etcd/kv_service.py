@@ -147,7 +147,9 @@ def _key(request: Proto) -> bytes:
     key: bytes = request.key
     if not key:
         raise EtcdError(*failures.EMPTY_KEY)
-    if len(key) > KEY_BYTES_MAXIMUM:  # the client checks it too, but the audit log would have it
+    # The range after a key begins with that key and a zero byte.
+    most = KEY_BYTES_MAXIMUM + bool(getattr(request, "range_end", b""))
+    if len(key) > most:  # the client checks it too, but the audit log would have it
         raise EtcdError(*failures.TOO_LARGE)
     return key
 

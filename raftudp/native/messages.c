@@ -208,19 +208,25 @@ static PyObject *decode_written(Codec *codec, Reader *reader)
     return instance_of(codec->classes[WRITTEN], 2, client, results);
 }
 
+enum { NUMBERS_BYTES = 24 }; /* NUMBERS in store/keys/records.py */
+
 static PyObject *decode_get_result(Codec *codec, Reader *reader)
 {
-    if (!read_array(reader, 3))
+    uint64_t count;
+    if (!read_head(reader, ARRAY, 4, &count) || count < 3)
         return NULL;
     PyObject *request = read_integer(reader), *value = NULL;
-    if (request != NULL && reader->at < reader->end && *reader->at == NULL_BYTE) {
+    if (request != NULL && count == 3 && reader->at < reader->end && *reader->at == NULL_BYTE) {
         reader->at++;
         value = Py_NewRef(Py_None);
     } else if (request != NULL) {
         value = read_bytes(reader, 0, codec->limits[VALUE_BYTES]);
     }
     PyObject *revision = value == NULL ? NULL : read_integer(reader);
-    return instance_of(codec->classes[GET_RESULT], 3, request, value, revision);
+    if (count == 3)
+        return instance_of(codec->classes[GET_RESULT], 3, request, value, revision);
+    PyObject *numbers = revision == NULL ? NULL : read_bytes(reader, NUMBERS_BYTES, NUMBERS_BYTES);
+    return instance_of(codec->classes[LONG_GET_RESULT], 4, request, value, revision, numbers);
 }
 
 static PyObject *decode_read_answer(Codec *codec, Reader *reader)
@@ -461,7 +467,7 @@ PyObject *encode_message(Codec *codec, PyObject *message)
 
 static const char *const CLASS_NAMES[CLASS_COUNT] = {
     "Write", "Read", "GetRequest", "WriteAnswer", "WriteResult", "ReadAnswer", "GetResult",
-    "AppendEntries", "AppendEntriesResponse", "Entry", "DecryptedDatagram",
+    "LongGetResult", "AppendEntries", "AppendEntriesResponse", "Entry", "DecryptedDatagram",
 };
 static const char *const LIMIT_NAMES[LIMIT_COUNT] = {
     "COMMANDS_PER_REQUEST_MAXIMUM", "COMMAND_BYTES_MAXIMUM", "KEY_BYTES_MAXIMUM",

@@ -11,7 +11,7 @@
 #include <stdint.h>
 
 /* Must be equal to INTERFACE in __init__.py. Increase both if a function or its arguments change. */
-#define INTERFACE 4
+#define INTERFACE 5
 
 /* Names that are looked up often: attributes, methods, and reasons for a refusal. */
 enum name_index {
@@ -20,7 +20,7 @@ enum name_index {
 
 /* The Python classes and limits that messages need. Filled once by Codec() and never changed. */
 enum class_index {
-    WRITE, READ, GET_REQUEST, WRITTEN, WRITE_RESULT, READ_ANSWER, GET_RESULT,
+    WRITE, READ, GET_REQUEST, WRITTEN, WRITE_RESULT, READ_ANSWER, GET_RESULT, LONG_GET_RESULT,
     APPEND_ENTRIES, APPEND_ENTRIES_RESPONSE, ENTRY, DECRYPTED_DATAGRAM, CLASS_COUNT
 };
 enum limit_index {

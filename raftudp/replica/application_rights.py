@@ -6,25 +6,21 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.limits import KEY_BYTES_MAXIMUM, SYSTEM_PREFIX
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.store import commands
 from raftudp.store.commands import Operation
 from raftudp.store.keys import commands as keyspace
-from raftudp.store.keys.items import Item
 from raftudp.store.keys.visibility import (
     APPLICATION_KEYS,
     RESTORE_LOCK,
     application_may_change,
     deletable_intervals,
 )
-from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire import client_messages as messages
 from raftudp.wire.client_messages import RefusalReason, Request, StatusAnswer
 
 _is_visible: Final = APPLICATION_KEYS.shows
-_AFTER_SYSTEM_KEYS: Final = SYSTEM_PREFIX + b"\xff" * KEY_BYTES_MAXIMUM
 
 
 class ApplicationRights:
@@ -75,9 +71,16 @@ def _may_ask(request: Request) -> bool:
             | messages.LifetimeRequest(key=key)
         ):
             return _is_visible(key)
+        case messages.RangePages(fetch=(key, end, _, _), for_etcd=False):
+            # As for a prefix: it is refused if it asks only for hidden keys.
+            return (
+                _is_visible(key) or bool(APPLICATION_KEYS.of_range(key, end)) or b"\0" < end <= key
+            )
         case messages.Hello() | messages.Status() | messages.Ask() | messages.ChallengeRequest():
             return True
-        case _ if isinstance(request, messages.KeyspaceRead | messages.EventsRequest):
+        case _ if isinstance(
+            request, messages.RangeRead | messages.KeyspaceRead | messages.EventsRequest
+        ):
             return True  # the store hides the keys of raftudp from these
         case messages.Admin(action=messages.RaiseLevel() | messages.StartMachine()):
             return True  # the first lock, transaction or call of a cluster needs these
@@ -119,21 +122,6 @@ def may_run(operation: Operation) -> bool:
             return True
         case _:
             return False
-
-
-def visible_page(store: ReplicatedState, request: messages.List) -> tuple[tuple[Item, ...], bool]:
-    """One page of keys without those of the system, and whether more follow.
-
-    The page does not depend on the names, the number or the size of the hidden keys.
-    """
-    items, more = store.list(request.prefix, request.after, request.limit)
-    hidden_at = next((at for at, item in enumerate(items) if not _is_visible(item.key)), None)
-    if hidden_at is None:
-        return items, more
-    if hidden_at == 0:
-        return store.list(request.prefix, _AFTER_SYSTEM_KEYS, request.limit)
-    following, _ = store.list(request.prefix, _AFTER_SYSTEM_KEYS, 1)
-    return items[:hidden_at], bool(following)
 
 
 def visible_status(status: StatusAnswer) -> StatusAnswer:

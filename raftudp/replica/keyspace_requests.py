@@ -17,11 +17,9 @@ from raftudp.consensus.vocabulary import FIRST_EPOCH
 from raftudp.encoding.keyspace import decode_reading, encode_result
 from raftudp.limits import (
     CALL_RESULT_BYTES_MAXIMUM,
-    KEY_BYTES_MAXIMUM,
     LIST_BYTES_MAXIMUM,
     LIST_ITEMS_MAXIMUM,
     SMALL_WORK,
-    VALUE_BYTES_MAXIMUM,
     WATCH_ANSWER_BYTES,
 )
 from raftudp.replica.lease_expiry import SHARED_MARGIN_US, SharedLeaseExpiry, leader_command
@@ -40,8 +38,8 @@ from raftudp.store.keys.commands import (
     Txn,
 )
 from raftudp.store.keys.event_reads import read_events
-from raftudp.store.keys.range_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, estimate_page, read_page
-from raftudp.store.keys.records import LONG_HEAD_BYTES, lease_of
+from raftudp.store.keys.range_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, read_page
+from raftudp.store.keys.records import lease_of
 from raftudp.store.keys.revisions import revision_at
 from raftudp.store.keys.shared_leases import lease_id, lease_name
 from raftudp.store.keys.visibility import USER_KEYS
@@ -56,19 +54,14 @@ from raftudp.wire.client_messages import (
     LeaseRequest,
     LeasesAnswer,
     LeasesRequest,
-    RangeAnswer,
-    RangeRequest,
     TxnAnswer,
     TxnRequest,
 )
 
 PROPOSAL: Final = "revisions"
 RETRY_US: Final = 100_000
-PAGE_BYTES: Final = KEY_BYTES_MAXIMUM + LONG_HEAD_BYTES + VALUE_BYTES_MAXIMUM + ITEM_OVERHEAD_BYTES
-"""The largest key fits."""
 SHORT_LEASE_PAGE_KEYS: Final = 16
 _PAGE_OVERHEAD_BYTES: Final = 16
-_NO_PAGE: Final = Page(0, (), ())
 _Fetches: TypeAlias = list[tuple[Range, int]]
 """The reads of a transaction that were executed, each with the number of its changes before."""
 
@@ -155,8 +148,6 @@ class KeyspaceRequests:
         store = self._state_machine.store
         failure = Failure.NONE if store.counts_versions else Failure.NOT_ENABLED
         match request:
-            case RangeRequest():
-                return (yield from self._range(request, failure))
             case TxnRequest():
                 return (yield from self._transaction(request, failure))
             case LeaseRequest():
@@ -187,27 +178,6 @@ class KeyspaceRequests:
             return None
         result = yield from self._with_pages(_fetches(branches, receipt), receipt)
         return TxnAnswer(request.request, result)
-
-    def _range(self, request: RangeRequest, failure: Failure) -> Steps[RangeAnswer]:
-        store, page = self._state_machine.store, _NO_PAGE
-        wanted = (request.revision or store.revision) - store.revisions.offset
-        yield estimate_page(store, request.fetch, Place(wanted))
-        _, offset, floor, compacted, *_ = store.revisions
-        current = store.revision
-        revision = request.revision or current
-        if not failure and revision > current:
-            failure = Failure.FUTURE_REVISION
-        if not failure and (
-            revision <= floor or (revision < compacted and request.entries is None)
-        ):
-            failure = Failure.COMPACTED
-        if not failure:
-            try:
-                place = Place(revision - offset, request.entries or 0)
-                page = yield from read_page(store, request.fetch, place, PAGE_BYTES)
-            except ChangesMissing:
-                failure = Failure.COMPACTED
-        return RangeAnswer(request.request, failure, current, page)
 
     def _lease(self, request: LeaseRequest, failure: Failure, now_us: int) -> Steps[LeaseAnswer]:
         store = self._state_machine.store

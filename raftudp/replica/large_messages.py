@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import heapq
 from collections import OrderedDict, deque
-from collections.abc import Iterator
 from typing import Final
 
 from raftudp.congestion.path import NEVER
@@ -19,11 +18,11 @@ from raftudp.limits import (
     TRANSFERS_MAXIMUM,
 )
 from raftudp.replica.budget import WorkBudget
+from raftudp.replica.range_requests import Series
 from raftudp.replica.received import AnswerTo, Origin
-from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.store.keys.range_reads import SEEK_WORK
+from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
 from raftudp.store.work import work_of
-from raftudp.wire.client_messages import PACED, ListPage, Part, PartsArrived, PartsReceived
+from raftudp.wire.client_messages import PACED, Part, PartsArrived, PartsReceived
 from raftudp.wire.codec import encode_answer
 from raftudp.wire.part_sender import PartSender
 from raftudp.wire.parts import PartReceiver, Unacknowledged
@@ -44,7 +43,7 @@ class _Client:
     def __init__(self, origin: Origin, body_bytes: int) -> None:
         self.origin = origin
         self.sender = PartSender(body_bytes)
-        self.lists: OrderedDict[int, Iterator[ListPage]] = OrderedDict()
+        self.lists: OrderedDict[int, Series] = OrderedDict()
         """By request: the pages that were not read from the store yet."""
         self.request_of: dict[int, int] = {}
         """By transfer: the request that it answers."""
@@ -130,14 +129,17 @@ class LargeMessages:
         self._budget.dropped += not has_room
         return has_room
 
-    def send_pages(
-        self, origin: Origin, request: int, pages: Iterator[ListPage], now_us: int
-    ) -> None:
+    def send_pages(self, origin: Origin, request: int, pages: Series, now_us: int) -> None:
         """Send the pages of a list. Each is taken from `pages` when the link has room for it."""
         client = self._client_for(origin, request, now_us)
         if client is not None and len(client.lists) < LISTS_PER_CLIENT_MAXIMUM:
             client.lists[request] = pages
             self._wake(client, now_us)
+
+    def drop_pages(self) -> None:
+        """Read no more pages. Their clients will ask again."""
+        for client in self._clients.values():
+            client.lists.clear()
 
     def receive_acknowledgement(
         self, origin: Origin, acknowledgement: PartsArrived | PartsReceived, now_us: int
@@ -168,7 +170,7 @@ class LargeMessages:
             self._note_ended(client, now_us)
             room -= PART_WORK
             if client.wants_page and may_read:
-                room -= self._add_page(client, now_us)
+                room -= self._add_page(client, room, now_us)
             if client.sender:
                 client.sender.is_throttled = not self._uplink.admits(client.sender.path, now_us)
             parts = client.sender.take_parts(now_us, max(room // part_work, 1))
@@ -214,17 +216,23 @@ class LargeMessages:
         self._outgoing_count += 1
         self.outgoing_bytes += len(body)
 
-    def _add_page(self, client: _Client, now_us: int) -> int:
+    def _add_page(self, client: _Client, allowance: int, now_us: int) -> int:
         """The lists of a client take turns. Without memory, a list ends early. Returns the work."""
         request, pages = client.lists.popitem(last=False)
         if not self._has_room(client, MESSAGE_BYTES_MAXIMUM):
             return 0
-        page = next(pages)
-        body = encode_answer(page)
-        self._add(client, request, body, now_us)
-        if not page.is_last:
-            client.lists[request] = pages
-        return work_of(SEEK_WORK + len(page.items), len(body))
+        work = 0
+        for step in pages:
+            if not isinstance(step, int):
+                self._add(client, request, encode_answer(step), now_us)
+                if not step.is_last:
+                    client.lists[request] = pages
+                return work + encoding_work(step)
+            work += step
+            if work >= allowance:
+                client.lists[request] = pages
+                break
+        return work
 
     def _note_ended(self, client: _Client, now_us: int) -> None:
         for message in client.sender.ended:

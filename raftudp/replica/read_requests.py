@@ -9,7 +9,6 @@ current round, because it was sent before they arrived.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import chain
 from typing import Final, TypeAlias, assert_never
@@ -24,11 +23,11 @@ from raftudp.errors import DecodeError
 from raftudp.limits import (
     KIB,
     LEASE_ID_BYTES,
-    LIST_ITEMS_MAXIMUM,
     PENDING_READS_MAXIMUM,
+    REVISION_BYTES,
     SMALL_WORK,
 )
-from raftudp.replica.application_rights import visible_page
+from raftudp.replica import range_requests
 from raftudp.replica.backup_requests import Backups
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.keyspace_requests import KeyspaceRequests
@@ -38,12 +37,7 @@ from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
 from raftudp.replica.turns import Turns
 from raftudp.replica.write_requests import RENEWALS_RESERVE, SLOW_US
-from raftudp.store.keys.changes import Place
-from raftudp.store.keys.commands import Range
-from raftudp.store.keys.intervals import prefix_end
-from raftudp.store.keys.items import Item
-from raftudp.store.keys.range_reads import SEEK_WORK, estimate_page
-from raftudp.store.keys.records import head_bytes
+from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, NUMBERS_AT
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import (
     BYTES_PER_KEY,
@@ -55,6 +49,7 @@ from raftudp.store.work import (
 )
 from raftudp.wire.client_messages import (
     BACKUP_SAVED_NUMBER,
+    NEW_CLIENT,
     Answer,
     Ask,
     AskAnswer,
@@ -67,10 +62,9 @@ from raftudp.wire.client_messages import (
     LeasesRequest,
     LifetimeAnswer,
     LifetimeRequest,
-    List,
-    ListAnswer,
-    ListPage,
-    ListPages,
+    LongGetResult,
+    RangePages,
+    RangeRead,
     RangeRequest,
     Read,
     RefusalReason,
@@ -78,13 +72,15 @@ from raftudp.wire.client_messages import (
 )
 
 ReadItem: TypeAlias = (
-    GetRequest | List | ListPages | Ask | LifetimeRequest | Backup | KeyspaceRead | Renewal
+    GetRequest | RangeRead | Ask | LifetimeRequest | Backup | KeyspaceRead | Renewal
 )
 """What is answered from the store at a read index. Of a backup, this is its start."""
 GET_WORK: Final = 2
 """To answer a read of one key, without its bytes."""
 SMALL_VALUE_BYTES: Final = 32 * KIB
 """A read of a larger value takes turns."""
+_KINDS: Final[dict[type, str]] = {GetRequest: "read", RangePages: "list"}
+"""For log lines. All other requests have the name of their class."""
 
 
 @dataclass(slots=True)
@@ -149,7 +145,7 @@ class Reads:
     def receive(
         self,
         origin: Origin,
-        request: Read | List | ListPages | Ask | RangeRequest | TxnRequest,
+        request: Read | RangeRead | Ask | TxnRequest,
         is_empty: bool,
         now_us: int,
     ) -> None:
@@ -216,7 +212,7 @@ class Reads:
     def refuse_all(
         self,
         origin: Origin,
-        request: Read | List | ListPages | Ask | LifetimeRequest | Backup | KeyspaceRead,
+        request: Read | RangeRead | Ask | LifetimeRequest | Backup | KeyspaceRead,
         reason: RefusalReason,
     ) -> None:
         """Refuse a request as a whole."""
@@ -321,7 +317,14 @@ class Reads:
             self._responses.add_value(origin, revision, new_tuple(GetResult, (request, None, 0)))
             return GET_WORK
         modified = self._state_machine.store.revisions.of_record(record)
-        result = new_tuple(GetResult, (request, record[head_bytes(record) :], modified))
+        result: GetResult | LongGetResult
+        if not record[0] & LONG_FLAG:
+            result = new_tuple(GetResult, (request, record[REVISION_BYTES:], modified))
+        elif request >= NEW_CLIENT:
+            value, numbers = record[LONG_HEAD_BYTES:], record[NUMBERS_AT:LONG_HEAD_BYTES]
+            result = new_tuple(LongGetResult, (request, value, modified, numbers))
+        else:
+            result = new_tuple(GetResult, (request, record[LONG_HEAD_BYTES:], modified))
         self._responses.add_value(origin, revision, result)
         return GET_WORK + len(record) // BYTES_PER_KEY
 
@@ -330,9 +333,13 @@ class Reads:
         assert not isinstance(one, GetRequest)
         if isinstance(one, Backup):
             self._begin_backup(origin, one, now_us)
-        elif isinstance(one, KeyspaceRead | Renewal) and self._keyspace.must_wait_to_read():
+        elif _is_for_etcd(one) and self._keyspace.must_wait_to_read():
             self._responses.add_refused(origin, RefusalReason.NOT_READY, one.request)
-        elif isinstance(one, KeyspaceRead | List | Ask):
+        elif isinstance(one, RangeRead) and range_requests.is_series(one):
+            self.served += 1
+            pages = range_requests.series(self._state_machine, origin, one)
+            self._large_messages.send_pages(origin, one.request, pages, now_us)
+        elif isinstance(one, RangeRead | KeyspaceRead | Ask):
             return self._add_turn(origin, one, self._read(origin, one, now_us), now_us)
         elif isinstance(one, Renewal):
             self.served += 1
@@ -341,9 +348,6 @@ class Reads:
             else:
                 self._responses.add_refused(origin, RefusalReason.NOT_LEADER, one.request)
             return COMMAND_WORK + len(one.names) // LEASE_ID_BYTES
-        elif isinstance(one, ListPages):
-            self.served += 1
-            self._large_messages.send_pages(origin, one.request, self._pages(origin, one), now_us)
         elif isinstance(one, LifetimeRequest):
             self.served += 1
             left_us = self._lease_expiry.left_us(one.key, now_us)
@@ -370,11 +374,14 @@ class Reads:
             return self._answer_get(origin, one.request, record, machine.revision)
         return 0
 
-    def _read(self, origin: Origin, one: KeyspaceRead | List | Ask, now_us: int) -> Steps[int]:
-        if isinstance(one, KeyspaceRead):
+    def _read(self, origin: Origin, one: RangeRead | KeyspaceRead | Ask, now_us: int) -> Steps[int]:
+        steps: Steps[Answer | None]
+        if isinstance(one, RangeRead):
+            steps = range_requests.one_page(self._state_machine, origin, one)
+        elif isinstance(one, KeyspaceRead):
             steps = self._keyspace.answer(one, now_us)
         else:
-            steps = self._list(origin, one) if isinstance(one, List) else self._ask(origin, one)
+            steps = self._ask(origin, one)
         try:
             yield (estimate := next(steps))
             is_long = estimate > SMALL_WORK
@@ -392,15 +399,6 @@ class Reads:
         self._responses.add(origin, answer)
         return encoding_work(answer)
 
-    def _list(self, origin: Origin, one: List) -> Steps[Answer | None]:
-        machine = self._state_machine
-        fetch = Range(max(one.prefix, one.after or b""), prefix_end(one.prefix), one.limit, False)
-        yield estimate_page(machine.store, fetch, Place(machine.last_applied))
-        answer = ListAnswer(one.request, machine.revision, *self._page(origin, one))
-        size_bytes = sum([len(key) + len(value) for key, value, _ in answer.items])
-        yield work_of(2 * SEEK_WORK + len(answer.items), size_bytes)
-        return answer
-
     def _ask(self, origin: Origin, one: Ask) -> Steps[Answer | None]:
         """The work of a user's own code is not known. Only its bytes are counted."""
         yield 1
@@ -413,28 +411,6 @@ class Reads:
             return None
         yield work_of(COMMAND_WORK, len(one.query) + len(answer.data))
         return AskAnswer(one.request, applied, *answer)
-
-    def _page(self, origin: Origin, one: List) -> tuple[tuple[Item, ...], bool]:
-        if origin.is_application:
-            return visible_page(self._state_machine, one)
-        return self._state_machine.list(one.prefix, one.after, one.limit)
-
-    def _pages(self, origin: Origin, one: ListPages) -> Iterator[ListPage]:
-        """Each page is read when it is needed. It is linearizable without another read index, even
-        if this replica no longer leads: the store has only committed writes, and at least all that
-        were done before the request.
-        """
-        request, stale, prefix, after, keys_left, bytes_left = one
-        while True:
-            limit = min(keys_left, LIST_ITEMS_MAXIMUM)
-            items, more = self._page(origin, List(request, stale, prefix, after, limit))
-            keys_left -= len(items)
-            bytes_left -= sum([len(key) + len(value) for key, value, _ in items])
-            is_last = not (items and more and keys_left > 0 and bytes_left > 0)
-            yield ListPage(request, self._state_machine.revision, items, more, after, is_last)
-            if is_last:
-                return
-            after = items[-1].key
 
     def _begin_backup(self, origin: Origin, one: Backup, now_us: int) -> None:
         if self._backups.begin(one.token, now_us):
@@ -450,5 +426,11 @@ class Reads:
             self._report(origin, one, reason.label, duration_us)
 
     def _report(self, origin: Origin, one: ReadItem, outcome: str, duration_us: int) -> None:
-        kind = "read" if isinstance(one, GetRequest) else type(one).__name__.lower()
+        kind = _KINDS.get(type(one)) or type(one).__name__.lower()
         self._reports.append(RequestReport(kind, origin, b"", one.request, outcome, duration_us))
+
+
+def _is_for_etcd(one: ReadItem) -> bool:
+    if isinstance(one, RangePages):
+        return one.for_etcd
+    return isinstance(one, RangeRequest | KeyspaceRead | Renewal)

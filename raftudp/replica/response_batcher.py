@@ -9,6 +9,7 @@ from typing import Final, TypeVar
 from raftudp.common.quick import new_tuple
 from raftudp.limits import COMMANDS_PER_REQUEST_MAXIMUM
 from raftudp.replica.received import AnswerTo, Origin
+from raftudp.store.keys.records import NUMBERS
 from raftudp.store.work import Steps, work_of
 from raftudp.wire.client_messages import (
     Answer,
@@ -19,7 +20,10 @@ from raftudp.wire.client_messages import (
     LeaderHint,
     LeaseAnswer,
     ListAnswer,
+    ListPage,
+    LongGetResult,
     RangeAnswer,
+    RangePage,
     ReadAnswer,
     RefusalReason,
     RequestRefused,
@@ -38,6 +42,11 @@ NUMBER_BYTES: Final = 9
 """The size of the longest CBOR integer."""
 WRITE_RESULT_BYTES: Final = 1 + NUMBER_BYTES + 1 + NUMBER_BYTES
 GET_RESULT_OVERHEAD_BYTES: Final = 1 + NUMBER_BYTES + 5 + NUMBER_BYTES
+GET_OVERHEAD_BYTES: Final = {
+    3: GET_RESULT_OVERHEAD_BYTES,
+    4: GET_RESULT_OVERHEAD_BYTES + 2 + NUMBERS.size,
+}
+"""By the number of fields."""
 
 T = TypeVar("T")
 
@@ -52,7 +61,7 @@ class ResponseBatcher:
         self._answers: list[AnswerTo] = []
         self._write_results: dict[tuple[Origin, bytes], list[WriteResult]] = {}
         self._write_refused: dict[tuple[Origin, bytes, int, RefusalReason], list[int]] = {}
-        self._read_results: dict[tuple[Origin, int], list[GetResult]] = {}
+        self._read_results: dict[tuple[Origin, int], list[GetResult | LongGetResult]] = {}
         self._refused: dict[tuple[Origin, RefusalReason], list[int]] = {}
         self.later: Final[deque[Steps[None]]] = deque()
         """See `add_later`."""
@@ -82,7 +91,9 @@ class ResponseBatcher:
         key = (origin, client_id, attempt, reason)
         self._write_refused.setdefault(key, []).append(sequence)
 
-    def add_value(self, origin: Origin, applied_index: int, result: GetResult) -> None:
+    def add_value(
+        self, origin: Origin, applied_index: int, result: GetResult | LongGetResult
+    ) -> None:
         """Add the value of a key at `applied_index`."""
         self.is_empty = False
         if result.value is not None and len(result.value) > self._body_bytes // 2:
@@ -128,7 +139,7 @@ class ResponseBatcher:
                 found_one = new_tuple(ReadAnswer, (applied_index, (gotten[0],)))
                 taken.append(new_tuple(AnswerTo, (origin, found_one)))
                 continue
-            sizes = [GET_RESULT_OVERHEAD_BYTES + len(result.value or b"") for result in gotten]
+            sizes = [GET_OVERHEAD_BYTES[len(one)] + len(one.value or b"") for one in gotten]
             for found in _cut(gotten, sizes, room):
                 taken.append(AnswerTo(origin, ReadAnswer(applied_index, found)))
         room = self._body_bytes - REFUSAL_OVERHEAD_BYTES
@@ -156,7 +167,7 @@ def encoding_work(answer: Answer) -> int:
     """The work to encode the answer of a read. It counts in the iteration that adds the answer,
     because many reads may end in the same one.
     """
-    if type(answer) is RangeAnswer:
+    if type(answer) is RangePage or type(answer) is RangeAnswer:
         _, keys, records = answer.page
         return work_of(len(keys) // 2, sum(map(len, keys + records)))
     match answer:
@@ -167,7 +178,7 @@ def encoding_work(answer: Answer) -> int:
             | Called(data=data)
         ):
             return work_of(0, len(data))
-        case ListAnswer(items=items):
+        case ListAnswer(items=items) | ListPage(items=items):
             return work_of(len(items) // 2, sum([len(key) + len(value) for key, value, _ in items]))
         case EventsAnswer(events=events):
             return work_of(len(events) // 2, sum([sum(map(len, event[1:])) for event in events]))

@@ -58,9 +58,7 @@ from raftudp.wire.client_messages import (
     HistoryRequest,
     LeaderHint,
     LifetimeRequest,
-    List,
     ListAnswer,
-    ListPages,
     Part,
     PartsArrived,
     PartsReceived,
@@ -85,6 +83,7 @@ LARGE: Final = (
     Called,
     AskAnswer,
     wire.RangeAnswer,
+    wire.RangePage,
     wire.TxnAnswer,
     wire.LeaseAnswer,
     wire.LeasesAnswer,
@@ -93,8 +92,7 @@ LARGE: Final = (
 _OnStore: TypeAlias = (
     Write
     | Read
-    | List
-    | ListPages
+    | wire.RangeRead
     | Ask
     | LifetimeRequest
     | Backup
@@ -228,6 +226,7 @@ class ClientService:
     def drop_reading(self) -> None:
         """The store was replaced. Reads that have begun on the old one can't continue."""
         self._reading.clear()
+        self.large_messages.drop_pages()
 
     @property
     def stop_requested(self) -> bool:
@@ -290,7 +289,7 @@ class ClientService:
             part = (
                 self._rights.permitted_part(origin, request) if origin.is_application else request
             )
-            if is_served and (type(part) is Read or type(part) is wire.RangeRequest):
+            if is_served and (type(part) is Read or type(part) is wire.RangePages):
                 self.reads.receive(origin, part, False, now_us)
             elif part is not None:
                 self._inputs += self._dispatch(origin, part, cluster, now_us)
@@ -310,7 +309,7 @@ class ClientService:
                 self._refuse(origin, request, reason)
             case WatchRequest() | wire.EventsRequest():
                 self._watch(origin, request, now_us)
-            case Read() | List() | ListPages() | Ask() | wire.RangeRequest() | wire.TxnRequest():
+            case _ if isinstance(request, Read | wire.RangeRead | Ask | wire.TxnRequest):
                 self.reads.receive(origin, request, self._status.role is Role.EMPTY, now_us)
             case LifetimeRequest() | wire.LeaseRequest() | wire.LeasesRequest():
                 self.reads.receive_lifetime(origin, request, now_us)
@@ -524,8 +523,9 @@ class ClientService:
         if isinstance(answer, ReadAnswer):
             value = answer.results[0].value
             return value is not None and len(value) > self._body_bytes // 2
-        if isinstance(answer, wire.RangeAnswer) and len(answer.page.keys) <= 1:
-            return sum(map(len, answer.page.keys + answer.page.records)) > self._body_bytes // 2
+        if isinstance(answer, wire.RangePage) and len(answer.page.keys) <= 1:
+            _, keys, records = answer.page
+            return len(answer.start) + sum(map(len, keys + records)) > self._body_bytes // 2
         return isinstance(answer, LARGE)
 
 

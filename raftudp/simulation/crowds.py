@@ -7,13 +7,13 @@ answer.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import Enum, auto
 from functools import partial
 from typing import Final
 
-from raftudp.client.requests import Get, ListKeys, Operation, Question, ReadChanges
-from raftudp.client.results import Changes, Listing, Value
+from raftudp.client.requests import Get, ListKeys, Operation, Question, ReadChanges, ReadRange
+from raftudp.client.results import Changes, Listing, RangeKeys, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.errors import ChangesLost, ClientError
@@ -29,19 +29,16 @@ from raftudp.store.keys.commands import (
     DeleteRange,
     Failure,
     GrantLease,
-    Page,
     PutKey,
     Range,
     Relation,
     Target,
     Txn,
 )
-from raftudp.store.keys.records import key_value_of
+from raftudp.store.keys.records import KeyValue, key_value_of
 from raftudp.store.keys.shared_leases import lease_name
 from raftudp.wire.client_messages import (
     EventsRequest,
-    RangeAnswer,
-    RangeRequest,
     TxnAnswer,
     TxnRequest,
     renewal_of,
@@ -141,7 +138,7 @@ class Crowd(SimulatedCaller):
                 continue
             fetch = Range(*random.choice(RANGES), random.choice((None, 2)), True)
             revision = random.choice((0, max(0, latest - random.randrange(40))))
-            yield Question(RangeRequest(0, server is not None, fetch, revision, None), server)
+            yield ReadRange(fetch, revision, None, server is not None, server)
 
     def _commands(self, count: int) -> Iterator[Operation]:
         """Long commands, with a lease for their keys, and small ones that share a datagram."""
@@ -178,13 +175,12 @@ class Crowd(SimulatedCaller):
             cluster, check = operation.cluster, partial(_check_loss, operation.after)
         elif isinstance(operation, ListKeys) and isinstance(value, Listing):
             check = partial(_check_list, operation, value)
-        elif isinstance(operation, Question) and isinstance(value, RangeAnswer):
-            assert isinstance(operation.message, RangeRequest)
+        elif isinstance(operation, ReadRange) and isinstance(value, RangeKeys):
             if value.failure is not Failure.NONE:
                 return
-            self._revision = value.revision
-            revision = operation.message.revision or value.revision
-            check = partial(_check_page, operation.message.fetch, revision, value.page)
+            self._revision = value.current
+            revision = operation.revision or value.current
+            check = partial(_check_range, operation.fetch, revision, value.total, value.items)
         elif isinstance(value, TxnAnswer):
             check = partial(_check_long_read, value)
         else:
@@ -193,20 +189,22 @@ class Crowd(SimulatedCaller):
             self.answer_checks.append((cluster, check))
 
 
-def _check_page(fetch: Range, revision: int, page: Page, model: Model) -> None:
+def _check_range(
+    fetch: Range, revision: int, total: int, read: Sequence[KeyValue], model: Model
+) -> None:
     keys = model.keyspace.at_revision(revision).keys
     items = [item._replace(value=b"") for item in select(keys, fetch.key, fetch.end)]
-    read = [*map(key_value_of, page.keys, page.records)]
-    if (page.total, read) != (len(items), items[: fetch.limit]):
+    if (total, read) != (len(items), items[: fetch.limit]):
         raise Violation(
-            "keyspace", f"{fetch} at {revision} gave {page.total} keys, {read}, and not {items}"
+            "keyspace", f"{fetch} at {revision} gave {total} keys, {read}, and not {items}"
         )
 
 
 def _check_long_read(answer: TxnAnswer, model: Model) -> None:
     receipt, pages = decode_result(answer.result)
     for page in filter(None, pages):
-        _check_page(FIRST_KEYS, receipt.before, page, model)
+        read = [*map(key_value_of, page.keys, page.records)]
+        _check_range(FIRST_KEYS, receipt.before, page.total, read, model)
 
 
 def _check_list(wanted: ListKeys, listing: Listing, model: Model) -> None:

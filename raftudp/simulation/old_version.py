@@ -25,6 +25,7 @@ from raftudp.wire.client_messages import (
     EventsRequest,
     KeyspaceRead,
     RaiseLevel,
+    RangeRequest,
     StartMachine,
     Write,
 )
@@ -65,7 +66,7 @@ def _has_news(received: ReceivedRequest, level: int) -> bool:
     if isinstance(request, Admin):
         is_first_news = isinstance(request.action, RaiseLevel) and not level
         return is_first_news or isinstance(request.action, StartMachine)
-    return isinstance(request, Ask | KeyspaceRead | EventsRequest)
+    return isinstance(request, Ask | RangeRequest | KeyspaceRead | EventsRequest)
 
 
 def decoder_of(decode: Callable[[bytes], Command], level: int) -> Callable[[bytes], Command]:

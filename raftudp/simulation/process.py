@@ -45,7 +45,6 @@ from raftudp.simulation.tested_machine import TestedMachine
 from raftudp.simulation.watched_server import WatchedServer
 from raftudp.store.commands import Command, Result
 from raftudp.store.keys.history import HistoryLimits
-from raftudp.store.keys.items import Item
 from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps
@@ -114,6 +113,8 @@ class Environment(DiskEnvironment):
 class WatchedStateMachine(ReplicatedState):
     """The real state machine. Its state is compared with that of the other replicas."""
 
+    page_keys = PAGE_KEYS
+
     def __init__(
         self,
         identity: ServerId,
@@ -134,10 +135,6 @@ class WatchedStateMachine(ReplicatedState):
         applied = yield from super().command_steps(index, term, data)
         self._checks.after_apply(self.identity, self)
         return applied
-
-    def list(self, prefix: bytes, after: bytes | None, limit: int) -> tuple[tuple[Item, ...], bool]:
-        """Return a short page."""
-        return super().list(prefix, after, min(limit, PAGE_KEYS))
 
     def apply_puts(
         self, entries: Sequence[Any], position: int, kind: int, applied: Any = None

@@ -20,7 +20,6 @@ from raftudp.feature_level import KEYSPACE, LEASES, MACHINES, ONE_REVISION
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     KEY_MEMORY_BYTES,
-    LIST_BYTES_MAXIMUM,
     LIST_ITEMS_MAXIMUM,
     REVISION_BYTES,
     SESSION_OUTSTANDING_MAXIMUM,
@@ -82,6 +81,9 @@ assert not int(Outcome.DONE), "so the native module stores a result as its shift
 
 class ReplicatedState:
     """Keys and sessions at `last_applied`. They are equal on all replicas with the same index."""
+
+    page_keys = LIST_ITEMS_MAXIMUM
+    """The most keys in one page of a range. The simulator has shorter pages."""
 
     def __init__(
         self,
@@ -332,12 +334,6 @@ class ReplicatedState:
     def get(self, key: bytes) -> Item | None:
         """Return the item of `key`, or None if it is absent."""
         return self._store.get(key)
-
-    def list(self, prefix: bytes, after: bytes | None, limit: int) -> tuple[tuple[Item, ...], bool]:
-        """Return one page of the keys after `after` that begin with `prefix`, and whether more
-        follow.
-        """
-        return self._store.list(prefix, after, min(limit, LIST_ITEMS_MAXIMUM), LIST_BYTES_MAXIMUM)
 
     def save_machine(self) -> bytes | None:
         """The state of the user's own state machine, and the results that are kept. None if the log

@@ -65,11 +65,13 @@ from raftudp.store.commands import CallStatus, Outcome
 from raftudp.store.keys.changes import Place
 from raftudp.store.keys.commands import StoredEvent
 from raftudp.store.keys.items import Item
+from raftudp.store.keys.records import NUMBERS
 from raftudp.wire import client_messages as wire
 from raftudp.wire.client_messages import (
     GetRequest,
     GetResult,
     LeaderHint,
+    LongGetResult,
     Read,
     ReadAnswer,
     RefusalReason,
@@ -225,11 +227,11 @@ def _read_answer(fields: tuple[object, ...]) -> ReadAnswer:
         and len(results) <= COMMANDS_PER_REQUEST_MAXIMUM
     ):
         raise DecodeError("not a ReadAnswer")
-    taken = []
+    taken: list[GetResult | LongGetResult] = []
     for result in results:
-        if type(result) is not tuple or len(result) != 3:
+        if type(result) is not tuple or len(result) not in (3, 4):
             raise DecodeError("not the result of a get")
-        request, value, revision = result
+        request, value, revision = result[:3]
         if not (
             type(request) is type(revision) is int
             and 0 <= request <= INTEGER_MAXIMUM
@@ -237,7 +239,12 @@ def _read_answer(fields: tuple[object, ...]) -> ReadAnswer:
             and (value is None or (type(value) is bytes and len(value) <= VALUE_BYTES_MAXIMUM))
         ):
             raise DecodeError("not the result of a get")
-        taken.append(new_tuple(GetResult, (request, value, revision)))
+        if len(result) == 3:
+            taken.append(new_tuple(GetResult, result))
+        elif value is not None and type(result[3]) is bytes and len(result[3]) == NUMBERS.size:
+            taken.append(new_tuple(LongGetResult, result))
+        else:
+            raise DecodeError("not the result of a get")
     return new_tuple(ReadAnswer, (applied_index, tuple(taken)))
 
 
@@ -349,6 +356,14 @@ REQUESTS: dict[int, Row[wire.Request]] = {
     35: row(wire.HistoryRequest, entries_maximum=in_range(0, LOG_ENTRIES_MAXIMUM)),
     36: row(wire.LifetimeRequest, key=key),
     70: row(wire.RangeRequest, stale=boolean, fetch=fetch_from, entries=or_none(integer)),
+    75: row(
+        wire.RangePages,
+        stale=boolean,
+        fetch=fetch_from,
+        entries=or_none(integer),
+        for_etcd=boolean,
+        size_bytes=in_range(0, LIST_PAGES_BYTES_MAXIMUM),
+    ),
     71: row(wire.TxnRequest, stale=boolean, transaction=bytes_up_to(COMMAND_BYTES_MAXIMUM)),
     72: row(wire.LeaseRequest, _whole_names, lease=signed, first_key=or_none(bound)),
     73: row(wire.LeasesRequest, after=or_none(signed)),
@@ -426,6 +441,14 @@ ANSWERS: dict[int, Row[wire.Answer]] = {
     57: row(wire.LifetimeAnswer, left_us=or_none(integer)),
     58: row(wire.LockTurn),
     80: row(wire.RangeAnswer, failure=failure_from, page=page_from),
+    86: row(
+        wire.RangePage,
+        failure=failure_from,
+        start=bound,
+        page=page_from,
+        has_indexes=boolean,
+        is_last=boolean,
+    ),
     81: row(wire.TxnAnswer, result=bytes_up_to(CALL_RESULT_BYTES_MAXIMUM)),
     82: row(
         wire.LeaseAnswer, failure=failure_from, keys=array_of(key, LIST_ITEMS_MAXIMUM), more=boolean

@@ -246,11 +246,21 @@ class GetResult(NamedTuple):
     """0 if the key is absent."""
 
 
+class LongGetResult(NamedTuple):
+    """In place of a `GetResult`, if the key has a long record and the client is a `NEW_CLIENT`."""
+
+    request: int
+    value: bytes
+    revision: int
+    numbers: bytes
+    """See `records.NUMBERS`."""
+
+
 class ReadAnswer(NamedTuple):
     """Results of gets, in any order."""
 
     applied_index: int
-    results: tuple[GetResult, ...]
+    results: tuple[GetResult | LongGetResult, ...]
 
 
 class List(NamedTuple):
@@ -411,6 +421,44 @@ class RangeAnswer(NamedTuple):
     revision: int
     """The current one."""
     page: Page
+
+
+class RangePages(NamedTuple):
+    """Request the keys of a range at one revision. It replaces `List`, `ListPages` and
+    `RangeRequest`. Versions up to 0.5.0 don't know it. Later ones also answer those three with a
+    `RangePage`, if they come from a `NEW_CLIENT`.
+    """
+
+    request: int
+    stale: bool
+    fetch: Range
+    revision: int
+    entries: int | None
+    """These two are as in `RangeRequest`."""
+    for_etcd: bool
+    """True: it hides all of raftudp's own keys, and the first page counts the whole range."""
+    size_bytes: int
+    """The replica sends one page after the other, until keys and values have this size. 0: one."""
+
+
+class RangePage(NamedTuple):
+    """One of the answers to `RangePages`. They may arrive in any order."""
+
+    request: int
+    failure: Failure
+    revision: int
+    """The keys are those of this revision."""
+    current: int
+    start: bytes
+    """The first key of the request, or the last one of the previous page with a zero byte."""
+    page: Page
+    """If the range is not counted, `total` is one more than the page has if more keys follow."""
+    has_indexes: bool
+    """Whether `revision` is a log index that differs from the revision, which happens below the
+    level `ONE_REVISION`. Then each key is shown with its log index too.
+    """
+    is_last: bool
+    """Whether the client must ask again if it wants more keys."""
 
 
 class TxnRequest(NamedTuple):
@@ -892,14 +940,15 @@ class PartsArrived(NamedTuple):
     transfers: tuple[ArrivedParts, ...]
 
 
-KeyspaceRead: TypeAlias = RangeRequest | TxnRequest | LeaseRequest | LeasesRequest
+RangeRead: TypeAlias = RangePages | RangeRequest | List | ListPages
+KeyspaceRead: TypeAlias = TxnRequest | LeaseRequest | LeasesRequest
 Request: TypeAlias = (
     Hello
+    | RangeRead
     | KeyspaceRead
     | EventsRequest
     | Write
     | Read
-    | List
     | Ask
     | LifetimeRequest
     | Backup
@@ -914,7 +963,6 @@ Request: TypeAlias = (
     | Part
     | PartsReceived
     | PartsArrived
-    | ListPages
 )
 Answer: TypeAlias = (
     HelloAnswer
@@ -929,6 +977,7 @@ Answer: TypeAlias = (
     | WatchAnswer
     | LockTurn
     | RangeAnswer
+    | RangePage
     | TxnAnswer
     | LeaseAnswer
     | LeasesAnswer

@@ -54,7 +54,7 @@ wait()
 
 def taken(servers: ScriptedServers) -> list[bytes]:
     """The locks that are taken."""
-    items, _ = servers.state.machine.list(key_of("n"), None, 2 * TRIES)
+    items = [one for one in servers.state.machine.store.items() if one.key.startswith(key_of("n"))]
     return [item.key for item in items]
 
 

@@ -28,9 +28,12 @@ from raftudp.limits import (
     PART_BYTES_OVERHEAD,
     WATCH_ANSWER_BYTES,
 )
+from raftudp.replica import range_requests
+from raftudp.replica.received import Origin
 from raftudp.store.commands import Command, Outcome, Put, UseMachine
 from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import finish
 from raftudp.wire.client_messages import (
     AddressAnswer,
     AddressRequest,
@@ -54,11 +57,11 @@ from raftudp.wire.client_messages import (
     LeaderHint,
     LifetimeAnswer,
     LifetimeRequest,
-    List,
-    ListAnswer,
     Part,
     PartsReceived,
     RaiseLevel,
+    RangePages,
+    RangeRead,
     Read,
     ReadAnswer,
     RefusalReason,
@@ -84,6 +87,7 @@ CLUSTER = Cluster(b"c" * 16, 1, b"e" * 16)
 RECOVERED = CLUSTER._replace(epoch=2, epoch_id=b"f" * 16)
 FOREIGN = Cluster(b"x" * 16, 1, b"y" * 16)
 NOBODY = LeaderHint("", "")
+ORIGIN = Origin(("", 0), bytes(16))
 
 USE_MACHINE = encode_command(Command(bytes(16), 0, 0, 0, UseMachine("Counter", 1)))
 
@@ -279,7 +283,7 @@ class Replica:
 
     def _fenced(self, request: Request) -> list[Answer]:
         """The answers to a request that does not name this replica's epoch."""
-        if isinstance(request, Write | Read | List | Ask | LifetimeRequest | WatchRequest):
+        if isinstance(request, Write | Read | RangeRead | Ask | LifetimeRequest | WatchRequest):
             return [refusal_of(request, RefusalReason.OTHER_EPOCH, self.hint)]
         return self._answer(request)
 
@@ -289,17 +293,29 @@ class Replica:
                 return [HelloAnswer(number, self.process, self.hint, self.is_open)]
             case Write():
                 return [self._write(request)]
-            case Read(stale=False) | List(stale=False) if not self.leads:
+            case _ if isinstance(request, Read | RangeRead) and not (request.stale or self.leads):
                 return [refusal_of(request, RefusalReason.NOT_LEADER, self.hint)]
             case Read(_, gets):
                 return [ReadAnswer(self.applied, (self._get(*get),)) for get in gets]
-            case List(number, _, prefix, after, limit):
-                items, more = self.state.machine.list(prefix, after, limit)
-                return [ListAnswer(number, self.applied, items, more)]
+            case _ if isinstance(request, RangeRead):
+                return self._range(request)
             case WatchRequest():
                 return self._watch(request)
             case _:
                 return [self._answer_other(request)]
+
+    def _range(self, request: RangeRead) -> list[Answer]:
+        """Versions up to 0.5.0 only repeat the number, and don't know `RangePages`."""
+        state, is_old = self.state.machine, self.version <= "0.5.0"
+        if is_old and isinstance(request, RangePages):
+            return []
+        asked = request._replace(request=0) if is_old else request
+        if range_requests.is_series(asked):
+            steps = range_requests.series(state, ORIGIN, asked)
+            answers = [step for step in steps if not isinstance(step, int)]
+        else:
+            answers = [finish(range_requests.one_page(state, ORIGIN, asked))]
+        return [answer._replace(request=request.request) for answer in answers]
 
     def _watch(self, watch: WatchRequest) -> list[Answer]:
         """The changes. If there are none, the request waits for ever, unless it must not wait."""

@@ -29,11 +29,10 @@ from raftudp.client.keys import (
     Txn,
     blocking,
 )
-from raftudp.client.requests import Operation, Question
+from raftudp.client.requests import Operation, ReadRange
 from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 from raftudp.store.keys import commands
 from raftudp.store.keys.commands import Failure
-from raftudp.wire.client_messages import RangeRequest
 
 ALL = (b"\0", b"\0")
 Check = Callable[[Keyspace, AsyncClient], Awaitable[None]]
@@ -221,12 +220,11 @@ class Forgetful:
         self.keys = Keyspace(self._result_of, 10.0, lambda: client.cluster)
 
     async def _result_of(self, operation: Operation, timeout_s: float) -> Any:
-        request = operation.message if isinstance(operation, Question) else None
         answer = await self._client._result_of(operation, timeout_s)
-        if isinstance(request, RangeRequest) and request.revision and self._times:
+        if isinstance(operation, ReadRange) and operation.revision and self._times:
             self._times -= 1
             await self._client.put("changed", "")
-            return answer._replace(failure=Failure.FORGOTTEN)
+            return answer._replace(failure=Failure.COMPACTED)
         return answer
 
 
@@ -238,12 +236,14 @@ async def write_pages(space: Keyspace) -> list[bytes]:
     return keys
 
 
-def test_a_read_begins_again_if_its_revision_is_lost(cluster: LocalCluster) -> None:
+def test_a_transaction_that_reads_begins_again_if_its_revision_is_lost(
+    cluster: LocalCluster,
+) -> None:
     """All pages are of one revision. It does not begin again for ever."""
 
     async def check(space: Keyspace, client: AsyncClient) -> None:
         keys, wanted = await write_pages(space), Range(b"k", b"l")
-        found = await Forgetful(client, 1).keys.range(wanted)
+        found = await space.range(wanted)
         assert [item.key for item in found.items] == keys
         assert found.revision == await space.revision()
         (in_txn,) = (
@@ -251,9 +251,8 @@ def test_a_read_begins_again_if_its_revision_is_lost(cluster: LocalCluster) -> N
         ).steps
         assert tuple(in_txn.items) == found.items
         busy = Forgetful(client, 99).keys
-        for read in (busy.range(wanted), busy.txn(Txn((), (commands.Range(*wanted[:2]),)))):
-            with pytest.raises(NoAnswer, match="Read a smaller range"):
-                await read
+        with pytest.raises(NoAnswer, match="Read a smaller range"):
+            await busy.txn(Txn((), (commands.Range(*wanted[:2]),)))
 
     run(cluster, check)
 

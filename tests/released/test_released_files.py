@@ -118,4 +118,4 @@ def test_data_directory(tmp_path: Path) -> None:
     memberships = [entry.data for entry in state.entries if entry.kind is EntryKind.MEMBERSHIP]
     assert isinstance(memberships[-1], Membership)
     assert memberships[-1].is_filled_by(identity)
-    assert store.list(b"", None, 100) == (tuple(ITEMS), False)
+    assert [*store.store.items()] == [*ITEMS]

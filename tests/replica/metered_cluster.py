@@ -133,7 +133,7 @@ class MeteredCluster:
         """The types of all requests, actions and operations that a replica has got."""
         self.results: dict[tuple[Origin, int], Any] = {}
         """By caller, and the number of the request or the negative sequence number."""
-        self.pages: list[w.ListPage] = []
+        self.pages: list[w.ListPage | w.RangePage] = []
         self.is_time_stopped = False
         self._body_bytes = body_bytes
         self._numbers = itertools.count(1)
@@ -342,7 +342,7 @@ class MeteredCluster:
                 results.update({(origin, one): answer.reason for one in numbers})
         elif isinstance(answer, w.Called):
             results[origin, -answer.sequence] = answer
-        elif isinstance(answer, w.ListPage) and not answer.is_last:
+        elif isinstance(answer, w.ListPage | w.RangePage) and not answer.is_last:
             self.pages.append(answer)
         elif not isinstance(answer, w.PartsArrived | w.PartsReceived):
             results[origin, answer.request] = answer

@@ -14,6 +14,7 @@ from raftudp.limits import KEY_BYTES_MAXIMUM, SYSTEM_PREFIX
 from raftudp.store import commands as c
 from raftudp.store.keys import commands as k
 from raftudp.store.keys.changes import Place
+from raftudp.store.keys.intervals import range_after
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import encode_request
 from tests.replica.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster, Node
@@ -198,3 +199,21 @@ def test_reads_of_etcd_are_answered_without_secrets(
     assert [*decode_result(application.ask(leader, transaction, w.TxnAnswer)[1])[1]] == [page]
     watch = w.EventsRequest(3, key, end, Place(0), False, False, 0)
     assert [each.key for each in application.ask(leader, watch, w.EventsAnswer).events] == visible
+
+
+def test_a_range_has_the_keys_that_its_client_may_see(
+    cluster: InMemoryCluster, leader: Node, application: InMemoryClient
+) -> None:
+    """As with a list, only a range that lies within the keys of the system is refused."""
+
+    def read(client: InMemoryClient, prefix: bytes, after: bytes | None = None) -> w.Answer:
+        fetch = k.Range(*range_after(prefix, after), None, False)
+        (answer,) = client.send(leader, w.RangePages(1, True, fetch, 0, None, False, 0))
+        return answer
+
+    assert read(application, b"raftudp/").page[:2] == (2, (b"raftudp/a", b"raftudp/z"))
+    assert read(application, b"", SECRET).page.keys == (b"raftudp/z",)
+    assert read(application, b"a", SECRET).page.keys == ()
+    assert read(application, SECRET).reason is FORBIDDEN
+    assert read(application, b"raftudp/system/", SECRET).reason is FORBIDDEN
+    assert SECRET in read(InMemoryClient(cluster), b"raftudp/").page.keys

@@ -14,7 +14,7 @@ from raftudp.encoding.records import decode_command
 from raftudp.encoding.snapshots import SnapshotDecoder
 from raftudp.feature_level import KEYSPACE
 from raftudp.limits import REPEATED_WITHIN_US, UNAPPLIED_SHARES_MAXIMUM
-from raftudp.replica import intake, write_requests
+from raftudp.replica import intake, range_requests, write_requests
 from raftudp.replica.applier import Applier
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.compaction import Compaction
@@ -179,8 +179,10 @@ def test_no_page_of_a_list_has_half_a_command() -> None:
     client, leader = with_old_keys(cluster), cluster.leader()
     pages = leader.replica.service.large_messages
     begin(client, set_all(b"new"))
-    reads = leader.replica.service.reads._pages(
-        client.origin, w.ListPages(1, True, b"key", None, 1_000, 100_000)
+    reads = range_requests.series(
+        leader.replica.service.reads._state_machine,
+        client.origin,
+        w.ListPages(1, True, b"key", None, 1_000, 100_000),
     )
     pages.send_pages(client.origin, 1, reads, cluster.now_us)
     cluster.run(10_000)

@@ -287,6 +287,18 @@ def test_ranges_at_an_old_revision(cluster: MeteredCluster) -> None:
     assert {(one.page.total, one.page.keys[-1]) for one in answers} == {(KEYS, key(999))}
 
 
+@row(w.RangePages)
+def test_series_of_pages_at_an_old_revision(cluster: MeteredCluster) -> None:
+    """Each page undoes many changes, in steps."""
+    revision = cluster.add_history(map(key, range(MANY)))
+    fetch, most = k.Range(b"k", b"l", 3_000, False), limits.LIST_PAGES_BYTES_MAXIMUM
+    for for_etcd in (False, True):
+        last = each(cluster, w.RangePages(0, False, fetch, revision, None, for_etcd, most), FEW)
+        assert {(one.page.keys[-1], one.revision) for one in last} == {(key(2_999), revision)}
+    firsts = each(cluster, w.RangePages(0, True, fetch, 0, None, False, 0), 64)
+    assert {(one.page.total, len(one.page.keys)) for one in firsts} == {(1_001, 1_000)}
+
+
 READING = {
     "counts": steps(*[k.Range(*EVERYTHING, 0, False)] * PARTS),
     "pages": steps(*[k.Range(b"k", b"l", None, True)] * PARTS),

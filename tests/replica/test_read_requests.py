@@ -5,6 +5,7 @@ from __future__ import annotations
 from raftudp.consensus.outputs import ReadGrant
 from raftudp.consensus.reading import ROUND_WAIT_US
 from raftudp.encoding.records import decode_command
+from raftudp.feature_level import KEYSPACE
 from raftudp.replica.backup_requests import Backups
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.keyspace_requests import KeyspaceRequests
@@ -15,8 +16,18 @@ from raftudp.replica.read_requests import Reads
 from raftudp.replica.received import Origin, ReceivedRequest
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.replica.turns import Turns
+from raftudp.store.commands import Put
+from raftudp.store.keys.records import NUMBERS
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import GetRequest, LeaderHint, Read, ReadAnswer, RequestRefused
+from raftudp.wire.client_messages import (
+    NEW_CLIENT,
+    GetRequest,
+    LeaderHint,
+    RaiseLevel,
+    Read,
+    ReadAnswer,
+    RequestRefused,
+)
 from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node
 
 ORIGIN = Origin(("10.0.0.9", 1), b"p" * 16)
@@ -108,3 +119,13 @@ def test_reads_that_wait_for_a_round_are_refused_with_the_others() -> None:
     ((_, refusal),) = service.take_answers(0)
     assert isinstance(refusal, RequestRefused)
     assert refusal.requests == (1, 2)
+
+
+def test_only_a_new_client_gets_the_numbers_of_a_key(leader: Node, client: InMemoryClient) -> None:
+    """An older one could not decode them."""
+    client.command(leader, RaiseLevel(KEYSPACE))
+    created, written = [client.result(Put(b"k", b"v")).revision for _ in range(2)]
+    gets = (GetRequest(1, b"k"), GetRequest(NEW_CLIENT + 1, b"k"))
+    old, new = client.ask(leader, Read(False, gets), ReadAnswer).results
+    assert old == (1, b"v", written)
+    assert new == (NEW_CLIENT + 1, b"v", written, NUMBERS.pack(created, 2, 0))

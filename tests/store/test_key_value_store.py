@@ -4,14 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from unittest import mock
+from unittest.mock import patch
 
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from raftudp.store.keys import ordered_records
-from raftudp.store.keys.items import Item
+from raftudp.limits import REVISION_BYTES
+from raftudp.store.keys import ordered_records, range_reads
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.commands import Range
+from raftudp.store.keys.intervals import range_after
+from raftudp.store.keys.items import Item, item_of
 from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.records import revision_of
+from raftudp.store.work import finish
 
 keys = st.text("ab\x00\xff", max_size=4).map(lambda text: text.encode("latin-1"))
 changes = st.lists(st.tuples(keys, st.none() | st.binary(max_size=3)), max_size=40)
@@ -36,6 +43,18 @@ def filled(changed: list[tuple[bytes, bytes | None]]) -> tuple[KeyValueStore, di
     return store, model
 
 
+OVERHEAD_BYTES = range_reads.ITEM_OVERHEAD_BYTES + REVISION_BYTES
+
+
+def page_of(
+    store: KeyValueStore, prefix: bytes, after: bytes | None, limit: int, limit_bytes: int
+) -> tuple[list[Item], bool]:
+    fetch, place = Range(*range_after(prefix, after), limit, False), Place(store.changed_at)
+    with patch.object(range_reads, "LIST_BYTES_MAXIMUM", limit_bytes):
+        total, keys, records = finish(range_reads.read_page(store, fetch, place, counts=False))
+    return [*map(item_of, keys, records, map(revision_of, records))], total > len(keys)
+
+
 @given(changes, keys)
 def test_it_is_a_dict(changed: list[tuple[bytes, bytes | None]], absent: bytes):
     """The store returns the value and revision of each key's last change."""
@@ -46,7 +65,7 @@ def test_it_is_a_dict(changed: list[tuple[bytes, bytes | None]], absent: bytes):
     assert list(store.items()) == [model[key] for key in sorted(model)]
 
 
-@given(changes, keys, st.none() | keys, st.integers(1, 5), st.integers(0, 20))
+@given(changes, keys, st.none() | keys, st.integers(1, 5), st.integers(0, 180))
 def test_pages_are_slices_of_the_sorted_keys(
     changed: list[tuple[bytes, bytes | None]],
     prefix: bytes,
@@ -61,10 +80,10 @@ def test_pages_are_slices_of_the_sorted_keys(
         for key in sorted(model)
         if key.startswith(prefix) and (after is None or key > after)
     ]
-    page, more = store.list(prefix, after, limit, limit_bytes)
+    page, more = page_of(store, prefix, after, limit, limit_bytes)
     assert list(page) == wanted[: len(page)]
     assert more == (len(page) < len(wanted))
-    sizes = [len(item.key) + len(item.value) for item in wanted]
+    sizes = [OVERHEAD_BYTES + len(item.key) + len(item.value) for item in wanted]
     assert len(page) <= limit
     assert len(page) <= 1 or sum(sizes[: len(page)]) <= limit_bytes
     if more and len(page) < limit:
@@ -72,7 +91,7 @@ def test_pages_are_slices_of_the_sorted_keys(
         assert sum(sizes[: len(page) + 1]) > limit_bytes
 
 
-@given(changes, keys, st.integers(1, 3), st.integers(0, 10))
+@given(changes, keys, st.integers(1, 3), st.integers(0, 110))
 def test_following_pages_contain_the_whole_list(
     changed: list[tuple[bytes, bytes | None]], prefix: bytes, limit: int, limit_bytes: int
 ):
@@ -82,7 +101,7 @@ def test_following_pages_contain_the_whole_list(
     more = True
     while more:
         after = listed[-1].key if listed else None
-        page, more = store.list(prefix, after, limit, limit_bytes)
+        page, more = page_of(store, prefix, after, limit, limit_bytes)
         listed += page
     assert listed == [model[key] for key in sorted(model) if key.startswith(prefix)]
 

@@ -20,8 +20,6 @@ from raftudp.feature_level import ONE_REVISION
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     COMMAND_BYTES_OLD,
-    LIST_BYTES_MAXIMUM,
-    LIST_ITEMS_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.store import sessions as sessions_module
@@ -45,7 +43,7 @@ from raftudp.store.keys import ordered_records
 from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.keys.items import Item
 from raftudp.store.state_machine import APPLIER, ReplicatedState
-from tests.store.applying import apply, changes_of, execute, machine_with_session, write
+from tests.store.applying import apply, changes_of, machine_with_session, write
 from tests.store.model import Model
 
 CLIENTS = [bytes([number]) * 16 for number in range(4)]
@@ -189,9 +187,7 @@ class Log:
             opened.append(index)
 
     def compare(self) -> None:
-        listed, more = self.machine.list(b"", None, LIST_ITEMS_MAXIMUM)
-        assert list(listed) == sorted(self.model.items.values())
-        assert not more
+        assert [*self.machine.store.items()] == sorted(self.model.items.values())
         for key in (b"", b"a", b"ab", b"b", b"absent"):
             assert self.machine.get(key) == self.model.items.get(key)
             assert self.machine.leases.get(key) == self.model.renewals.get(key)
@@ -429,19 +425,6 @@ def test_result_of_finds_applied_writes():
     assert machine.result_of(CLIENTS[1], opened_at, 1) is None
 
 
-def test_pages_respect_the_limits():
-    """A page has at most LIST_ITEMS_MAXIMUM items and LIST_BYTES_MAXIMUM of keys and values."""
-    machine = machine_with_session()
-    for number in range(LIST_ITEMS_MAXIMUM + 1):
-        execute(machine, Put(b"%05d" % number, b""))
-    page, more = machine.list(b"", None, LIST_ITEMS_MAXIMUM + 1)
-    assert (len(page), more) == (LIST_ITEMS_MAXIMUM, True)
-    for number in (0, 1):
-        execute(machine, Put(b"x%d" % number, bytes(LIST_BYTES_MAXIMUM)))
-    page, more = machine.list(b"x", None, 2)
-    assert ([item.key for item in page], more) == ([b"x0"], True)
-
-
 def test_entries_are_applied_in_order():
     """Skipping or repeating an index fails and changes nothing."""
     machine = machine_with_session()
@@ -508,14 +491,14 @@ def test_a_transaction_is_all_or_nothing(
     is no obstacle.
     """
     machine = machine_with_transactions()
-    before = machine.list(b"", None, 9)[0]
+    before = tuple(machine.store.items())
     transaction = Transaction(expected, ((b"a", b"0"), (b"c", b"3")), (b"b", b"absent"))
     result = apply(machine, write(3, transaction))
     assert result == Result(outcome, 5)
     after = (Item(b"a", b"0", 5), Item(b"c", b"3", 5)) if outcome is Outcome.DONE else before
-    assert machine.list(b"", None, 9)[0] == after
+    assert tuple(machine.store.items()) == after
     assert apply(machine, write(3, transaction)) == result
-    assert machine.list(b"", None, 9)[0] == after
+    assert tuple(machine.store.items()) == after
 
 
 def test_a_transaction_below_its_feature_level_is_invalid():

@@ -325,6 +325,16 @@ requests = st.one_of(
     st.builds(w.Ask, integers, st.booleans(), values),
     st.builds(w.LifetimeRequest, integers, keys),
     st.builds(w.RangeRequest, integers, st.booleans(), fetches, integers, st.none() | integers),
+    st.builds(
+        w.RangePages,
+        integers,
+        st.booleans(),
+        fetches,
+        integers,
+        st.none() | integers,
+        st.booleans(),
+        st.just(9),
+    ),
     st.builds(w.TxnRequest, integers, st.booleans(), branches(fetches).map(encode_operation)),
     st.builds(w.LeaseRequest, integers, signed.filter(bool), st.none() | keys),
     st.builds(w.LeasesRequest, integers, st.none() | signed),
@@ -356,7 +366,12 @@ answers = st.one_of(
     st.builds(
         w.ReadAnswer,
         integers,
-        tuples_of(st.builds(w.GetResult, integers, st.none() | values, integers)),
+        tuples_of(
+            st.builds(w.GetResult, integers, st.none() | values, integers)
+            | st.builds(
+                w.LongGetResult, integers, values, integers, st.binary(min_size=24, max_size=24)
+            )
+        ),
     ),
     st.builds(
         w.ListAnswer,
@@ -385,6 +400,17 @@ answers = st.one_of(
         failures,
         integers,
         st.builds(k.Page, st.just(2), st.tuples(keys), st.tuples(records)),
+    ),
+    st.builds(
+        w.RangePage,
+        integers,
+        failures,
+        integers,
+        integers,
+        keys,
+        st.builds(k.Page, st.just(2), st.tuples(keys), st.tuples(records)),
+        st.booleans(),
+        st.booleans(),
     ),
     st.builds(w.TxnAnswer, integers, values),
     st.builds(

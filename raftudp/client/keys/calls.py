@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from typing import Any, Final, TypeAlias, TypeVar
 
@@ -29,14 +29,23 @@ from raftudp.client.keys.types import (
     TxnResult,
 )
 from raftudp.client.keys.watches import EventProgress
-from raftudp.client.requests import KnownLevel, Operation, Question, check_limits, is_long
-from raftudp.client.results import Executed, LevelAtLeast, Swapped, Value, Written
-from raftudp.client.slots import Slots
+from raftudp.client.requests import (
+    KnownLevel,
+    Operation,
+    Question,
+    ReadRange,
+    check_limits,
+    is_long,
+)
+from raftudp.client.results import Executed, LevelAtLeast, RangeKeys, Swapped, Value, Written
+from raftudp.client.session.range_reads import STARTS_MAXIMUM, too_many_changes
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.errors import (
     ChangesLost,
     ClientError,
+    Compacted,
+    FutureRevision,
     InvalidRequest,
     LeaseNotFound,
     NoAnswer,
@@ -46,9 +55,7 @@ from raftudp.feature_level import ONE_REVISION
 from raftudp.limits import (
     INTEGER_MAXIMUM,
     LEASE_MS_MINIMUM,
-    LONG_CALLS_AT_A_TIME,
     SHARED_LEASE_MS_MAXIMUM,
-    SHORT_READ_KEYS,
 )
 from raftudp.store.keys import commands
 from raftudp.store.keys.commands import (
@@ -68,18 +75,13 @@ from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.keys.visibility import USER_KEYS
 from raftudp.wire import client_messages as wire
 
-STARTS_MAXIMUM: Final = 3
-"""How often a read of many pages begins, if its revision is lost meanwhile."""
-VERY_LONG_READS_MAXIMUM: Final = 2
-VERY_LONG_READ_PAGES: Final = 8
-"""Reads with more pages wait for each other, because each keeps all its keys in memory."""
 _NOTHING: Final = Txn()
 _NO_KEYS: Final = commands.Range(b"", b"", 0, False)
 
 Outcomes: TypeAlias = Sequence[Value | ClientError]
 T = TypeVar("T")
 CommandT = TypeVar("CommandT", Txn, RevokeLease)
-AnswerT = TypeVar("AnswerT", wire.RangeAnswer, wire.LeaseAnswer, wire.LeasesAnswer)
+AnswerT = TypeVar("AnswerT", wire.LeaseAnswer, wire.LeasesAnswer)
 
 
 def new_lease_id() -> int:
@@ -95,10 +97,6 @@ def blocking(call: Coroutine[Any, Any, T]) -> T:
         result: T = end.value
         return result
     raise AssertionError("only the calls of an `AsyncClient` suspend")
-
-
-class _RevisionLost(Exception):  # never leaves this module
-    """The later pages of a read can't be had any more."""
 
 
 class Keyspace:
@@ -127,11 +125,6 @@ class Keyspace:
         self._cluster = cluster
         self._one_revision_in: Cluster | None = None
         """The recovery epoch whose log is known to have the level `ONE_REVISION`."""
-        self._long_reads = Slots(LONG_CALLS_AT_A_TIME)
-        """While these are full, another range is first asked for a few keys. If it has more, it
-        waits for a slot and begins again.
-        """
-        self._very_long_reads = Slots(VERY_LONG_READS_MAXIMUM)
         self._long_comparisons = long_comparisons or nullcontext()
 
     async def enable(self, *, timeout: float | None = None) -> int:
@@ -140,8 +133,7 @@ class Keyspace:
 
     async def revision(self, *, stale: bool = False, timeout: float | None = None) -> int:
         """The current revision."""
-        request = wire.RangeRequest(0, stale, _NO_KEYS, 0, None)
-        return (await self._read(request, wire.RangeAnswer, timeout)).revision
+        return (await self._read_range(ReadRange(_NO_KEYS, stale=stale), timeout)).current
 
     # ---- keys
 
@@ -149,32 +141,40 @@ class Keyspace:
         self, wanted: Range, *, stale: bool = False, timeout: float | None = None
     ) -> RangeResult:
         """Read keys at one revision. With `stale`, any replica answers."""
-        fetch, revision = ranges.fetch_of(wanted), max(wanted.revision, 0)
-        may_be_long = bool(fetch.end) and (fetch.limit is None or fetch.limit > SHORT_READ_KEYS)
-        if may_be_long and self._long_reads.is_full:
-            few = fetch._replace(limit=SHORT_READ_KEYS)
-            request = wire.RangeRequest(0, stale, few, revision, None)
-            first = await self._read(request, wire.RangeAnswer, timeout)
-            keys, records, total = first.page.keys, first.page.records, first.page.total
-            if len(keys) >= total:
-                items = list(map(key_value_of, keys, records))
-                return ranges.result_of(wanted, first.revision, items, total)
-        for start in range(STARTS_MAXIMUM):
-            # Another replica may have been asked for a later page, and be behind.
-            request = wire.RangeRequest(0, stale and not start, fetch, revision, None)
-            try:
-                async with self._long_reads if may_be_long else nullcontext():
-                    first = await self._read(request, wire.RangeAnswer, timeout)
-                    request = request._replace(revision=revision or first.revision, entries=0)
-                    fetched = None
-                    if not _is_very_long(fetch, first.page):
-                        fetched = await self._read_rest(request, first.page, timeout)
-                # A very long read takes seconds, so it has given its slot back.
-                fetched = fetched or await self._read_rest(request, first.page, timeout)
-            except _RevisionLost:
-                continue
-            return ranges.result_of(wanted, first.revision, *fetched)
-        raise _too_many_changes()
+        read = ReadRange(ranges.fetch_of(wanted), max(wanted.revision, 0), stale=stale)
+        found = await self._read_range(read, timeout)
+        return ranges.result_of(wanted, found.current, found.items, found.total)
+
+    async def pages(
+        self,
+        fetch: commands.Range,
+        revision: int = 0,
+        *,
+        size_bytes: int = 0,
+        stale: bool = False,
+        timeout: float | None = None,
+    ) -> AsyncIterator[RangeKeys]:
+        """The keys of a range at one revision, in pieces of about `size_bytes`, or of one answer.
+        Each piece is read when it is asked for, and its `total` counts from its first key on.
+
+        Raises Compacted if the history loses the revision in between.
+        """
+        read = ReadRange(fetch, revision, None, stale, None, size_bytes)
+        while True:
+            yield (found := await self._read_range(read, timeout))
+            if (rest := ranges.rest_of(read.fetch, found.items, found.total)) is None:
+                return
+            read = read._replace(fetch=rest, revision=found.revision, entries=0)
+
+    async def _read_range(self, read: ReadRange, timeout: float | None) -> RangeKeys:
+        found = await self.call(read, RangeKeys, timeout)
+        if found.failure is Failure.NOT_ENABLED:
+            await self.enable(timeout=timeout)
+            read = read._replace(stale=False)  # a follower may not know it yet
+            found = await self.call(read, RangeKeys, timeout)
+        if found.failure:
+            raise error_of(found.failure)
+        return found
 
     async def put(
         self, wanted: PutKey, *, within: Prefixes | None = None, timeout: float | None = None
@@ -244,17 +244,17 @@ class Keyspace:
             try:
                 fetched = []
                 for (fetch, entries), page in zip(receipt.ranges_of(txn), pages, strict=True):
-                    request = wire.RangeRequest(0, False, fetch, receipt.before, entries)
+                    request = ReadRange(fetch, receipt.before, entries)
                     fetched.append(await self._read_rest(request, page, timeout))
-            except (_RevisionLost, NoAnswer, NotDone) as error:
+            except (NoAnswer, NotDone) as error:
                 if may_write:  # it was executed, so this must not look like a refusal
                     raise error_of(Failure.FORGOTTEN) from error
-                if not isinstance(error, _RevisionLost):
+                if not isinstance(error, Compacted | FutureRevision):
                     raise
             else:
                 steps = transactions.step_results(txn, receipt, fetched)
                 return TxnResult(receipt.revision, receipt.succeeded, steps)
-        raise _too_many_changes()
+        raise too_many_changes()
 
     async def _read_only(
         self, txn: Txn, stale: bool, timeout: float | None
@@ -268,30 +268,16 @@ class Keyspace:
         return result
 
     async def _read_rest(
-        self, request: wire.RangeRequest, first: Page | None, timeout: float | None
+        self, read: ReadRange, first: Page | None, timeout: float | None
     ) -> Fetched:
-        """All keys of a request whose first page may be known."""
-        fetch = request.fetch
-        page = first or await self._read_page(request, timeout)
-        items, total = list(map(key_value_of, page.keys, page.records)), page.total
-        count = total if fetch.limit is None else min(total, fetch.limit)
-        if len(items) >= count:
-            return items, total
-        async with self._very_long_reads if _is_very_long(fetch, page) else nullcontext():
-            while len(items) < count:
-                key = items[-1].key + b"\0" if items else fetch.key
-                rest = fetch._replace(key=key, limit=count - len(items))
-                page = await self._read_page(request._replace(fetch=rest), timeout)
-                if not page.keys:
-                    raise _RevisionLost
-                items += map(key_value_of, page.keys, page.records)
-        return items, total
-
-    async def _read_page(self, request: wire.RangeRequest, timeout: float | None) -> Page:
-        answer = await self.call(Question(request), wire.RangeAnswer, timeout)
-        if answer.failure:
-            raise _RevisionLost
-        return answer.page
+        """All keys of a read in a transaction, whose answer may have had the first page."""
+        if first is None:
+            found = await self._read_range(read, timeout)
+            return found.items, found.total
+        items = [*map(key_value_of, first.keys, first.records)]
+        if (rest := ranges.rest_of(read.fetch, items, first.total)) is not None:
+            items += (await self._read_range(read._replace(fetch=rest), timeout)).items
+        return items, first.total
 
     async def compact(self, revision: int, *, timeout: float | None = None) -> int:
         """Refuse reads and new watches below a revision. Returns the current one."""
@@ -458,8 +444,6 @@ class Keyspace:
         answer = await self.call(Question(request), kind, timeout)
         if answer.failure is Failure.NOT_ENABLED:
             await self.enable(timeout=timeout)
-            if isinstance(request, wire.RangeRequest):
-                request = request._replace(stale=False)  # a follower may not know it yet
             answer = await self.call(Question(request), kind, timeout)
         if answer.failure:
             raise error_of(answer.failure)
@@ -514,13 +498,3 @@ def renewed_in_log(lease: int, outcome: Value | ClientError) -> LeaseInfo | Clie
 
 def _renewed(lease: int, ttl_ms: int, revision: int) -> LeaseInfo:
     return LeaseInfo(lease, ttl_ms // 1_000, ttl_ms // 1_000, (), revision)
-
-
-def _is_very_long(fetch: commands.Range, first: Page) -> bool:
-    count = first.total if fetch.limit is None else min(first.total, fetch.limit)
-    return count > VERY_LONG_READ_PAGES * max(len(first.keys), 1)
-
-
-def _too_many_changes() -> NoAnswer:
-    text = "the keys change faster than the range can be read. Read a smaller range"
-    return NoAnswer(f"no answer: {text}", "slow")

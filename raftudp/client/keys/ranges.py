@@ -30,6 +30,14 @@ def fetch_of(wanted: Range) -> commands.Range:
     )
 
 
+def rest_of(fetch: commands.Range, items: Sequence[KeyValue], total: int) -> commands.Range | None:
+    """What is left to read after the first items of a range. None if nothing is."""
+    if len(items) >= (total if fetch.limit is None else min(total, fetch.limit)):
+        return None
+    key = items[-1].key + b"\0" if items else fetch.key
+    return fetch._replace(key=key, limit=fetch.limit and fetch.limit - len(items))
+
+
 def result_of(wanted: Range, revision: int, items: Sequence[KeyValue], total: int) -> RangeResult:
     """The result, from the keys of `fetch_of`."""
     count = 0 if wanted.count_only else total

@@ -29,6 +29,7 @@ from raftudp.client.requests import (
     Operation,
     Question,
     ReadChanges,
+    ReadRange,
     Release,
     check_limits,
 )
@@ -40,7 +41,8 @@ from raftudp.client.session.leadership import LeaderSearch
 from raftudp.client.session.lock_endings import ENDING_US, LockEndings, wants_lock
 from raftudp.client.session.member_discovery import MemberDiscovery
 from raftudp.client.session.pending import PendingRequests, Submission
-from raftudp.client.session.questions import GetBatches, PendingGet, PendingList, PendingQuestion
+from raftudp.client.session.questions import GetBatches, PendingGet, PendingQuestion
+from raftudp.client.session.range_reads import PendingList, PendingRange
 from raftudp.client.session.read_ahead import ReadAhead
 from raftudp.client.session.request_table import SCOPES, Scope
 from raftudp.client.session.request_transport import Outgoing, RequestTransport
@@ -179,6 +181,8 @@ class Session:
                 PendingGet(submission, operation, self._gets)
             case ListKeys():
                 PendingList(submission, operation, self._deadlines)
+            case ReadRange():
+                PendingRange(submission, operation, self._deadlines)
             case Question():
                 PendingQuestion(submission, operation)
             case AskMachine(query, stale):
@@ -380,7 +384,7 @@ class Session:
                 if handle not in self._deadlines:  # the end of one can end another
                     continue
                 pending = self._requests.by_handle[handle]
-                if not (isinstance(pending, PendingList) and pending.extend_deadline(now_us)):
+                if not (isinstance(pending, PendingRange) and pending.extend_deadline(now_us)):
                     self._expire(handle)
 
     def take_outgoing(self, now_us: int) -> list[Outgoing]:

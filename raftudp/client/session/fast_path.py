@@ -15,7 +15,7 @@ from raftudp.client.requests import Get, Operation
 from raftudp.client.results import Found, Written
 from raftudp.client.session.client_session import Completion, Session
 from raftudp.client.session.pending import Submission
-from raftudp.client.session.questions import PendingGet, expect_answers
+from raftudp.client.session.questions import PendingGet, expect_answers, found
 from raftudp.client.session.request_transport import Delivery, Outgoing
 from raftudp.client.session.response_timer import SentRequest
 from raftudp.client.session.roster import KnownServer, Source
@@ -25,7 +25,6 @@ from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.encoding.records import encode_put
 from raftudp.limits import BODY_BYTES_MINIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 from raftudp.store.commands import Outcome, Put
-from raftudp.store.keys.items import Item
 from raftudp.wire import client_messages as messages
 from raftudp.wire.client_messages import Answer, GetRequest, Read, ReadAnswer
 
@@ -184,11 +183,8 @@ class FastPathSession(Session):
                 if sequence == request.number and outcome is Outcome.DONE:
                     value = new_tuple(Written, (revision, f"{writes.request_prefix}{sequence}"))
         elif not is_write and type(answer) is ReadAnswer and len(answer.results) == 1:
-            number, content, revision = answer.results[0]
-            if number == request.number:
-                key = operation.key
-                item = None if content is None else new_tuple(Item, (key, content, revision))
-                value = new_tuple(Found, (item, answer.applied_index))
+            if answer.results[0].request == request.number:
+                value = found(operation.key, answer.results[0], answer.applied_index)
         if value is None:
             return False
         leader = path.leader

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from raftudp.client.requests import Get, ListKeys, Question
-from raftudp.client.results import Fetched, Found, Listing, Replied
+from raftudp.client.requests import Get, Question
+from raftudp.client.results import Fetched, Found, Replied
 from raftudp.client.session.pending import PendingRequest, PendingRequests, Submission
 from raftudp.client.session.refusals import (
     DATA_LOST,
@@ -22,29 +22,21 @@ from raftudp.client.session.refusals import (
 from raftudp.client.session.request_table import REQUESTS, Scope
 from raftudp.client.session.request_transport import Delivery
 from raftudp.client.session.roster import KnownServer, Source
-from raftudp.client.session.timers import Deadlines
-from raftudp.client.session.window import Window
+from raftudp.common.quick import new_tuple
 from raftudp.errors import BackupGone, NoAnswer, NotDone
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     COMMANDS_PER_REQUEST_MAXIMUM,
-    INTEGER_MAXIMUM,
-    LIST_ITEMS_MAXIMUM,
-    LIST_PAGES_BYTES_MAXIMUM,
-    LONG_CALLS_AT_A_TIME,
-    SHORT_READ_KEYS,
 )
 from raftudp.store.keys.items import Item
+from raftudp.store.keys.records import NUMBERS
 from raftudp.wire.client_messages import (
     Answer,
     AskAnswer,
     BackupBlock,
     GetRequest,
     GetResult,
-    List,
-    ListAnswer,
-    ListPage,
-    ListPages,
+    LongGetResult,
     Read,
     RefusalReason,
     Request,
@@ -194,163 +186,6 @@ def expect_answers(
         question.response_timer, question.is_pausing = timer, False
 
 
-class PendingList(PendingQuestion):
-    """A list of keys. Each page has the whole timeout.
-
-    The first page is asked for alone. For the others, a replica that knows `ListPages` is asked to
-    send many without waiting for the client.
-
-    Only a few long lists run at a time. While they do, another list first asks for a few keys. If
-    there are more, it waits for its turn and begins again, so that its first page is one read.
-    """
-
-    def __init__(self, submission: Submission, wanted: ListKeys, deadlines: Deadlines) -> None:
-        server, stale, window = wanted.server, wanted.stale, None
-        self._is_probing = False
-        """Whether it only asks whether it is short."""
-        if server is None:
-            window = submission.requests.window_for((List, stale), QUESTIONS_AT_A_TIME)
-            if wanted.limit is None or wanted.limit > SHORT_READ_KEYS:
-                long_lists = _long_lists(submission.requests, stale)
-                self._is_probing = long_lists.is_full
-                window = window if self._is_probing else long_lists
-        PendingRequest.__init__(
-            self, submission, REQUESTS[List], server, stale=stale, window=window
-        )
-        self._wanted = wanted
-        self._deadlines = deadlines
-        self._timeout_us = deadlines.time_of(self.handle) - self.submitted_us
-        self._began_us = 0
-        """When it was its turn."""
-        self._items: list[Item] = []
-        self._size_bytes = self._first_applied_index = self._applied_index = 0
-        self._asked_after = wanted.after
-        """`after` of each `List` with the current number. Its answer does not repeat it."""
-        self._early: dict[bytes | None, ListPage] = {}
-        """Pages that arrived before the previous one, by their `after`."""
-
-    @property
-    def _after(self) -> bytes | None:
-        return self._items[-1].key if self._items else self._wanted.after
-
-    def renumber(self) -> None:
-        """Ignore the pages that are still on their way."""
-        super().renumber()
-        self._asked_after = self._after
-        self._early.clear()
-
-    def _message_for(self, server: KnownServer, now_us: int) -> List | ListPages:
-        wanted, after = self._wanted, self._after
-        if self._is_probing:
-            return List(self.number, wanted.stale, wanted.prefix, after, SHORT_READ_KEYS + 1)
-        left = INTEGER_MAXIMUM if wanted.limit is None else wanted.limit - len(self._items)
-        size_bytes = LIST_PAGES_BYTES_MAXIMUM
-        if wanted.is_one_page:
-            size_bytes = min(size_bytes, wanted.page_bytes - self._size_bytes)
-        is_long = bool(self._items) or wanted.page_bytes > 0
-        if is_long and self.requests.transport.is_pacing(server.address, now_us):
-            left = min(left, INTEGER_MAXIMUM)
-            return ListPages(self.number, wanted.stale, wanted.prefix, after, left, size_bytes)
-        if after != self._asked_after:
-            self.renumber()
-        return List(self.number, wanted.stale, wanted.prefix, after, min(left, LIST_ITEMS_MAXIMUM))
-
-    def receive(self, source: Source, answer: Answer, now_us: int) -> None:
-        """Process a page, and those that have waited for it."""
-        if isinstance(answer, ListAnswer):
-            answer = ListPage(*answer, self._asked_after, is_last=True)
-        if not isinstance(answer, ListPage):
-            return
-        if not self._items:  # only the first page shows the round-trip time
-            self._note_answer(source, now_us)
-        elif self.is_for_leader:
-            self.requests.search.confirm(self.requests.roster.server_of(source))
-        if self.window is not None:
-            self.window.progress_us = now_us
-        if self._is_probing and (answer.more or len(answer.items) > SHORT_READ_KEYS):
-            self._wait_as_long_list()
-            return
-        # A repeated request can start a second series, with other ends of the pages. So a page is
-        # used only if it begins exactly where the list ends so far.
-        self._early[answer.after] = answer
-        while not self.is_ended and (page := self._early.pop(self._after, None)):
-            self._add(source, page, now_us)
-
-    def _wait_as_long_list(self) -> None:
-        assert self.window is not None, "a list without a window does not probe"
-        self._is_probing = False
-        self.renumber()
-        self.requests.queue.pop(self, None)
-        self.requests.leaderless.pop(self, None)
-        self.window.remove(self, is_answered=True)
-        self.window = _long_lists(self.requests, self._wanted.stale)
-        self.window.add(self, self.submitted_us)
-
-    def extend_deadline(self, now_us: int) -> bool:
-        """The time of this page is over. A list of many pages gets more time, if it has only waited
-        for other lists that make progress. Returns whether it has.
-        """
-        wanted, window = self._wanted, self.window
-        if wanted.is_one_page or (wanted.limit or INTEGER_MAXIMUM) <= LIST_ITEMS_MAXIMUM:
-            return False
-        if window is None or self._is_probing or now_us - window.progress_us >= self._timeout_us:
-            return False
-        if self in window.sent and not self._has_waited_in_line(now_us):
-            return False
-        self._deadlines.remove(self.handle)
-        self._deadlines.add(self.handle, now_us + self._timeout_us)
-        return True
-
-    def _has_waited_in_line(self, now_us: int) -> bool:
-        """Whether its first page was asked for late, and has not had the whole timeout."""
-        return not self._items and now_us - self._began_us < self._timeout_us // 2
-
-    def send(self, now_us: int) -> None:
-        """Ask for the next page."""
-        if not (self._is_probing or self._began_us):
-            self._began_us = now_us
-        super().send(now_us)
-
-    def _add(self, source: Source, page: ListPage, now_us: int) -> None:
-        wanted = self._wanted
-        if not self._items:
-            self._first_applied_index = page.applied_index
-        self._applied_index = max(self._applied_index, page.applied_index)
-        self._items.extend(page.items)
-        if wanted.page_bytes:
-            self._size_bytes += sum([len(key) + len(value) for key, value, _ in page.items])
-        more = page.more and bool(page.items)
-        is_enough = wanted.is_one_page and self._size_bytes >= wanted.page_bytes
-        if more and not is_enough and (wanted.limit is None or len(self._items) < wanted.limit):
-            self._deadlines.remove(self.handle)
-            self._deadlines.add(self.handle, now_us + self._timeout_us)
-            if page.is_last:
-                self.renumber()
-                self.enqueue()
-            return
-        items, first = tuple(self._items[: wanted.limit]), self._first_applied_index
-        # Pages of two series can have more keys together than each series would have sent.
-        more = (more or len(items) < len(self._items)) and wanted.is_one_page
-        self.finish(Listing(items, self._applied_index, first, source.cluster, more))
-
-    def epoch_changed(self) -> None:
-        """Start again with the first page."""
-        self._items.clear()
-        self._size_bytes = self._applied_index = 0
-        super().epoch_changed()
-
-    def why_unanswered(self) -> NoAnswer:
-        """The server that was named may have said why it has no data."""
-        server = self.requests.roster.servers.get(self.directed_to or "")
-        if server is not None and (server.condition_us or -1) >= self.submitted_us:
-            return self.requests.roster.explain_server(server)
-        return super().why_unanswered()
-
-
-def _long_lists(requests: PendingRequests, stale: bool) -> Window[PendingRequest]:
-    return requests.window_for((ListPages, stale), LONG_CALLS_AT_A_TIME, growth=1)
-
-
 class PendingGet(PendingQuestion):
     """The read of one key. It shares its message with others."""
 
@@ -371,7 +206,12 @@ class PendingGet(PendingQuestion):
             self._batches.gets.setdefault((server, self._stale), []).append(self)
 
     def receive_value(
-        self, server: KnownServer | None, result: GetResult, applied_index: int, *, is_first: bool
+        self,
+        server: KnownServer | None,
+        result: GetResult | LongGetResult,
+        applied_index: int,
+        *,
+        is_first: bool,
     ) -> None:
         """Process the value. Only the first one of a message counts for the round-trip time, and
         only if it is too small to come in parts.
@@ -382,8 +222,15 @@ class PendingGet(PendingQuestion):
         is_small = len(result.value or b"") < BODY_BYTES_MINIMUM
         if is_first and is_small and timer is not None and timer.server is server:
             self.requests.response_timers.answered(timer.server, self.asked_us)
-        item = None if result.value is None else Item(self.key, result.value, result.revision)
-        self.finish(Found(item, applied_index))
+        self.finish(found(self.key, result, applied_index))
+
+
+def found(key: bytes, result: GetResult | LongGetResult, applied_index: int) -> Found:
+    """The result of a get."""
+    item = None if result.value is None else new_tuple(Item, (key, result.value, result.revision))
+    if type(result) is LongGetResult and item is not None:
+        item.with_numbers(NUMBERS.unpack(result.numbers))
+    return new_tuple(Found, (item, applied_index))
 
 
 class GetBatches:

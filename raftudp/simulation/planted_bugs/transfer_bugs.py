@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftudp.client.session.questions import PendingList
+from raftudp.client.session.range_reads import PendingList
 from raftudp.client.session.roster import Source
 from raftudp.client.session.writes import PendingWrite, Writes
 from raftudp.simulation.planted_bugs.planting import bug, replaces
@@ -26,6 +26,7 @@ def _keep_sending(self: Writes, write: PendingWrite) -> None:
 
 @bug("pages-in-order-of-arrival", ["list"], script=transfer_schedules.pages_of_two_series)
 @replaces(PendingList, "receive")
-def _append_each_page(self: PendingList, source: Source, page: ListPage, now_us: int) -> None:
+def _append_each_page(self: PendingList, _: Source, page: ListPage, now_us: int) -> None:
     """A client adds each page to its list, wherever the page begins."""
-    self._add(source, page, now_us)
+    if (read := self._page_of(page)) is not None:
+        self._add(read, now_us)

@@ -20,6 +20,14 @@ def prefix_end(prefix: bytes) -> bytes:
     return stem[:-1] + bytes((stem[-1] + 1,)) if stem else ABOVE_ALL_KEYS
 
 
+def range_after(prefix: bytes, after: bytes | None) -> tuple[bytes, bytes]:
+    """The keys with a prefix that follow `after`, as one of etcd's ranges. Its first key may be one
+    byte longer than the longest key.
+    """
+    start, end = prefix if after is None else max(prefix, after + b"\0"), prefix_end(prefix)
+    return start, NO_END if end is ABOVE_ALL_KEYS else end
+
+
 def common_prefix(key: bytes, end: bytes) -> bytes:
     """A prefix that all keys in one of etcd's ranges have."""
     if not end or end == prefix_end(key):

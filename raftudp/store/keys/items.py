@@ -4,6 +4,10 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple, Self
 
+from raftudp.common.quick import new_tuple
+from raftudp.limits import REVISION_BYTES
+from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, NUMBERS, NUMBERS_AT
+
 
 class KeyNumbers:
     """Attributes beside the fields of a released named tuple, which can't get more fields.
@@ -56,3 +60,11 @@ class Item(KeyNumbers, _ItemFields):
     these versions don't report them. Each key then looks like a new one without a lease. See
     raftudp/docs/keys.md#revisions.
     """
+
+
+def item_of(key: bytes, record: bytes, revision: int) -> Item:
+    """The item of a record."""
+    if not record[0] & LONG_FLAG:
+        return new_tuple(Item, (key, record[REVISION_BYTES:], revision))
+    item = new_tuple(Item, (key, record[LONG_HEAD_BYTES:], revision))
+    return item.with_numbers(NUMBERS.unpack_from(record, NUMBERS_AT))

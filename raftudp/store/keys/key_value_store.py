@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from raftudp.common.quick import new_tuple
 from raftudp.limits import KEY_MEMORY_BYTES, REVISION_BYTES
 from raftudp.store.keys.deleted_ranges import DeletedRange, Leftovers
 from raftudp.store.keys.frozen_keys import FrozenKeys
 from raftudp.store.keys.history import ChangeHistory, HistoryLimits
-from raftudp.store.keys.items import Item
+from raftudp.store.keys.items import Item, item_of
 from raftudp.store.keys.leases import Leases
 from raftudp.store.keys.ordered_records import OrderedRecords
 from raftudp.store.keys.records import (
@@ -203,27 +202,6 @@ class KeyValueStore:
         self.revisions = self.revisions.advanced(index, minimum, epoch)
         self.changed_at = index
 
-    def list(
-        self, prefix: bytes, after: bytes | None, limit: int, limit_bytes: int
-    ) -> tuple[tuple[Item, ...], bool]:
-        """Return one page of the keys that begin with `prefix`, and whether more keys follow.
-
-        The page begins with the first key after `after`. It has at most `limit` items and, unless
-        it has only one item, at most `limit_bytes` of keys and values.
-        """
-        page: list[Item] = []
-        page_bytes = 0
-        for key in self._keys_from(prefix, after):
-            if not key.startswith(prefix):
-                break
-            record = self.records.get(key)
-            assert record is not None
-            page_bytes += len(key) + len(record) - head_bytes(record)
-            if len(page) >= limit or (page and page_bytes > limit_bytes):
-                return tuple(page), True
-            page.append(self._item(key, record))
-        return tuple(page), False
-
     def items(self) -> Iterator[Item]:
         """All items in key order."""
         return (self._item(key, record) for key, record in self.records.items())
@@ -281,11 +259,5 @@ class KeyValueStore:
             or self.records.free_some()
         )
 
-    def _keys_from(self, prefix: bytes, after: bytes | None) -> Iterator[bytes]:
-        if after is None or after < prefix:
-            return self.records.keys_from(prefix, inclusive=True)
-        return self.records.keys_from(after, inclusive=False)
-
     def _item(self, key: bytes, record: bytes) -> Item:
-        value = record[head_bytes(record) :]
-        return new_tuple(Item, (key, value, self.revisions.of_record(record)))
+        return item_of(key, record, self.revisions.of_record(record))

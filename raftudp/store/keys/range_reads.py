@@ -11,15 +11,15 @@ from collections.abc import Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
-from raftudp.limits import LIST_ITEMS_MAXIMUM, SMALL_WORK
+from raftudp.limits import LIST_BYTES_MAXIMUM, LIST_ITEMS_MAXIMUM, SMALL_WORK
 from raftudp.store.keys.change_log import Block, ChangesMissing
 from raftudp.store.keys.changes import Place
 from raftudp.store.keys.commands import Page, Range
-from raftudp.store.keys.history import RANGE_KEY
+from raftudp.store.keys.history import RANGE_KEY, range_overlaps
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM
 from raftudp.store.keys.records import head_bytes, index_of
-from raftudp.store.keys.visibility import USER_KEYS
+from raftudp.store.keys.visibility import USER_KEYS, View
 from raftudp.store.work import PASSED_PER_KEY, Steps, work_of
 
 ITEM_OVERHEAD_BYTES: Final = 24
@@ -39,48 +39,60 @@ class Window(NamedTuple):
     """These are all keys below this one."""
 
 
-def read_page(store: KeyValueStore, fetch: Range, place: Place, bytes_maximum: int) -> Steps[Page]:
+def read_page(
+    store: KeyValueStore,
+    fetch: Range,
+    place: Place,
+    bytes_maximum: int | None = None,
+    *,
+    view: View = USER_KEYS,
+    counts: bool = True,
+) -> Steps[Page]:
     """The first keys of a range at a place in the history. Raises ChangesMissing.
 
-    The page has no keys if the first one is larger than `bytes_maximum`.
+    The page has no keys if the first one is larger than `bytes_maximum`. Without that, it has the
+    usual size, or one larger key. Without `counts`, its total only says whether more keys follow:
+    then it is one more than the page has.
     """
+    is_alone = bytes_maximum is None
+    room = LIST_BYTES_MAXIMUM if bytes_maximum is None else bytes_maximum
     limit = LIST_ITEMS_MAXIMUM if fetch.limit is None else min(fetch.limit, LIST_ITEMS_MAXIMUM)
     if not fetch.end and place.after >= store.changed_at:  # the most frequent read
-        found = store.records.get(fetch.key) if USER_KEYS.shows(fetch.key) else None
+        found = store.records.get(fetch.key) if view.shows(fetch.key) else None
         if found is None:
             return Page(0, (), ())
         size_bytes = len(fetch.key) + len(found) + ITEM_OVERHEAD_BYTES
-        if limit and not fetch.keys_only and size_bytes <= bytes_maximum:
+        if limit and not fetch.keys_only and (is_alone or size_bytes <= room):
             yield work_of(1, size_bytes)
             return Page(1, (fetch.key,), (found,))
-    total, room = 0, bytes_maximum
+    total, wanted = 0, limit if counts else limit + 1
     keys: list[bytes] = []
     records: list[bytes] = []
-    for first, end in USER_KEYS.of_range(fetch.key, fetch.end):
+    for first, end in view.of_range(fetch.key, fetch.end):
         start = first
-        while start < end and len(keys) < limit and room >= 0:
-            items, start = yield from window_at(store, start, end, place, limit - len(keys))
+        while start < end and total < wanted and room >= 0:
+            items, start = yield from window_at(store, start, end, place, wanted - total)
             total += len(items)
             for key, whole in islice(items, limit - len(keys)):
                 record = whole[: head_bytes(whole)] if fetch.keys_only else whole
                 room -= len(key) + len(record) + ITEM_OVERHEAD_BYTES
-                if room < 0:
+                if room < 0 and (keys or not is_alone):
                     break
                 keys.append(key)
                 records.append(record)
-        if start < end:
+        if start < end and counts:
             total += yield from _count_at(store, start, end, place)
-    yield work_of(0, bytes_maximum - max(room, 0))
-    return Page(total, tuple(keys), tuple(records))
+    yield work_of(0, sum(map(len, keys + records)))
+    return Page(total if counts else min(total, len(keys) + 1), tuple(keys), tuple(records))
 
 
-def estimate_page(store: KeyValueStore, fetch: Range, place: Place) -> int:
+def estimate_page(store: KeyValueStore, fetch: Range, place: Place, view: View = USER_KEYS) -> int:
     """About how much work `read_page` is. Up to two blocks of keys are counted for it."""
     if not fetch.end:
         return work_of(1, len(store.records.get(fetch.key) or b""))
     limit = LIST_ITEMS_MAXIMUM if fetch.limit is None else min(fetch.limit, LIST_ITEMS_MAXIMUM)
     if limit > SMALL_WORK:
-        intervals = USER_KEYS.of_range(fetch.key, fetch.end)
+        intervals = view.of_range(fetch.key, fetch.end)
         limit = min(limit, sum(store.records.count(*interval) for interval in intervals))
     return limit + max(0, store.changed_at - place.after) // PASSED_PER_KEY
 
@@ -104,12 +116,38 @@ def window_at(
     work = len(items) + (0 if is_single else SEEK_WORK)
     if not is_current:
         yield work
-        earlier, end, work = yield from _undo(store, start, end, place)
-        merged = dict(live.items_between(start, end)) | earlier
-        items = sorted([item for item in merged.items() if item[1]])
-        work += len(merged)
+        try:
+            earlier, end, work = yield from _undo(store, start, end, place)
+        except ChangesMissing:
+            if not (yield from _was_unchanged(store, start, end, place, items)):
+                raise
+            earlier, work = {}, len(items) // PASSED_PER_KEY
+        if earlier:
+            merged = dict(live.items_between(start, end)) | earlier
+            items = sorted([item for item in merged.items() if item[1]])
+            work += len(merged)
     yield work
     return Window(items, end)
+
+
+def _was_unchanged(
+    store: KeyValueStore, start: bytes, end: bytes, place: Place, items: list[tuple[bytes, bytes]]
+) -> Steps[bool]:
+    """Whether an interval had the same items at a place: all are older, and no key was deleted.
+
+    So writes to other keys can't push a long read out of the history. Raises ChangesMissing.
+    """
+    if place.entries or any(index_of(record) > place.after for _, record in items):
+        return False
+    deletions = store.history.deletions
+    position, last = deletions.position_after(place.after), deletions.end
+    while position < last:
+        block, entries, position, work = deletions.find(position, start, end)
+        for at in entries:
+            if block.keys[at] is not RANGE_KEY or range_overlaps(block.records[at], start, end):
+                return False
+        yield work + len(entries) // PASSED_PER_KEY
+    return True
 
 
 def _undo(

@@ -21,6 +21,9 @@ LONG_FLAG: Final = 0x40
 _LONG_HEAD: Final = struct.Struct(">QQQQq")
 _NUMBER: Final = struct.Struct(">Q")
 LONG_HEAD_BYTES: Final = _LONG_HEAD.size
+NUMBERS: Final = struct.Struct(">QQq")
+"""The end of a long head: create revision, version and lease."""
+NUMBERS_AT: Final = LONG_HEAD_BYTES - NUMBERS.size
 _LONG_BIT: Final = LONG_FLAG << 8 * (REVISION_BYTES - 1)
 _INDEX_MASK: Final = _LONG_BIT - 1
 

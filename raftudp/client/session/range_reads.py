@@ -1,0 +1,469 @@
+"""Reads a range of keys at one revision, page by page. Lists and etcd's ranges both use this.
+
+A replica of version 0.5.0 or older would not answer `RangePages`. So a server is first asked with
+a request that all versions know. A newer one answers that with a `RangePage`, and is known then.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final, NamedTuple
+
+from raftudp.client.requests import ListKeys, ReadRange
+from raftudp.client.results import Listing, RangeKeys, Value
+from raftudp.client.session.pending import PendingRequest, Submission
+from raftudp.client.session.questions import QUESTIONS_AT_A_TIME, PendingQuestion
+from raftudp.client.session.refusals import TEXTS
+from raftudp.client.session.request_table import REQUESTS
+from raftudp.client.session.roster import KnownServer, Source
+from raftudp.client.session.timers import Deadlines
+from raftudp.client.session.window import Window
+from raftudp.encoding.changes import decode_changes
+from raftudp.errors import ClientError, Compacted, FutureRevision, NoAnswer, NotDone
+from raftudp.feature_level import ONE_REVISION, VERSIONS_WITHOUT
+from raftudp.limits import (
+    INTEGER_MAXIMUM,
+    LIST_ITEMS_MAXIMUM,
+    LIST_PAGES_BYTES_MAXIMUM,
+    LONG_CALLS_AT_A_TIME,
+    SHORT_READ_KEYS,
+)
+from raftudp.store.keys.commands import Failure, Range
+from raftudp.store.keys.intervals import range_after
+from raftudp.store.keys.items import Item, item_of
+from raftudp.store.keys.records import index_of, key_value_of, revision_of
+from raftudp.wire import client_messages as wire
+
+STARTS_MAXIMUM: Final = 5
+"""How often a read begins, if the history loses its revision meanwhile."""
+VERY_LONG_READS_MAXIMUM: Final = 2
+VERY_LONG_READ_PAGES: Final = 8
+"""etcd's ranges with more pages wait for each other, because each keeps all its keys in memory."""
+UNANSWERED_MAXIMUM: Final = 4
+"""It is unlikely that so many copies of a request are lost."""
+
+
+class _Page(NamedTuple):
+    """An answer of any version."""
+
+    start: bytes
+    revision: int
+    items: Sequence[Any]
+    total: int
+    """More than the number of `items` if keys follow."""
+    is_last: bool = True
+    current: int = 0
+    failure: Failure = Failure.NONE
+    is_of_old_list: bool = False
+    """Whether the replica has read its present keys, whichever revision was wanted."""
+
+
+def too_many_changes() -> NoAnswer:
+    """The error of a read that has begun again too often."""
+    return NoAnswer(
+        "no answer: the keys change faster than they can be read, so the history lost the revision"
+        " of each attempt. Read a smaller range, or restart the replicas with a higher"
+        " --history-bytes-maximum",
+        "slow",
+    )
+
+
+class PendingRange(PendingQuestion):
+    """One of etcd's ranges. Each page has the whole timeout.
+
+    The first page is asked for alone, and names the revision. The replica then sends the others
+    without waiting for the client.
+
+    Only a few long reads run at a time. While they do, another one first asks for a few keys. If
+    there are more, it waits for its turn and begins again.
+    """
+
+    _for_etcd = True
+
+    def __init__(self, submission: Submission, wanted: ReadRange, deadlines: Deadlines) -> None:
+        self.requests, self._wanted, self._deadlines = submission.requests, wanted, deadlines
+        self._is_probing = False
+        """Whether it only asks whether it is short."""
+        fetch, window = wanted.fetch, None
+        if wanted.server is None:
+            window = self._window("short", QUESTIONS_AT_A_TIME)
+            if fetch.end and (fetch.limit is None or fetch.limit > SHORT_READ_KEYS):
+                long_reads = self._window("long", LONG_CALLS_AT_A_TIME, growth=1)
+                self._is_probing = long_reads.is_full
+                window = window if self._is_probing else long_reads
+        kind = REQUESTS[wire.RangePages]
+        PendingRequest.__init__(
+            self, submission, kind, wanted.server, stale=wanted.stale, window=window
+        )
+        self._timeout_us = deadlines.time_of(self.handle) - self.submitted_us
+        self._turn_us: int | None = None
+        """When it was its turn in its window. 0 once it has got a page there."""
+        self._starts = 1
+        self._server: KnownServer | None = None
+        """It has sent the latest page."""
+        self._early: dict[bytes, _Page] = {}
+        """Pages that arrived before the previous one, by their start."""
+        self._begin()
+
+    def _window(self, name: str, size: int, **growth: int) -> Window[PendingRequest]:
+        return self.requests.window_for((name, self._wanted.stale), size, **growth)
+
+    def _begin(self) -> None:
+        self._items: list[Any] = []
+        self._first: _Page | None = None
+        self._size_bytes = 0
+        self._more = True
+        self._revision = self._wanted.revision
+        """0 until the first page names it."""
+        self._start = self._asked_start = self._wanted.fetch.key
+        """Where the next page begins; and the same for the requests with the current number,
+        because some answers of older versions don't say it.
+        """
+
+    def renumber(self) -> None:
+        """Ignore the pages that are still on their way."""
+        super().renumber()
+        self._asked_start = self._start
+        self._early.clear()
+
+    def _ask_again(self) -> None:
+        self.renumber()
+        self.enqueue()
+
+    # ---- requests
+
+    def choose_server(self, leader: KnownServer | None) -> KnownServer | None:
+        """A stale read stays with its server, because another one may be behind its revision."""
+        if self._wanted.stale and self._server is not None and not self._server.unanswered_count:
+            return self._server
+        return super().choose_server(leader)
+
+    def send(self, now_us: int) -> None:
+        """Ask for the next pages."""
+        if self._turn_us is None:
+            self._turn_us = now_us
+        super().send(now_us)
+
+    def _message_for(self, server: KnownServer, now_us: int) -> wire.Request:
+        (_, end, limit, keys_only), _, entries, stale, _, size_bytes = self._wanted
+        limit = limit and min(limit - len(self._items), INTEGER_MAXIMUM)
+        if self._first is not None:
+            entries = entries or 0
+        if self._is_probing:
+            limit, size_bytes = SHORT_READ_KEYS + 1, 0
+        elif size_bytes is None:
+            size_bytes = 0 if self._first is None else LIST_PAGES_BYTES_MAXIMUM
+        else:
+            size_bytes = min(max(size_bytes - self._size_bytes, 0), LIST_PAGES_BYTES_MAXIMUM)
+        fetch = Range(self._start, end, limit, keys_only)
+        request = wire.RangePages(
+            self.number, stale, fetch, self._revision, entries, self._for_etcd, size_bytes
+        )
+        if server.range_process is not None:
+            return request
+        return self._for_any_version(request, server, now_us)
+
+    def _for_any_version(
+        self, request: wire.RangePages, _server: KnownServer, _now_us: int
+    ) -> wire.Request:
+        return wire.RangeRequest(self._number_for_one_page(), *request[1:5])
+
+    def _number_for_one_page(self) -> int:
+        if self._start != self._asked_start:
+            self.renumber()
+        return self.number
+
+    # ---- answers
+
+    def receive(self, source: Source, answer: wire.Answer, now_us: int) -> None:
+        """Process a page, and those that have waited for it."""
+        timer = self.response_timer
+        server = self.requests.roster.server_of(source) or (timer.server if timer else None)
+        if server is not None and type(answer) is wire.RangePage:
+            server.range_process = source.process
+        if (page := self._page_of(answer)) is None:
+            return
+        if self._first is None:  # only the first page shows the round-trip time
+            self._note_answer(source, now_us)
+        elif self.is_for_leader:
+            self.requests.search.confirm(server)
+        if self.window is not None:
+            self.window.progress_us = now_us
+        if not self._fits(page):
+            if page.is_last:  # it may answer a request that could not name the revision
+                self._ask_again()
+        elif self._is_probing and page.total > min(len(page.items), SHORT_READ_KEYS):
+            self._is_probing = False
+            self._wait_in(self._window("long", LONG_CALLS_AT_A_TIME, growth=1))
+        else:
+            # A repeated request can start a second series, with other ends of the pages. So a page
+            # is used only if it begins exactly where the keys end so far.
+            self._early[page.start], self._server = page, server
+            while not self.is_ended and (page := self._early.pop(self._start, None)):
+                if self._fits(page):
+                    self._add(page, now_us)
+
+    def _fits(self, page: _Page) -> bool:
+        return page.is_of_old_list or self._revision in (0, page.revision)
+
+    def _page_of(self, answer: wire.Answer) -> _Page | None:
+        if type(answer) is wire.RangePage:
+            _, failure, revision, current, start, (total, keys, records), _, is_last = answer
+            return _Page(start, revision, self._items_of(answer), total, is_last, current, failure)
+        if type(answer) is wire.RangeAnswer and self._for_etcd:
+            _, failure, current, (total, keys, records) = answer
+            items, revision = [*map(key_value_of, keys, records)], self._revision or current
+            return _Page(self._asked_start, revision, items, total, True, current, failure)
+        return None
+
+    def _items_of(self, answer: wire.RangePage) -> Sequence[Any]:
+        return [*map(key_value_of, answer.page.keys, answer.page.records)]
+
+    def _add(self, page: _Page, now_us: int) -> None:
+        if page.failure:
+            can_help = self._first is not None or not self._wanted.revision
+            if can_help and page.failure is not Failure.NOT_ENABLED:
+                self._begin_again()
+            else:
+                self.finish(self._failure(page))
+            return
+        is_first, self._first = self._first is None, self._first or page
+        self._revision = max(self._revision, page.revision)
+        self._items += page.items
+        self._more = 0 < len(page.items) < page.total
+        if page.items:
+            self._start = page.items[-1].key + b"\0"
+        if self._wanted.size_bytes:
+            self._size_bytes += sum([len(item.key) + len(item.value) for item in page.items])
+        if not self._needs_more:
+            self._complete(now_us)
+            return
+        self._turn_us = 0
+        self._set_deadline(now_us)
+        if is_first and self._is_very_long(page):
+            self._wait_in(self._window("very long", VERY_LONG_READS_MAXIMUM, growth=1))
+        elif page.is_last:
+            self._ask_again()
+
+    @property
+    def _needs_more(self) -> bool:
+        limit, size_bytes, count = (
+            self._wanted.fetch.limit,
+            self._wanted.size_bytes,
+            len(self._items),
+        )
+        has_room = size_bytes is None or self._size_bytes < size_bytes or not count
+        return self._more and has_room and (limit is None or count < limit)
+
+    def _is_very_long(self, first: _Page) -> bool:
+        """Only etcd's ranges are counted."""
+        count = min(first.total, self._wanted.fetch.limit or first.total)
+        is_whole = self._wanted.size_bytes is None and self.window is not None
+        return is_whole and count > VERY_LONG_READ_PAGES * len(first.items)
+
+    def _complete(self, _now_us: int) -> None:
+        assert self._first is not None
+        items, first = self._items[: self._wanted.fetch.limit], self._first
+        self.finish(RangeKeys(Failure.NONE, self._revision, first.current, items, first.total))
+
+    def _failure(self, page: _Page) -> Value | ClientError:
+        return RangeKeys(page.failure, page.revision, page.current, (), 0)
+
+    def _begin_again(self) -> None:
+        self._starts += 1
+        if self._starts > STARTS_MAXIMUM:
+            self.finish(too_many_changes())
+        else:
+            self._begin()
+            self._ask_again()
+
+    def epoch_changed(self) -> None:
+        """Start again with the first page."""
+        self._begin()
+        self._early.clear()
+        super().epoch_changed()
+
+    # ---- waiting
+
+    def _wait_in(self, window: Window[PendingRequest]) -> None:
+        assert self.window is not None, "a read without a window never waits"
+        self.renumber()
+        self.requests.queue.pop(self, None)
+        self.requests.leaderless.pop(self, None)
+        self.window.remove(self, is_answered=True)
+        self.window, self._turn_us = window, None
+        window.add(self, self.submitted_us)
+
+    def _set_deadline(self, now_us: int) -> None:
+        self._deadlines.remove(self.handle)
+        self._deadlines.add(self.handle, now_us + self._timeout_us)
+
+    @property
+    def _may_wait_long(self) -> bool:
+        return bool(self._wanted.fetch.end)
+
+    def extend_deadline(self, now_us: int) -> bool:
+        """The time of this page is over. A long read gets more time, if it has only waited for
+        others that make progress. Returns whether it has.
+        """
+        window, limit = self.window, self._wanted.fetch.limit
+        is_short = self._is_probing or (limit is not None and limit <= SHORT_READ_KEYS)
+        if window is None or is_short or not self._may_wait_long:
+            return False
+        if now_us - window.progress_us >= self._timeout_us:
+            return False
+        was_asked_late = (
+            bool(self._turn_us) and now_us - (self._turn_us or 0) < self._timeout_us // 2
+        )
+        if self in window.sent and not was_asked_late:
+            return False
+        self._set_deadline(now_us)
+        return True
+
+    def why_unanswered(self) -> NoAnswer:
+        """The server that was named may have said why it has no data."""
+        server = self.requests.roster.servers.get(self.directed_to or "")
+        if server is not None and (server.condition_us or -1) >= self.submitted_us:
+            return self.requests.roster.explain_server(server)
+        return super().why_unanswered()
+
+
+class PendingList(PendingRange):
+    """The keys with a prefix, as `Item`s.
+
+    A replica of version 0.5.0 or older reads each page from its present keys. If they have changed
+    between the pages, the list asks for these changes at its end, and applies them.
+    """
+
+    _for_etcd = False
+
+    def __init__(self, submission: Submission, wanted: ListKeys, deadlines: Deadlines) -> None:
+        self._list = wanted
+        key, end = range_after(wanted.prefix, wanted.after)
+        fetch = Range(key, b"" if wanted.is_one_key else end, wanted.limit, False)
+        entries = 0 if wanted.continues else None
+        size_bytes = wanted.page_bytes if wanted.is_one_page else None
+        read = ReadRange(fetch, wanted.revision, entries, wanted.stale, wanted.server, size_bytes)
+        super().__init__(submission, read, deadlines)
+
+    def _begin(self) -> None:
+        super()._begin()
+        self._oldest = INTEGER_MAXIMUM
+        """The lowest revision of a page, or that up to which `_changed` has all changes."""
+        self._changed: dict[bytes, Item | None] | None = None
+        """None unless it asks for the changes between its pages."""
+
+    @property
+    def _may_wait_long(self) -> bool:
+        limit = self._list.limit
+        return not self._list.is_one_page and (limit is None or limit > LIST_ITEMS_MAXIMUM)
+
+    def _for_any_version(
+        self, request: wire.RangePages, server: KnownServer, now_us: int
+    ) -> wire.Request:
+        wanted, limit = self._list, request.fetch.limit or INTEGER_MAXIMUM
+        after = wanted.after if self._start == self._wanted.fetch.key else self._start[:-1]
+        fields = (wanted.stale, wanted.prefix, after)
+        if request.size_bytes and self.requests.transport.is_pacing(server.address, now_us):
+            return wire.ListPages(self.number, *fields, limit, request.size_bytes)
+        return wire.List(self._number_for_one_page(), *fields, min(limit, LIST_ITEMS_MAXIMUM))
+
+    def _page_of(self, answer: wire.Answer) -> _Page | None:
+        if type(answer) is wire.ListAnswer:
+            start, is_last = self._asked_start, True
+        elif type(answer) is wire.ListPage:
+            start, is_last = range_after(self._list.prefix, answer.after)[0], answer.is_last
+        else:
+            return super()._page_of(answer)
+        total = len(answer.items) + answer.more
+        return _Page(start, answer.applied_index, answer.items, total, is_last, is_of_old_list=True)
+
+    def _items_of(self, answer: wire.RangePage) -> Sequence[Item]:
+        _, keys, records = answer.page
+        revisions = map(index_of if answer.has_indexes else revision_of, records)
+        return [*map(item_of, keys, records, revisions)]
+
+    def _add(self, page: _Page, now_us: int) -> None:
+        wanted = self._list
+        if page.is_of_old_list and wanted.revision not in (0, page.revision):
+            if not wanted.continues:
+                name = self._server and (self._server.name or self._server.address)
+                text = TEXTS[wire.RefusalReason.NOT_SUPPORTED]
+                text = text.format(
+                    member=name or "a member", version=VERSIONS_WITHOUT[ONE_REVISION]
+                )
+                self.finish(NotDone(f"not done: the read names a revision, and {text}"))
+                return
+            if self._first is None:
+                self._revision = 0
+        self._oldest = min(self._oldest, page.revision)
+        super()._add(page, now_us)
+
+    def _failure(self, page: _Page) -> ClientError:
+        if page.failure is Failure.FUTURE_REVISION:
+            return FutureRevision(
+                f"not done: revision {page.revision} does not exist yet. The current one is"
+                f" {page.current}"
+            )
+        advice = "Read a later one"
+        if self._list.continues:
+            advice = "Begin again with the first page. If that does not help, restart the replicas"
+            advice += " with a higher --history-bytes-maximum"
+        return Compacted(
+            f"not done: revision {page.revision} was compacted, or is no longer in the history."
+            f" The current one is {page.current}. {advice}"
+        )
+
+    def _complete(self, now_us: int) -> None:
+        if self._oldest < self._revision:
+            self._changed = {}
+            self._set_deadline(now_us)
+            self._ask_again()
+        else:
+            self._finish_list()
+
+    def _finish_list(self) -> None:
+        items, cluster = tuple(self._items[: self._list.limit]), self.requests.roster.cluster
+        # Pages of two series can have more keys together than each series would have sent.
+        more = (self._more or len(items) < len(self._items)) and self._list.is_one_page
+        self.finish(Listing(items, self._revision, self._oldest, cluster, more))
+
+    # ---- the changes between the pages of an older replica
+
+    def send(self, now_us: int) -> None:
+        """Version 0.1.0 has no watches. It answers all else, and its pages are used as they are."""
+        server = self._server
+        if self._changed is not None and self.tries >= UNANSWERED_MAXIMUM and server is not None:
+            if not self.is_for_leader or (server.answered_us or 0) > self.asked_us:
+                self._finish_list()
+                return
+        super().send(now_us)
+
+    def _message_for(self, server: KnownServer, now_us: int) -> wire.Request:
+        if self._changed is None:
+            return super()._message_for(server, now_us)
+        return wire.WatchRequest(self.number, self._list.prefix, self._oldest, 0)
+
+    def receive(self, source: Source, answer: wire.Answer, now_us: int) -> None:
+        """Process a page, or changes. Raises DecodeError."""
+        if self._changed is None:
+            super().receive(source, answer, now_us)
+        elif type(answer) is not wire.WatchAnswer or answer.begins_after > self._oldest:
+            self._begin_again()
+        elif answer.revision > self._oldest:  # otherwise that replica is behind, and is asked again
+            changes = answer.changes and decode_changes(
+                answer.changes, self._oldest, answer.revision
+            )
+            for key, value, revision, *_ in changes or ():
+                is_read = key >= self._wanted.fetch.key and (key < self._start or not self._more)
+                if is_read and revision <= self._revision:
+                    self._changed[key] = None if value is None else Item(key, value, revision)
+            self._oldest = min(answer.revision, self._revision)
+            if self._oldest == self._revision:
+                merged = {item.key: item for item in self._items} | self._changed
+                self._items, self._changed = sorted(filter(None, merged.values())), None
+            if self._changed is None and not self._needs_more:
+                self._finish_list()
+            else:
+                self._set_deadline(now_us)
+                self._ask_again()

@@ -1,0 +1,286 @@
+"""Lists and ranges show one revision, with replicas of this version and of earlier ones."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import count
+from random import Random
+
+import pytest
+
+from raftudp.client.requests import ListKeys, Question, ReadRange
+from raftudp.client.results import Listing, RangeKeys
+from raftudp.client.session.range_reads import STARTS_MAXIMUM, VERY_LONG_READS_MAXIMUM
+from raftudp.encoding.records import decode_command
+from raftudp.errors import Compacted, FutureRevision, NoAnswer, NotDone
+from raftudp.feature_level import KEYSPACE, LEASES, ONE_REVISION
+from raftudp.limits import KEY_BYTES_MAXIMUM
+from raftudp.store.commands import Operation, Put, Transaction
+from raftudp.store.keys.commands import AdvanceRevision, Compact, Failure, Page, Range
+from raftudp.store.keys.history import HistoryLimits
+from raftudp.store.keys.items import Item
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.wire import client_messages as wire
+from tests.client.world import MS, World, expect, for_kind
+from tests.store.applying import CLIENT, SHORT_HISTORY, apply, opening, write
+
+NEW, OLD = "0.6.0", "0.5.0"
+KEYS = [b"k%02d" % number for number in range(20)]
+ALL = Range(b"k", b"l", None, False)
+READS = (wire.List, wire.RangeRequest, wire.RangePages)
+
+
+class Changing(World):
+    """Its pages have three keys. A test can change the keys before each request for a range."""
+
+    def __init__(
+        self, version: str, level: int = KEYSPACE, history: HistoryLimits | None = None
+    ) -> None:
+        super().__init__()
+        self.machine = ReplicatedState(decode_command, history or HistoryLimits())
+        self.state.machine, self.machine.page_keys = self.machine, 3
+        apply(self.machine, opening(CLIENT))
+        self.machine.apply_level(2, level)
+        self.change(version=version)
+        self._sequences, self._choices = count(1), Random(1)
+        self.moments: dict[int, list[Item]] = {}
+        """All keys, by revision."""
+        self.execute(Transaction((), tuple((key, b"0") for key in KEYS), ()))
+
+    def execute(self, operation: Operation) -> int:
+        apply(self.machine, write(next(self._sequences), operation))
+        self.moments[self.machine.revision] = [*self.machine.store.items()]
+        return self.machine.revision
+
+    def shuffle(self) -> None:
+        """Write half of the keys, and delete some others, at once."""
+        keys, value = self._choices.sample(KEYS, 14), b"%d" % len(self.moments)
+        self.execute(Transaction((), tuple((key, value) for key in keys[4:]), tuple(keys[:4])))
+
+    def before_each_read(self, action: Callable[[], object]) -> None:
+        def script(_: wire.Request) -> None:
+            action()
+
+        self.change(script=for_kind(READS, script))
+
+    def listing(self, wanted: ListKeys) -> Listing:
+        """Make a list, and compare it with the keys at the revision that it names."""
+        listing = expect(self.ask(wanted), Listing)
+        items = [
+            item
+            for item in self.moments[listing.revision]
+            if item.key.startswith(wanted.prefix) and item.key > (wanted.after or b"")
+        ]
+        assert [*listing.items] == items[: len(listing.items) if listing.more else wanted.limit]
+        assert listing.first_applied_index == listing.revision
+        return listing
+
+
+@pytest.mark.parametrize(
+    ("version", "level"), [(NEW, LEASES), (NEW, KEYSPACE), (NEW, ONE_REVISION), (OLD, LEASES)]
+)
+@pytest.mark.parametrize(
+    "wanted",
+    [
+        ListKeys(b"k"),
+        ListKeys(b"", stale=True),
+        ListKeys(b"k", stale=True, server="host-1:6000"),
+        ListKeys(b"k", b"k04", 7),
+        ListKeys(b"k", b"a", 11, is_one_page=True, page_bytes=30),
+    ],
+)
+def test_a_list_shows_one_moment(version: str, level: int, wanted: ListKeys) -> None:
+    """Transactions run between its pages. It raises no level."""
+    world = Changing(version, level)
+    world.before_each_read(world.shuffle)
+    for _ in range(8):
+        world.listing(wanted)
+    assert world.machine.level == level
+
+
+@pytest.mark.parametrize("versions", [(NEW, NEW), (NEW, OLD), (OLD, NEW), (OLD, OLD)])
+def test_a_list_continues_at_the_next_leader(versions: tuple[str, str]) -> None:
+    """Also in the middle of an update, and on the way back."""
+    world, reads = Changing(versions[1]), count()
+    world["ss-0"].version = versions[0]
+
+    def change() -> None:
+        world.shuffle()
+        world.state.leader = "ss-1" if next(reads) else "ss-0"
+
+    world.before_each_read(change)
+    world.listing(ListKeys(b"k"))
+    assert [one for one in world["ss-1"].received if isinstance(one, READS)]
+
+
+def test_later_pages_need_no_requests() -> None:
+    """On a distant link each one would take a round trip."""
+    world = Changing(NEW)
+    world.listing(ListKeys(b"k"))
+    assert len(world.received(READS)) == 2
+
+
+@pytest.mark.parametrize("is_alone", [True, False], ids=["silent", "answering others"])
+def test_a_server_may_go_back_to_an_earlier_version(is_alone: bool) -> None:
+    """It no longer answers the request that it knew before."""
+    world, wanted = Changing(NEW), ListKeys(b"k", stale=True, server="host-1:6000")
+    world.listing(wanted)
+    world["ss-1"].restart()
+    world["ss-1"].version = OLD
+    if not is_alone:
+        world.ask(Question(wire.Status(0), "host-1:6000"))
+    world.listing(wanted)
+    assert len(world.received(wire.RangePages)) == (3 if is_alone else 1)
+
+
+@pytest.mark.parametrize("level", [LEASES, KEYSPACE, ONE_REVISION])
+def test_pages_that_pass_the_revision_on_show_one_moment(level: int) -> None:
+    """Each may be read by a new client, as in a gateway."""
+    world = Changing(NEW, level)
+    world.before_each_read(world.shuffle)
+    page = first = world.listing(ListKeys(b"k", is_one_page=True))
+    while page.more:
+        for server in world.session.roster.servers.values():
+            server.range_process = None
+        wanted = ListKeys(b"k", page.items[-1].key, is_one_page=True, revision=first.revision)
+        page = world.listing(wanted)
+        assert page.revision == first.revision
+
+
+@pytest.mark.parametrize("level", [KEYSPACE, ONE_REVISION])
+def test_a_compaction_stops_only_new_reads(level: int) -> None:
+    """Kubernetes compacts every five minutes, whatever else is running."""
+    world = Changing(NEW, level)
+
+    def compact() -> None:
+        world.shuffle()
+        world.execute(Compact(world.machine.store.revision))
+
+    world.before_each_read(compact)
+    revision = world.listing(ListKeys(b"k")).revision
+    assert len(world.received(READS)) == 2
+    world.listing(ListKeys(b"k", b"", is_one_page=True, revision=revision))
+    expect(world.ask(ListKeys(b"k", revision=revision)), Compacted, f"revision {revision} was")
+    expect(world.ask(ListKeys(b"k", revision=2**40)), FutureRevision, "does not exist yet")
+
+
+def test_a_list_continues_while_the_level_rises() -> None:
+    """After a restore by 0.5.0, log indexes and revisions differ. A list keeps its kind."""
+    world = Changing(NEW)
+    world.execute(AdvanceRevision(10**9))
+    world.shuffle()
+    first = world.listing(ListKeys(b"k", is_one_page=True))
+    assert first.revision == world.machine.last_applied
+    world.machine.apply_level(first.revision + 1, ONE_REVISION)
+    world.shuffle()
+    world.listing(ListKeys(b"k", b"k02", is_one_page=True, revision=first.revision))
+    assert world.listing(ListKeys(b"k")).revision > 10**9
+
+
+def test_writes_to_other_keys_do_not_end_a_list() -> None:
+    """They push its revision out of the history, but its own keys are known to be unchanged."""
+    world = Changing(NEW, history=SHORT_HISTORY)
+    world.before_each_read(lambda: [world.execute(Put(b"other", b"")) for _ in range(30)])
+    assert world.listing(ListKeys(b"k")).revision < world.machine.history.begins_after
+
+
+@pytest.mark.parametrize("version", [NEW, OLD])
+@pytest.mark.parametrize(
+    "change", [Put(KEYS[-1], b"1"), Transaction((), (), (KEYS[-1],))], ids=["put", "deletion"]
+)
+def test_a_list_begins_again_if_its_revision_is_lost(version: str, change: Operation) -> None:
+    """One of its keys has changed, and the history has forgotten how."""
+    world, reads = Changing(version, history=SHORT_HISTORY), count()
+
+    def forget() -> None:
+        if next(reads) == 1:
+            for operation in (change, *[Put(b"other", b"")] * 30):
+                world.execute(operation)
+
+    world.before_each_read(forget)
+    assert world.listing(ListKeys(b"k")).revision == world.machine.revision
+
+
+@pytest.mark.parametrize("wanted", [ListKeys(b"k"), ReadRange(ALL)], ids=["list", "range"])
+def test_a_read_does_not_begin_again_for_ever(wanted: ListKeys | ReadRange) -> None:
+    """The error says what to do."""
+    world = Changing(NEW, history=SHORT_HISTORY)
+    world.before_each_read(lambda: [world.shuffle() for _ in range(3)])
+    expect(world.ask(wanted), NoAnswer, "Read a smaller range", "--history-bytes-maximum")
+    assert len(world.received(READS)) == 2 * STARTS_MAXIMUM
+    page = ListKeys(b"k", b"k02", is_one_page=True, revision=min(world.moments))
+    expect(world.ask(page), Compacted, "Begin again with the first page")
+
+
+def test_an_old_replica_has_no_earlier_revisions() -> None:
+    """Only a list that has begun gets its present keys instead, and can tell."""
+    world = Changing(OLD)
+    revision = world.machine.revision
+    assert world.listing(ListKeys(b"k", revision=revision)).revision == revision
+    world.shuffle()
+    refused = world.ask(ListKeys(b"k", revision=revision))
+    expect(refused, NotDone, "ss-0 runs 0.5.0 or older", "finish the update")
+    page = world.listing(ListKeys(b"k", b"k02", is_one_page=True, revision=revision))
+    assert page.revision > revision
+
+
+def test_a_replica_without_watches_still_gives_a_list() -> None:
+    """Version 0.1.0 can't tell what has changed between the pages."""
+    world = Changing("0.1.0")
+    world.change(script=lambda one: [] if type(one) is wire.WatchRequest else world.shuffle())
+    listing = expect(world.ask(ListKeys(b"k")), Listing)
+    assert listing.first_applied_index < listing.revision
+
+
+def test_pages_of_another_revision_are_not_used() -> None:
+    """A repeated first request starts a second series."""
+    world = Changing(NEW)
+
+    def page(number: int, revision: int, start: bytes, key: bytes) -> wire.RangePage:
+        keys = Page(1 if key == b"b" else 2, (key,), (revision.to_bytes(8),))
+        return wire.RangePage(number, Failure.NONE, revision, 9, start, keys, False, False)
+
+    pages = [(8, b"a\0", b"b"), (7, b"", b"a"), (8, b"a\0", b"b"), (7, b"a\0", b"b")]
+    world.delay_us = (200, 200)
+    world["ss-0"].script = for_kind(READS, lambda one: [page(one.request, *p) for p in pages])
+    listing = world.ask(ListKeys(is_one_page=True, page_bytes=100))
+    expect(listing, Listing, items=(Item(b"a", b"", 7), Item(b"b", b"", 7)))
+
+
+@pytest.mark.parametrize("version", [NEW, OLD])
+def test_a_range_of_etcd_is_counted_at_its_revision(version: str) -> None:
+    """Replicas of 0.5.0 can read at a revision too, one page for each request."""
+    world = Changing(version)
+    world.before_each_read(world.shuffle)
+    for limit in (None, 0, 7):
+        found = expect(world.ask(ReadRange(ALL._replace(limit=limit))), RangeKeys)
+        items = world.moments[found.revision]
+        assert [item[:2] for item in found.items] == [item[:2] for item in items[:limit]]
+        assert found.total == len(items)
+
+
+def test_very_long_ranges_wait_for_each_other() -> None:
+    """Each keeps all its keys in memory."""
+    world = Changing(NEW)
+    world.machine.page_keys = 2
+    world.change(script=lambda one: [] if getattr(one, "size_bytes", 0) else None)
+    handles = [world.submit(ReadRange(ALL)) for _ in range(5)]
+    world.run_for(20 * MS)
+    series = {one.request for one in world.received(wire.RangePages) if one.size_bytes}
+    assert len(series) == VERY_LONG_READS_MAXIMUM
+    world.change(script=lambda _: None)
+    assert {len(world.outcome(handle).items) for handle in handles} == {len(KEYS)}
+
+
+@pytest.mark.parametrize("version", [NEW, OLD])
+def test_pages_end_with_keys_of_the_largest_size(version: str) -> None:
+    """The next page then begins with a bound that is one byte longer."""
+    world = Changing(version, ONE_REVISION)
+    keys = [b"\xff" * (KEY_BYTES_MAXIMUM - 1) + bytes([last]) for last in range(249, 256)]
+    world.machine.page_keys = 1
+    for key in keys:
+        world.execute(Put(key, b""))
+    assert len(world.listing(ListKeys(b"\xff")).items) == len(keys)
+    assert not world.listing(ListKeys(b"", keys[-1])).items
+    found = expect(world.ask(ReadRange(Range(b"\xff", b"\0", None, False))), RangeKeys)
+    assert [item.key for item in found.items] == keys

@@ -1,0 +1,105 @@
+"""Gets and lists of both clients, on real replicas."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from threading import Event
+
+import pytest
+
+from raftudp import AsyncClient, Compacted, FutureRevision, InvalidRequest, Item, LocalCluster
+from raftudp.client.keys import blocking
+from raftudp.limits import LIST_ITEMS_MAXIMUM
+from raftudp.store.keys.commands import Range
+
+pytestmark = pytest.mark.timeout(120)
+KEYS = [f"many/{number:04}" for number in range(3 * LIST_ITEMS_MAXIMUM + 1)]
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with LocalCluster() as cluster:
+        cluster.client().transact(put=dict.fromkeys(KEYS, "0"))
+        yield cluster
+
+
+def numbers(item: Item | None) -> tuple[int, ...]:
+    assert item is not None
+    return item.revision, item.create_revision, item.version, item.lease
+
+
+def test_each_read_has_the_numbers_of_a_key(cluster: LocalCluster) -> None:
+    """A single get takes the fast path, and many share a datagram."""
+    client = cluster.client()
+    lease = client.grant_lease(600).id
+    created = client.put("numbers", "1").revision
+    assert numbers(client.get("numbers")) == (created, created, 1, 0)
+    written = client.put("numbers", "2", lease=lease).revision
+
+    async def read() -> list[Item | None]:
+        async with AsyncClient(cluster.addresses, key_file=cluster.key_file) as other:
+            return [
+                *await asyncio.gather(*[other.get("numbers") for _ in range(50)]),
+                await other.get("numbers", revision=written),
+                *await other.list("numbers", revision=written),
+            ]
+
+    items = [client.get("numbers"), *client.list("numbers"), *asyncio.run(read())]
+    assert set(map(numbers, items)) == {(written, created, 2, lease)}
+    assert numbers(client.update("numbers", lambda _: "3")) == numbers(client.get("numbers"))
+
+
+def test_reads_at_an_earlier_revision(cluster: LocalCluster) -> None:
+    """A key that was absent is not confused with its neighbour."""
+    client = cluster.client()
+    first = client.put("past/ab", "1").revision
+    assert cluster.client().get("past/a", revision=first) is None
+    second = client.transact(put={"past/a": "2"}, delete=["past/ab"]).revision
+    assert client.get("past/a", revision=first) is None
+    assert client.get("past/ab", revision=first) == Item(b"past/ab", b"1", first)
+    items = client.list("past/", revision=first)
+    assert (items, items.revision) == ([Item(b"past/ab", b"1", first)], first)
+    with pytest.raises(FutureRevision):
+        client.get("past/a", revision=second + 1_000)
+    blocking(client.keys.compact(second))
+    with pytest.raises(Compacted):
+        client.get("past/ab", revision=first)
+    for wrong in (0, -1, True, "5", 2**63):
+        with pytest.raises(InvalidRequest, match="a revision is an integer"):
+            client.list(revision=wrong)
+
+
+def test_long_reads_show_one_moment_while_transactions_run(cluster: LocalCluster) -> None:
+    """Each transaction gives the first and the last key the same value."""
+    client, is_done = cluster.client(), Event()
+
+    def transact() -> None:
+        while not is_done.is_set():
+            value = str(client.get(KEYS[0]).revision)
+            client.transact(put={KEYS[0]: value, KEYS[-1]: value})
+
+    def paged() -> list[Item]:
+        page = first = client.read_page("many/")
+        items = [*page.items]
+        while page.more:
+            page = client.read_page("many/", items[-1].key, revision=first.revision)
+            items += page.items
+        return items
+
+    async def in_pieces() -> list[Item]:
+        pieces = [piece async for piece in client.keys.pages(Range(b"many/", b"many0"))]
+        assert [piece.total for piece in pieces] == [3_001, 2_001, 1_001, 1]
+        return [item for piece in pieces for item in piece.items]
+
+    with ThreadPoolExecutor() as pool:
+        writer = pool.submit(transact)
+        try:
+            for _ in range(5):
+                stale = client.list("many/", stale=True)
+                for items in (client.list("many/"), stale, paged(), blocking(in_pieces())):
+                    assert (len(items), items[0].value) == (len(KEYS), items[-1].value)
+        finally:
+            is_done.set()
+        writer.result()
