@@ -27,6 +27,7 @@ from raftudp.client.inspection.comparison import PAUSE_S as COMPARISON_PAUSE_S
 from raftudp.client.inspection.comparison import Comparison, ComparisonProgress
 from raftudp.client.keys import Keyspace, LeaseInfo
 from raftudp.client.keys.leases import AsyncLease, TaskKeeper
+from raftudp.client.keys.watches import new_watch
 from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock
 from raftudp.client.locks.leader_loop import run_as_leader_async
 from raftudp.client.locks.lock_attempt import LockWanted
@@ -56,7 +57,6 @@ from raftudp.client.session.client_session import Completion
 from raftudp.client.slots import Slots
 from raftudp.client.watches.mirror import AsyncMirror
 from raftudp.client.watches.watch_iterator import AsyncWatch
-from raftudp.client.watches.watch_progress import new_watch
 from raftudp.common.clock import monotonic_us
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis.reports import Explanation
@@ -361,7 +361,7 @@ class AsyncClient(ClientBase):
         self,
         prefix: str | bytes = "",
         *,
-        after: str | None = None,
+        after: str | int | None = None,
         timeout: float | None = None,
     ) -> AsyncWatch:
         """The keys that begin with `prefix`, and then each change of them. See `Client.watch`."""

@@ -51,7 +51,6 @@ from raftudp.store.keys.records import KeyValue
 from raftudp.wire.client_messages import (
     Action,
     AddMember,
-    EventsRequest,
     LifetimeRequest,
     RemoveMember,
     Request,
@@ -67,6 +66,7 @@ WAIT_MS: Final = 1_000
 """How long a replica waits for a change of a quiet prefix. A client notices within this time that
 the replica has failed.
 """
+START_AGAIN: Final = "Start a new watch without `after`: it begins with the current contents"
 
 
 class Release(NamedTuple):
@@ -158,8 +158,20 @@ class AskMachine(NamedTuple):
     stale: bool = False
 
 
+class WatchedRange(NamedTuple):
+    """What a watch of etcd's API asks for."""
+
+    key: bytes
+    end: bytes
+    with_previous: bool = False
+    is_new: bool = True
+    """A compaction stops only new watches."""
+
+
 class ReadChanges(NamedTuple):
-    """Read the next changes of keys that begin with `prefix`, from any replica."""
+    """Read the next changes of keys that begin with `prefix`, from any replica. The result has
+    whole revisions, however many answers that takes. Each answer has the whole timeout.
+    """
 
     prefix: bytes
     cluster: Cluster
@@ -172,9 +184,9 @@ class ReadChanges(NamedTuple):
     """Whether the prefix is the key of a lock that this client wants. Then the leader is asked, and
     answers when it is this client's turn.
     """
-    events: EventsRequest | None = None
-    """For a watch of etcd's API: what is asked in place of `prefix` and `after`. The result is the
-    answer.
+    range: WatchedRange | None = None
+    """For a watch of etcd's API, in place of `prefix`. If the replica reports a failure, the result
+    is its answer.
     """
     watch: WatchKey | None = None
 

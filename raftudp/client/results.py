@@ -8,7 +8,7 @@ from raftudp.diagnosis.reports import ServerReport as ServerReport  # noqa: PLC0
 from raftudp.store.commands import CallStatus
 from raftudp.store.keys.changes import KeyChange
 from raftudp.store.keys.commands import Failure, Page, Receipt
-from raftudp.store.keys.items import Item
+from raftudp.store.keys.items import Item, KeyNumbers
 from raftudp.store.keys.records import KeyValue
 from raftudp.wire.client_messages import Answer, BackupBlock, StatusAnswer
 
@@ -152,7 +152,7 @@ class RangeKeys(NamedTuple):
 
 
 class Changes(NamedTuple):
-    """All changes under a prefix up to a revision."""
+    """The next changes of a watch. Those of one revision are never separated."""
 
     changes: tuple[KeyChange, ...]
     revision: int
@@ -210,17 +210,22 @@ Value: TypeAlias = (
 """The result of an operation, if it did not fail."""
 
 
-class Change(NamedTuple):
-    """A key with its new value, from a watch."""
-
+class _ChangeFields(NamedTuple):
     key: bytes
     value: bytes | None
     """None if the key was deleted."""
     revision: int
-    """The log index of the change."""
+    """Changes of one command have the same revision."""
     more: bool
     """Whether the next change belongs to this one: both were made at once, or both are part of the
     contents with which the watch begins.
+    """
+
+
+class Change(KeyNumbers, _ChangeFields):
+    """A key with its new value, from a watch. It unpacks into key, value, revision and `more`.
+
+    The other attributes are those of an `Item`. For a deletion they are 0.
     """
 
 

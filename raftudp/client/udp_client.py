@@ -57,7 +57,6 @@ from raftudp.client.results import (
     Value,
     Written,
 )
-from raftudp.client.watches.watch_progress import new_watch
 from raftudp.common.clock import monotonic_s, monotonic_us
 from raftudp.congestion.backlog import Backlog
 from raftudp.consensus.vocabulary import Cluster, Membership
@@ -412,14 +411,15 @@ class Client(ClientBase):
         self,
         prefix: str | bytes = "",
         *,
-        after: str | None = None,
+        after: str | int | None = None,
         timeout: float | None = None,
     ) -> Watch:
         """The keys that begin with `prefix`, and then each change of them, as an iterator.
 
-        `after` is the `position` of an earlier watch, which is continued there. `timeout` is how
-        long to wait if no replica answers. See `Watch`.
+        With `after`, only later changes. It is the `position` of an earlier watch, or a revision
+        of this cluster. `timeout` is how long to wait if no replica answers. See `Watch`.
         """
+        from raftudp.client.keys.watches import new_watch
         from raftudp.client.watches.watch_iterator import Watch
 
         timeout_s = calls.call_timeout(timeout, self._timeout_s)

@@ -19,7 +19,6 @@ from starlette.types import Receive, Scope, Send
 from raftudp.client.keys.renewals import Renewals
 from raftudp.errors import ClientError
 from raftudp.etcd import failures
-from raftudp.etcd.change_feed import ChangeFeed
 from raftudp.etcd.cluster_service import CLUSTER_VERSION, VERSION
 from raftudp.etcd.etcd_caller import EtcdCaller, Origin
 from raftudp.etcd.etcd_settings import EtcdSettings
@@ -30,6 +29,7 @@ from raftudp.etcd.lease_rights import LeaseRights
 from raftudp.etcd.methods import BY_JSON_PATH, Method, grpc_method, unimplemented
 from raftudp.etcd.shared_reads import SharedReads
 from raftudp.etcd.streams import MessageStream
+from raftudp.etcd.watch_service import feed_of_all_keys
 from raftudp.limits import ETCD_SERVER_CALLS_MAXIMUM, ETCD_STREAMS_MAXIMUM, ETCD_WATCHES_MAXIMUM
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.application import Application
@@ -58,7 +58,7 @@ class EtcdApi(Application):
     def __init__(self, server: ApiServer, settings: EtcdSettings) -> None:
         self._settings = settings
         self._space = server.client.keys
-        self._feed = ChangeFeed(self._space, Share(server.urgent_turns))
+        self._feed = feed_of_all_keys(self._space, Share(server.urgent_turns))
         self._renewals = Renewals(self._space)
         self._lease_rights = LeaseRights(self._space)
         self._catch_up_slots = asyncio.Semaphore(CATCH_UPS_MAXIMUM)

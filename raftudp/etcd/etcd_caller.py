@@ -10,7 +10,6 @@ from typing import Final, NamedTuple
 from raftudp.client.keys import Keyspace
 from raftudp.client.keys.renewals import Renewals
 from raftudp.etcd import failures
-from raftudp.etcd.change_feed import ChangeFeed
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.failures import EtcdError
 from raftudp.etcd.key_ranges import covers
@@ -20,6 +19,7 @@ from raftudp.etcd.shared_reads import SharedReads
 from raftudp.serving.access.rights import KeySet
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.authentication import ValidToken
+from raftudp.serving.change_feed import ChangeFeed
 from raftudp.serving.connections import Connection
 from raftudp.serving.known_caller import KnownCaller
 from raftudp.serving.quota import Quota

@@ -1,37 +1,32 @@
-"""The service Watch: many watches on one stream.
-
-A watch reads by itself until it has caught up, and then joins the server's feed. If its caller
-reads too slowly, it leaves the feed. So the memory for a caller is limited.
-"""
+"""The service Watch: many watches on one stream. Each is a reader of the server's feed."""
 
 from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from raftudp.client.keys import Compacted, Event, KeyValue, RangeWatch
+from raftudp.client.keys import Compacted, Keyspace, KeyValue, RangeWatch
+from raftudp.common.quick import new_tuple
 from raftudp.errors import ClientError, InvalidRequest
 from raftudp.etcd import failures
-from raftudp.etcd.change_feed import ChangeFeed
 from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import EtcdError, etcd_error
-from raftudp.etcd.key_ranges import NO_END, KeyRange
 from raftudp.etcd.kv_service import fill_item
 from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.streams import MessageStream, until_first_ends
 from raftudp.limits import HTTP_SMALL_BYTES, KEY_BYTES_MAXIMUM, KIB, MIB
+from raftudp.serving.change_feed import OVERHEAD_BYTES, Batch, ChangeFeed, FeedReader, bytes_of
 from raftudp.serving.responses import HttpError
-from raftudp.serving.turns import CALL_WORK, MESSAGE_WORK, pieces, work_of
+from raftudp.serving.turns import CALL_WORK, MESSAGE_WORK, Share, pieces, work_of
+from raftudp.store.keys.changes import KeyChange
+from raftudp.store.keys.intervals import NO_END
 
 NO_WATCH: Final = -1
 """The ID in a response that is about no single watch."""
 UNSENT_BYTES_MAXIMUM: Final = 256 * KIB
 UNSENT_BYTES_PER_WATCH: Final = 2 * KIB
 """A stream may have this much more for each watch, so that an event for all of them fits."""
-OVERHEAD_BYTES: Final = 128
-"""What a response or an event counts beside its key and values."""
 RESPONSES_MAXIMUM: Final = 128
 """So many are sent together."""
 READERS_MAXIMUM: Final = 64
@@ -50,99 +45,58 @@ async def watch(caller: EtcdCaller, stream: MessageStream) -> None:
     await _Watches(caller, stream).run()
 
 
-class _Watch:
+def feed_of_all_keys(space: Keyspace, share: Share) -> ChangeFeed:
+    """The feed for all watches of a server."""
+    return ChangeFeed(
+        lambda after: space.watch(b"\0", NO_END, after=after, with_previous=True), share
+    )
+
+
+class _Watch(FeedReader):
     """One watch of a stream. It is in the feed, or waits for its turn to read by itself."""
 
     def __init__(self, watches: _Watches, watch_id: int, request: Proto, current: int) -> None:
+        after = request.start_revision - 1 if request.start_revision else current
+        super().__init__(watches.feed, (request.key, request.range_end), after)
         self.id = watch_id
-        self.key_range: KeyRange = request.key, request.range_end
         self.request = request
         self._watches = watches
-        self._feed = watches.feed
-        self._revision: int = request.start_revision - 1 if request.start_revision else current
-        """The events up to here were posted. In the feed, so were those up to its revision."""
         # Only the store knows whether an earlier revision is compacted.
-        self._is_new = self._revision < current
-        self._own: RangeWatch | None = None
-        self.is_in_feed = self.is_stopped = False
+        self._is_new = after < current
         self.was_quiet = True
-
-    @property
-    def is_current(self) -> bool:
-        """Whether it has posted exactly the events up to the feed's revision."""
-        return self.is_in_feed and self._revision <= self._feed.revision
 
     def start(self, current: int) -> None:
         """Join the feed, or begin to catch up."""
-        self.is_in_feed = not self._is_new and self._feed.join(self, self._revision, current)
-        if not self.is_in_feed:
-            self._watches.catch_up(self)
+        if self._is_new or not self.join(current):
+            self.catch_up()
 
-    async def read(self) -> bool:
-        """Read the next events without the feed, and join it if possible. Returns whether the
-        replica had no more. Raises ClientError.
-        """
-        self._own = self._own or self._watches.caller.space.watch(
-            *self.key_range,
-            after=max(self._revision, 0),
-            with_previous=self.request.prev_kv,
-            is_new=self._is_new,
+    def open_source(self) -> RangeWatch:
+        is_new, self._is_new = self._is_new, False
+        return self._watches.caller.space.watch(
+            *self.key_range, after=self.revision, with_previous=self.request.prev_kv, is_new=is_new
         )
-        batch = await self._own.read(wait=False)
-        if not self.is_stopped:
-            self._post(batch.events, batch.revision)
-            current = batch.revision if batch.is_current else None
-            if self._feed.join(self, self._revision, current):
-                self.is_in_feed, self._is_new, self._own = True, False, None
-        return batch.is_current
 
-    def take(self, events: Sequence[Event], revision: int) -> None:
-        """Post events of the feed, or leave it if the caller is too slow."""
-        if self.is_in_feed and self._watches.has_room_for(events):
-            self._post(events, revision)
-        else:
-            self.fall_behind()
+    def has_room_for(self, batch: Batch) -> bool:
+        return self._watches.has_room_for(batch)
 
-    def fall_behind(self) -> None:
-        """Go on without the feed."""
-        if self.is_in_feed:
-            self._leave_feed()
-            self._watches.catch_up(self)
+    def post(self, batch: Batch, after: int) -> None:
+        self._watches.post_events(_Delivery(self, batch, after))
 
-    def stop(self) -> None:
-        """Post no more events."""
-        self.is_stopped = True
-        if self.is_in_feed:
-            self._leave_feed()
-
-    def _leave_feed(self) -> None:
-        self.is_in_feed = False
-        self._revision = max(self._revision, self._feed.revision)
-        self._feed.remove(self)
-
-    def _post(self, events: Sequence[Event], revision: int) -> None:
-        if events and revision > self._revision:
-            self._watches.post_events(_Delivery(self, events, self._revision, revision))
-        self._revision = max(self._revision, revision)
+    def catch_up(self) -> None:
+        self._watches.catch_up(self)
 
 
 class _Delivery(NamedTuple):
-    """Events for one watch. Many watches share the list, and it is encoded when it is sent."""
+    """Events for one watch. They are encoded when they are sent."""
 
     watch: _Watch
-    events: Sequence[Event]
+    batch: Batch
     after: int
     """The watch has the events up to this revision already."""
-    revision: int
 
 
-def _work_of_event(event: Event) -> int:
-    return work_of(_bytes_of(event), 2)
-
-
-def _bytes_of(event: Event) -> int:
-    previous_bytes = len(event.previous.value) if event.previous else 0
-    return OVERHEAD_BYTES + len(event.item.key) + len(event.item.value) + previous_bytes
+def _work_of_change(change: KeyChange) -> int:
+    return work_of(bytes_of(change), 2)
 
 
 class _Watches:
@@ -158,7 +112,7 @@ class _Watches:
         self._quota = caller.watch_quota
         self._next_id = 0
         self._unsent: deque[tuple[Proto | _Delivery, int]] = deque()
-        self._posted_events: Sequence[Event] = ()
+        self._posted_batch: Batch | None = None
         self._unsent_bytes = 0
         self._posted = asyncio.Event()
         self._sent = asyncio.Event()
@@ -199,8 +153,8 @@ class _Watches:
 
     def post_events(self, delivery: _Delivery) -> None:
         """The same for events. Those that the previous delivery has too take no more memory."""
-        is_shared, self._posted_events = delivery.events is self._posted_events, delivery.events
-        size = 0 if is_shared else sum(map(_bytes_of, delivery.events))
+        is_shared, self._posted_batch = delivery.batch is self._posted_batch, delivery.batch
+        size = 0 if is_shared else delivery.batch.size_bytes
         self._add_unsent(delivery, OVERHEAD_BYTES + size)
 
     def _add_unsent(self, unsent: Proto | _Delivery, size: int) -> None:
@@ -208,9 +162,9 @@ class _Watches:
         self._unsent_bytes += size
         self._posted.set()
 
-    def has_room_for(self, events: Sequence[Event]) -> bool:
+    def has_room_for(self, batch: Batch) -> bool:
         """Whether the caller reads fast enough for these events too."""
-        return events is self._posted_events or self._has_room
+        return batch is self._posted_batch or self._has_room
 
     @property
     def _has_room(self) -> bool:
@@ -228,7 +182,7 @@ class _Watches:
             self._posted.clear()
             while self._unsent:
                 await self._send_some()
-            self._posted_events = ()
+            self._posted_batch = None
 
     async def _send_some(self) -> None:
         """Send small responses together, or one that has many or large events."""
@@ -250,26 +204,27 @@ class _Watches:
 
     async def _encode(self, delivery: _Delivery) -> list[Proto]:
         """One response, its fragments, or none if the filters leave no event."""
-        running, events, after, revision = delivery
+        running, batch, after = delivery
         request, size = running.request, 0
         responses: list[Proto] = []
         # One transaction may have put a key and then deleted it. Both name the key before it.
         before_revision: dict[tuple[bytes, int], KeyValue | None] = {}
-        for piece, work in pieces(events, _work_of_event):
+        for piece, work in pieces(batch.changes, _work_of_change):
             if work > MESSAGE_WORK:
                 await self.caller.share.take(work)
-            for is_deletion, item, previous in piece:
-                before = None
+            for key, value, revision, created, version, lease, previous in piece:
+                before, is_deletion = None, value is None
                 if request.prev_kv:
-                    before = before_revision.setdefault((item.key, item.mod_revision), previous)
+                    before = before_revision.setdefault((key, revision), previous)
                 # The filters NOPUT and NODELETE have the numbers of the types that they remove.
-                if item.mod_revision <= after or is_deletion in request.filters:
+                if revision <= after or is_deletion in request.filters:
                     continue
                 if size >= FRAGMENT_BYTES:
                     responses[-1].fragment, size = True, 0
                 if not responses or responses[-1].fragment:
-                    responses.append(self.response(running.id, revision))
+                    responses.append(self.response(running.id, batch.revision))
                 message = responses[-1].events.add(type=int(is_deletion))
+                item = new_tuple(KeyValue, (key, value or b"", created, revision, version, lease))
                 fill_item(message.kv, item)
                 if before is not None and previous is not None:
                     fill_item(message.prev_kv, before)
@@ -301,7 +256,7 @@ class _Watches:
         await self.caller.share.take(CALL_WORK)
         try:
             async with self.caller.catch_up_slots:
-                pause_s = JOIN_RETRY_S if await behind.read() else 0
+                pause_s = JOIN_RETRY_S if await behind.read(wait=False) else 0
         except Compacted as error:
             if not behind.is_stopped:
                 self._cancel(behind.id, 0, compact_revision=error.revision)
@@ -355,7 +310,8 @@ class _Watches:
         key, end = request.key, request.range_end
         try:
             self.caller.may_read(key, end)
-            if max(len(key), len(end)) > KEY_BYTES_MAXIMUM:
+            # A range can begin or end just after the longest key.
+            if max(len(key), len(end)) > KEY_BYTES_MAXIMUM + bool(end):
                 return EtcdError(*failures.TOO_LARGE).cancel_reason
             if end not in (b"", NO_END) and end <= key:
                 return "mvcc: watcher range is empty"

@@ -9,9 +9,9 @@ from typing import Final, Literal, NamedTuple
 from raftudp.administration.restore import LOCK as RESTORE_LOCK
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.inspection.json_fields import text_or_base64
+from raftudp.client.keys.watches import Position
 from raftudp.client.locks.held_lock import AsyncLock
 from raftudp.client.locks.lock_progress import LOCK_PREFIX, Holder, holder_of, key_of
-from raftudp.client.watches.watch_progress import Position
 from raftudp.common.clock import boot_us
 from raftudp.errors import ClientError, LockHeld, NoAnswer
 from raftudp.gateway.responses import http_error, quoted

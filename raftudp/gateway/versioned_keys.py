@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.client.async_client import AsyncClient
-from raftudp.client.watches.watch_progress import Position
+from raftudp.client.keys.watches import Position
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.limits import KEY_BYTES_OLD, LEASE_MS_MAXIMUM, LIST_BYTES_MAXIMUM
 from raftudp.replica.lease_expiry import MARGIN_DIVISOR

@@ -1,8 +1,6 @@
 """Turns watches of the cluster into server-sent events.
 
-A watcher reads by itself until it has caught up. Then all watchers of the same keys share one
-`_Feed`, which reads and encodes each change once. A watcher that falls behind reads by itself
-again, so the feed never waits and nothing is queued for one watcher.
+All watchers of the same keys are readers of one feed, so each change is read and encoded once.
 """
 
 from __future__ import annotations
@@ -11,26 +9,32 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import takewhile
-from typing import Final, Literal, NamedTuple, TypeAlias
+from typing import Final, Literal, TypeAlias
+from weakref import WeakValueDictionary
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.inspection.json_fields import change_fields
-from raftudp.client.results import Change
-from raftudp.client.watches.watch_iterator import AsyncWatch
-from raftudp.client.watches.watch_progress import Position, position_from
+from raftudp.client.keys.watches import Position, as_change
+from raftudp.client.results import Changes
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.errors import ChangesLost, ClientError
+from raftudp.errors import ChangesLost, Compacted
 from raftudp.gateway.responses import encode_event
 from raftudp.gateway.versioned_keys import VersionedKeys
 from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, KIB
 from raftudp.serving.access.rights import KeySet
+from raftudp.serving.change_feed import Batch, ChangeFeed, FeedReader
 from raftudp.serving.quota import Quota
 from raftudp.serving.turns import MESSAGE_WORK, Share, Turns, pieces, work_of
+from raftudp.store.keys.changes import KeyChange
+from raftudp.store.keys.intervals import NO_END
 
-FEED_BYTES_PER_WATCHER: Final = 64 * KIB
-FEED_BATCHES: Final = 64
-"""A feed keeps its latest batch, and earlier ones up to both of these limits."""
+UNSENT_BYTES_PER_WATCHER: Final = 64 * KIB
+UNSENT_BATCHES_MAXIMUM: Final = 64
+"""A watcher leaves its feed at one of these limits. The first is multiplied by the number of the
+feed's watchers, because they share the batches.
+"""
 PAUSE_S_PER_WATCHER: Final = 0.002
 PAUSE_S_MINIMUM: Final = 0.01
 """After a batch, a feed pauses. So a gateway sends about 500 batches per second at most, however
@@ -54,105 +58,105 @@ Start: TypeAlias = Position | Literal["now", "incomplete"] | None
 SendEvents: TypeAlias = Callable[[bytes], Awaitable[None]]
 
 
-class _Batch(NamedTuple):
-    """All changes of some keys between two revisions."""
-
-    after: int
-    end: Position
-    changes: Sequence[Change]
-    encoded: bytes
-
-    async def since(self, revision: int, share: Share) -> bytes:
-        """The events for a watcher that has all changes up to `revision`."""
-        if revision <= self.after:
-            return self.encoded
-        newer = [one for one in self.changes if one.revision > revision]
-        return await encode_changes(newer, self.end, share)
-
-
-async def encode_changes(changes: Sequence[Change], end: Position, share: Share) -> bytes:
-    """Events for changes. Only the last change of a revision has a position, so that a stream never
-    continues in the middle of a transaction.
+class _Source:
+    """The changes of a set of keys. It is one watch for all prefixes, because changes must keep
+    their order across them.
     """
-    events: list[bytes] = []
-    for piece, work in pieces(changes, _work_of_change):
-        await share.take(work)
-        for number, change in enumerate(piece, len(events) + 1):
-            more = number < len(changes) and changes[number].revision == change.revision
-            position = None if more else str(Position(end.cluster, change.revision))
-            events.append(encode_event(None, change_fields(change._replace(more=more)), position))
-    return b"".join(events)
+
+    def __init__(self, client: AsyncClient, keys: KeySet, cluster: Cluster, after: int) -> None:
+        self._keys = keys
+        self._watch = client.keys.watch_prefix(
+            _common_start(keys.prefixes), Position(cluster, after)
+        )
+
+    async def read(self, *, wait: bool = True) -> Changes:
+        read = await self._watch.read(wait=wait)
+        return read._replace(changes=tuple([one for one in read.changes if one.key in self._keys]))
 
 
-def _work_of_change(change: Change) -> int:
-    return MESSAGE_WORK * work_of(len(change.value or b""))
-
-
-async def _read_batch(watch: AsyncWatch, keys: KeySet, share: Share) -> _Batch:
-    after = position_from(watch.position).revision
-    await watch.read()
-    changes = [change for change in watch.take_all() if change.key in keys]
-    end = position_from(watch.position)
-    return _Batch(after, end, changes, await encode_changes(changes, end, share))
-
-
-class _Feed:
-    """The latest changes of some keys, for all who watch them."""
+class _Watcher(FeedReader):
+    """One stream, from a position until changes are lost."""
 
     def __init__(
-        self, watch: AsyncWatch, keys: KeySet, pause_s: Callable[[], float], share: Share
+        self, feed: ChangeFeed, open_source: Callable[[int], _Source], start: Position, share: Share
     ) -> None:
+        super().__init__(feed, (b"", NO_END), start.revision)
+        self._open_source = open_source
+        self._cluster = start.cluster
         self._share = share
-        self.watchers = 0
-        self.position = position_from(watch.position)
-        self.changed = asyncio.Event()
-        """Wakes the watchers."""
-        self._begins_after = self.position.revision
-        self._batches: deque[_Batch] = deque()
-        self._bytes = 0
-        self.task = asyncio.create_task(self._run(watch, keys, pause_s))
+        self._unsent: deque[tuple[Batch, int]] = deque()
+        self._unsent_bytes = 0
+        self._woken = asyncio.Event()
 
-    def covers(self, position: Position) -> bool:
-        """Whether the feed has or will have all changes after this position."""
-        return not self.task.done() and position.revision >= self._begins_after
+    def open_source(self) -> _Source:
+        return self._open_source(self.revision)
 
-    async def next_after(self, position: Position) -> tuple[bytes, Position]:
-        """The next events after a position that the feed covers, and the position after them."""
-        revision = position.revision
-        newer = [*takewhile(lambda batch: batch.end.revision > revision, reversed(self._batches))]
-        for batch in reversed(newer):
-            if batch.changes[-1].revision > revision:
-                return await batch.since(revision, self._share), batch.end
-        return b"", max(position, self.position)
+    def has_room_for(self, _batch: Batch) -> bool:
+        room_bytes = UNSENT_BYTES_PER_WATCHER * self.feed.reader_count
+        return self._unsent_bytes <= room_bytes and len(self._unsent) < UNSENT_BATCHES_MAXIMUM
 
-    async def _run(self, watch: AsyncWatch, keys: KeySet, pause_s: Callable[[], float]) -> None:
-        clock = asyncio.get_running_loop().time
-        woken_s = clock()
+    def post(self, batch: Batch, after: int) -> None:
+        self._unsent.append((batch, after))
+        self._unsent_bytes += batch.size_bytes
+        self._woken.set()
+
+    def catch_up(self) -> None:
+        """Read again what was not sent. Otherwise each slow watcher could keep other batches."""
+        if self._unsent:
+            batch, after = self._unsent[0]
+            self.revision = max(after, batch.changes[0].revision - 1)
+        self._unsent.clear()
+        self._unsent_bytes = 0
+        self._woken.set()
+
+    async def run(self, send: SendEvents) -> None:
+        """Send events until this is cancelled. Raises ClientError."""
+        if self.revision <= self.feed.revision:  # a later position needs a replica to confirm it
+            self.join(None)
         try:
-            with suppress(ClientError):  # each watcher then reads by itself, and gets the error
-                while True:
-                    batch = await _read_batch(watch, keys, self._share)
-                    self._add(batch)
-                    if batch.changes or clock() >= woken_s + HEARTBEAT_S:
-                        woken_s = clock()
-                        self.changed.set()
-                        self.changed.clear()
-                    if watch.is_current:
-                        await asyncio.sleep(pause_s() if batch.changes else PAUSE_S_MINIMUM)
+            while True:
+                if self._unsent:
+                    await send(await self._next_events())
+                elif not self.is_in_feed:
+                    await self.read(wait=True)
+                elif not await self._wait():
+                    revision = max(self.revision, self.feed.revision)
+                    await send(position_event("position", Position(self._cluster, revision)))
         finally:
-            self.changed.set()
+            self.stop()
 
-    def _add(self, batch: _Batch) -> None:
-        self.position = batch.end
-        if not batch.changes:
-            return
-        bytes_maximum = FEED_BYTES_PER_WATCHER * self.watchers
-        while self._bytes > bytes_maximum or len(self._batches) >= FEED_BATCHES:
-            dropped = self._batches.popleft()
-            self._bytes -= len(dropped.encoded)
-            self._begins_after = dropped.end.revision
-        self._batches.append(batch)
-        self._bytes += len(batch.encoded)
+    async def _wait(self) -> bool:
+        """Wait for a batch, or to leave the feed. False after a quiet time."""
+        self._woken.clear()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(HEARTBEAT_S):
+                await self._woken.wait()
+        return self._woken.is_set()
+
+    async def _next_events(self) -> bytes:
+        batch, after = self._unsent.popleft()
+        self._unsent_bytes -= batch.size_bytes
+        if batch.changes[0].revision > after:
+            return await batch.encoded(self._encode)
+        return await self._encode([one for one in batch.changes if one.revision > after])
+
+    async def _encode(self, changes: Sequence[KeyChange]) -> bytes:
+        """Only the last change of a revision has a position, so that a stream never continues in
+        the middle of a transaction.
+        """
+        events: list[bytes] = []
+        for piece, work in pieces(changes, _work_of_change):
+            await self._share.take(work)
+            for number, change in enumerate(piece, len(events) + 1):
+                more = number < len(changes) and changes[number].revision == change.revision
+                position = None if more else str(Position(self._cluster, change.revision))
+                fields = change_fields(as_change(change, more=more))
+                events.append(encode_event(None, fields, position))
+        return b"".join(events)
+
+
+def _work_of_change(change: KeyChange) -> int:
+    return MESSAGE_WORK * work_of(len(change.value or b""))
 
 
 class SharedWatches:
@@ -161,15 +165,18 @@ class SharedWatches:
     def __init__(self, client: AsyncClient, turns: Turns) -> None:
         self._client = client
         self._turns = turns
-        self._feeds: dict[tuple[KeySet, Cluster], _Feed] = {}
-        self._followers = 0
+        self._feeds: WeakValueDictionary[tuple[KeySet, Cluster], ChangeFeed] = WeakValueDictionary()
+        """One for each set of keys. With a feed of all keys, the replicas would send every write,
+        also if the watchers want only a setting.
+        """
+        self._watchers = 0
         self._starts = asyncio.Semaphore(STARTS_MAXIMUM)
         self._contents = Quota(HTTP_BUFFER_BYTES_MAXIMUM, "bytes for watches that are starting")
 
     @property
     def feed_count(self) -> int:
         """How many shared watches the gateway has at the replicas."""
-        return len(self._feeds)
+        return sum(feed.reader_count > 0 for feed in self._feeds.values())
 
     async def stream(
         self, keys: KeySet, position: Position | None, send: SendEvents, token_name: str = ""
@@ -180,16 +187,25 @@ class SharedWatches:
         while True:
             if position is None:
                 position = await self._send_contents(keys, send, token_name)
+            self._watchers += 1
             try:
-                position = await self._catch_up(keys, position, send)
-                position = await self._follow(keys, position, send)
-            except ChangesLost:
-                await send(LOST)
-                position = None
+                with suppress(ChangesLost):
+                    await self._watcher(keys, position).run(send)
+            finally:
+                self._watchers -= 1
+            await send(LOST)
+            position = None
 
-    def _watch(self, keys: KeySet, after: Position) -> AsyncWatch:
-        """One watch for all prefixes, because changes must keep their order across them."""
-        return self._client.watch(_common_start(keys.prefixes), after=str(after))
+    def _watcher(self, keys: KeySet, start: Position) -> _Watcher:
+        open_source = partial(_Source, self._client, keys, start.cluster)
+        feed = self._feeds.get((keys, start.cluster))
+        if feed is None:
+            feed = ChangeFeed(open_source, Share(self._turns), self._pause_s)
+            self._feeds[keys, start.cluster] = feed
+        return _Watcher(feed, open_source, start, Share(self._turns))
+
+    def _pause_s(self, read: Changes) -> float:
+        return max(PAUSE_S_MINIMUM, self._watchers * PAUSE_S_PER_WATCHER if read.changes else 0)
 
     async def _send_contents(self, keys: KeySet, send: SendEvents, token_name: str) -> Position:
         async with self._starts:
@@ -200,7 +216,7 @@ class SharedWatches:
 
     async def _encode_contents(self, keys: KeySet) -> tuple[bytes, Position]:
         for _ in range(CONTENTS_ATTEMPTS_MAXIMUM - 1):
-            with suppress(ChangesLost):
+            with suppress(ChangesLost, Compacted):
                 contents, position = await self._read_contents(keys)
                 break
         else:
@@ -210,78 +226,33 @@ class SharedWatches:
         for piece, work in pieces(map(contents.pop, sorted(contents)), _work_of_change):
             await share.take(work)
             for change in piece:
-                fields = change_fields(change._replace(more=len(events) + 1 < count))
+                fields = change_fields(as_change(change, more=len(events) + 1 < count))
                 events.append(encode_event(None, fields, None if events else INCOMPLETE))
         return b"".join((*events, position_event("ready", position))), position
 
-    async def _read_contents(self, keys: KeySet) -> tuple[dict[bytes, Change], Position]:
-        """The keys at one position. Only the permitted prefixes are read, page by page. Then the
-        changes since the first page are applied.
-        """
-        contents: dict[bytes, Change] = {}
+    async def _read_contents(self, keys: KeySet) -> tuple[dict[bytes, KeyChange], Position]:
+        """The keys at one position. Only the permitted prefixes are read, page by page."""
+        contents: dict[bytes, KeyChange] = {}
         positions: list[Position] = []
         async for items, read_at in VersionedKeys(self._client).pages(keys):
-            contents |= {item.key: Change(*item, more=True) for item in items}
+            contents |= {
+                item.key: KeyChange(*item, item.create_revision, item.version, item.lease)
+                for item in items
+            }
             positions.append(read_at)
-        position, last = positions[0], positions[-1]
-        if position.cluster != last.cluster:
+        (cluster, revision), last = positions[0], positions[-1]
+        if cluster != last.cluster:
             raise ChangesLost("the cluster was recovered or replaced while the keys were read")
-        watch = self._watch(keys, position)
-        while position.revision < last.revision:
-            await watch.read()
-            for change in watch.take_all():
+        # Replicas up to version 0.5.0 read each page at a revision of its own.
+        source = _Source(self._client, keys, cluster, revision)
+        while revision < last.revision:
+            changes, revision, _, _ = await source.read()
+            for change in changes:
                 if change.value is None:
                     contents.pop(change.key, None)
-                elif change.key in keys:
-                    contents[change.key] = change
-            position = position_from(watch.position)
-        return contents, position
-
-    async def _catch_up(self, keys: KeySet, position: Position, send: SendEvents) -> Position:
-        """Read without a feed, until one covers the position or can start there."""
-        watch, share = self._watch(keys, position), Share(self._turns)
-        while True:
-            feed = self._feeds.get((keys, position.cluster))
-            if feed is None or feed.task.done():
-                if watch.is_current:
-                    return position
-            elif feed.covers(position):
-                # A position ahead of the feed counts only if a replica has confirmed it.
-                if watch.is_current or position.revision <= feed.position.revision:
-                    return position
-            batch = await _read_batch(watch, keys, share)
-            await send(batch.encoded)
-            position = batch.end
-
-    async def _follow(self, keys: KeySet, position: Position, send: SendEvents) -> Position:
-        """Send the events of the shared feed, as long as it covers the position."""
-        place = (keys, position.cluster)
-        feed = self._feeds.get(place)
-        if feed is None or feed.task.done():
-            watch = self._watch(keys, position)
-            feed = self._feeds[place] = _Feed(watch, keys, self._pause_s, Share(self._turns))
-        feed.watchers += 1
-        self._followers += 1
-        try:
-            was_woken = False
-            while feed.covers(position):
-                events, position = await feed.next_after(position)
-                if events or was_woken:
-                    await send(events or position_event("position", position))
-                    was_woken = False
                 else:
-                    was_woken = await feed.changed.wait()
-            return position
-        finally:
-            self._followers -= 1
-            feed.watchers -= 1
-            if not feed.watchers:
-                feed.task.cancel()
-                if self._feeds.get(place) is feed:
-                    del self._feeds[place]
-
-    def _pause_s(self) -> float:
-        return max(PAUSE_S_MINIMUM, self._followers * PAUSE_S_PER_WATCHER)
+                    contents[change.key] = change
+        return contents, Position(cluster, revision)
 
 
 def position_event(name: str, position: Position) -> bytes:

@@ -68,6 +68,7 @@ def _may_ask(request: Request) -> bool:
             messages.List(prefix=key)
             | messages.ListPages(prefix=key)
             | messages.WatchRequest(prefix=key)
+            | messages.ContinueWatch(prefix=key)
             | messages.LifetimeRequest(key=key)
         ):
             return _is_visible(key)

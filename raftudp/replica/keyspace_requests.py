@@ -1,4 +1,4 @@
-"""Answers the reads, watches and commands of etcd's API from the store.
+"""Answers the reads and commands of etcd's API from the store.
 
 After a recovery they must wait until the revisions have advanced. The leader proposes that when the
 first of them arrives.
@@ -20,7 +20,6 @@ from raftudp.limits import (
     LIST_BYTES_MAXIMUM,
     LIST_ITEMS_MAXIMUM,
     SMALL_WORK,
-    WATCH_ANSWER_BYTES,
 )
 from raftudp.replica.lease_expiry import SHARED_MARGIN_US, SharedLeaseExpiry, leader_command
 from raftudp.replica.log_work import LogWork
@@ -34,21 +33,16 @@ from raftudp.store.keys.commands import (
     Page,
     Range,
     Receipt,
-    StoredEvent,
     Txn,
 )
-from raftudp.store.keys.event_reads import read_events
 from raftudp.store.keys.range_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, read_page
 from raftudp.store.keys.records import lease_of
 from raftudp.store.keys.revisions import revision_at
 from raftudp.store.keys.shared_leases import lease_id, lease_name
-from raftudp.store.keys.visibility import USER_KEYS
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps, work_of
 from raftudp.wire.client_messages import (
     Answer,
-    EventsAnswer,
-    EventsRequest,
     KeyspaceRead,
     LeaseAnswer,
     LeaseRequest,
@@ -216,28 +210,3 @@ def _fetches(operation: KeyspaceOperation, receipt: Receipt) -> _Fetches:
     if receipt.failure or not isinstance(operation, Txn):
         return []
     return receipt.ranges_of(operation)
-
-
-def next_events(state_machine: ReplicatedState, request: EventsRequest) -> Steps[EventsAnswer]:
-    """The changes that a watch does not have yet. There may be none."""
-    store = state_machine.store
-    number, key, end, place, with_previous, is_new, _ = request
-    (_, offset, floor, compacted, *_), current = store.revisions, store.revision
-    if not store.counts_versions:
-        return EventsAnswer(number, Failure.NOT_ENABLED, 0, place, ())
-    if place.after < floor or (is_new and place.after + 1 < compacted):
-        return EventsAnswer(number, Failure.COMPACTED, compacted, place, ())
-    try:
-        events, reached = yield from read_events(
-            store,
-            USER_KEYS.of_range(key, end),
-            place._replace(after=place.after - offset),
-            with_previous=with_previous,
-            bytes_maximum=WATCH_ANSWER_BYTES,
-        )
-    except ChangesMissing as missing:
-        return EventsAnswer(number, Failure.FORGOTTEN, missing.index + offset + 1, place, ())
-    if offset:
-        events = [StoredEvent(event[0] + offset, *event[1:]) for event in events]
-    reached = reached._replace(after=reached.after + offset)
-    return EventsAnswer(number, Failure.NONE, current, reached, tuple(events))

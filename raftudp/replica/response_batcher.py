@@ -29,6 +29,7 @@ from raftudp.wire.client_messages import (
     RequestRefused,
     TxnAnswer,
     WatchAnswer,
+    WatchPage,
     WriteAnswer,
     WriteRefused,
     WriteResult,
@@ -173,6 +174,7 @@ def encoding_work(answer: Answer) -> int:
     match answer:
         case (
             WatchAnswer(changes=data)
+            | WatchPage(changes=data)
             | TxnAnswer(result=data)
             | AskAnswer(data=data)
             | Called(data=data)

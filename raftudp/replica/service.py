@@ -96,9 +96,8 @@ _OnStore: TypeAlias = (
     | Ask
     | LifetimeRequest
     | Backup
-    | WatchRequest
     | wire.KeyspaceRead
-    | wire.EventsRequest
+    | wire.ChangesRequest
 )
 """Requests that must name the replica's cluster and recovery epoch."""
 
@@ -307,7 +306,7 @@ class ClientService:
                 reason := self._refusal_of(request, cluster)
             ):
                 self._refuse(origin, request, reason)
-            case WatchRequest() | wire.EventsRequest():
+            case WatchRequest() | wire.ContinueWatch() | wire.EventsRequest():
                 self._watch(origin, request, now_us)
             case _ if isinstance(request, Read | wire.RangeRead | Ask | wire.TxnRequest):
                 self.reads.receive(origin, request, self._status.role is Role.EMPTY, now_us)
@@ -339,9 +338,7 @@ class ClientService:
                 assert_never(request)
         return ()
 
-    def _watch(
-        self, origin: Origin, request: WatchRequest | wire.EventsRequest, now_us: int
-    ) -> None:
+    def _watch(self, origin: Origin, request: wire.ChangesRequest, now_us: int) -> None:
         """Let a client wait for changes, or for its turn to get a lock."""
         waits_for_lock = request.request >= WAITS_FOR_LOCK and self._status.role is Role.LEADER
         if (
@@ -396,7 +393,7 @@ class ClientService:
             return RefusalReason.TOTAL_LOSS
         if isinstance(request, wire.EventsRequest) and self._keyspace.must_wait_to_read():
             return self._loss or RefusalReason.NOT_READY
-        if isinstance(request, WatchRequest | wire.EventsRequest):
+        if isinstance(request, wire.ChangesRequest):
             return RefusalReason.EMPTY if self._status.cluster is None else self._loss
         return None
 
@@ -408,7 +405,7 @@ class ClientService:
     ) -> None:
         """Refuse a read or a watch as a whole."""
         assert not isinstance(request, Write)
-        if isinstance(request, WatchRequest | wire.EventsRequest):
+        if isinstance(request, wire.ChangesRequest):
             self._responses.add_refused(origin, reason, request.request)
         else:
             self.reads.refuse_all(origin, request, reason)
@@ -518,7 +515,7 @@ class ClientService:
 
         A large value is always alone in its answer.
         """
-        if isinstance(answer, WatchAnswer):
+        if isinstance(answer, WatchAnswer | wire.WatchPage):
             return len(answer.changes) > self._body_bytes // 2
         if isinstance(answer, ReadAnswer):
             value = answer.results[0].value

@@ -14,42 +14,31 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
-from raftudp.encoding.changes import encode_changes
-from raftudp.limits import (
-    LIST_ITEMS_MAXIMUM,
-    MESSAGE_BYTES_OLD,
-    WATCH_ANSWER_BYTES,
-    WATCHES_MAXIMUM,
-)
+from raftudp.limits import LIST_ITEMS_MAXIMUM, WATCHES_MAXIMUM
 from raftudp.replica.budget import WorkBudget
-from raftudp.replica.keyspace_requests import next_events
 from raftudp.replica.received import Origin
-from raftudp.replica.response_batcher import ANSWER_OVERHEAD_BYTES, ResponseBatcher, encoding_work
+from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
 from raftudp.replica.turns import Turns
-from raftudp.store.keys.change_log import ChangesMissing
-from raftudp.store.keys.changes import Place
-from raftudp.store.keys.event_reads import read_changes
-from raftudp.store.keys.intervals import common_prefix
-from raftudp.store.keys.visibility import view_of
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY, Steps, work_of
-from raftudp.wire.client_messages import (
-    EventsAnswer,
-    EventsRequest,
-    RefusalReason,
-    WatchAnswer,
-    WatchRequest,
+from raftudp.replica.watch_answers import (
+    Found,
+    Search,
+    failure_of,
+    find,
+    index_after,
+    place_of,
+    search_of,
 )
+from raftudp.store.keys.intervals import common_prefix
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY, Steps
+from raftudp.wire.client_messages import ChangesRequest, EventsRequest, RefusalReason
 
 NEVER_US: Final = 2**62
 TICK_US: Final = 50_000
 """Waiting ends at multiples of this time, so that many watches need few iterations of the loop."""
 SHARED_RESULTS_MAXIMUM: Final = 16
-
-_Found: TypeAlias = tuple[int, bytes]
-"""The log index up to which the changes are complete, and the encoded changes."""
 
 
 @dataclass(slots=True, eq=False)
@@ -57,13 +46,11 @@ class _Watch:
     """One watch that was not answered yet."""
 
     origin: Origin
-    request: WatchRequest | EventsRequest
+    request: ChangesRequest
     prefix: bytes
     """For a watch of etcd's API, one that its whole range has."""
-    after: int
-    """There are no changes up to this log index that the client does not have."""
-    offset: int
-    """What made log indexes into revisions when it arrived."""
+    after: int = 0
+    """The client lacks no changes up to this log index, as far as was searched."""
     until_us: int = 0
     is_answered: bool = False
 
@@ -98,8 +85,8 @@ class Watches:
         """Watches that wait for a turn, by prefix. They have no changes up to this revision."""
         self._ends: dict[int, list[_Watch]] = {}
         """By time: watches whose waiting ends then."""
-        self._shared: dict[tuple[bytes, int, bool, int], _Found] = {}
-        """The latest results for prefixes. They are dropped when the store changes."""
+        self._shared: dict[Search, Found] = {}
+        """The latest results with changes. They are dropped when the store changes."""
         self._now_us = 0
         self._refusal: RefusalReason | None = None
         self.next_deadline_us = NEVER_US
@@ -113,7 +100,7 @@ class Watches:
         """Whether `find_due` must be called."""
         return bool(self._watches) or self.next_deadline_us < NEVER_US
 
-    def receive(self, origin: Origin, request: WatchRequest | EventsRequest, now_us: int) -> None:
+    def receive(self, origin: Origin, request: ChangesRequest, now_us: int) -> None:
         """Handle a request. If there are changes, it is answered when it has its turn."""
         watch = self._watches.get((origin.process, request.request))
         if watch is not None and watch.request[:-1] == request[:-1]:
@@ -129,16 +116,10 @@ class Watches:
                 self._budget.dropped += 1
                 self._responses.add_refused(origin, RefusalReason.OVERLOADED, request.request)
                 return
-            offset = self._state_machine.store.revisions.offset
-            if isinstance(request, WatchRequest):
-                prefix, after = request.prefix, self._index_after(request)
-                after = min(after, self._state_machine.last_applied)
+            if isinstance(request, EventsRequest):
+                watch = _Watch(origin, request, common_prefix(request.key, request.end))
             else:
-                prefix, after = (
-                    common_prefix(request.key, request.end),
-                    request.place.after - offset,
-                )
-            watch = _Watch(origin, request, prefix, after, offset)
+                watch = _Watch(origin, request, request.prefix)
             self._watches[origin.process, request.request] = watch
             self._add_turn(watch, now_us)
         watch.until_us = now_us + request.wait_ms * 1_000
@@ -254,90 +235,46 @@ class Watches:
     def _settle(self, watch: _Watch) -> Steps[int]:
         """Answer a watch, or let it wait."""
         machine, request = self._state_machine, watch.request
-        yield min(machine.store.changed_at - watch.after, LIST_ITEMS_MAXIMUM)
+        after = max(watch.after, index_after(request, machine.store.revisions))
+        yield min(machine.store.changed_at - after, LIST_ITEMS_MAXIMUM)
         while not watch.is_answered:
-            answer: WatchAnswer | EventsAnswer
-            if isinstance(request, WatchRequest):
-                answer, is_quiet = yield from self._changes(watch, request)
-            else:
-                answer, is_quiet = yield from self._events(watch, request)
+            answer, quiet_until = yield from self._search(watch)
             if watch.is_answered:
                 break
-            if is_quiet and self._now_us < watch.until_us:
+            if quiet_until is not None and self._now_us < watch.until_us:
+                watch.after = quiet_until
                 if watch.after < machine.store.changed_at:
                     continue  # the store has changed between the steps
                 self._let_wait(watch)
                 break
-            refusal = self._refusal
-            if (
-                isinstance(request, WatchRequest)
-                and self._index_after(request) > machine.last_applied
-            ):
-                refusal = refusal or RefusalReason.NOT_READY
-            if is_quiet and refusal is not None:
+            if quiet_until is not None and (refusal := self._refusal_of_quiet(request)):
                 self._refuse(watch, refusal)
             else:
                 self._end(watch)
-                self._responses.add(watch.origin, answer)
+                self._responses.add(watch.origin, answer._replace(request=request.request))
                 return encoding_work(answer)
         return 0
 
-    def _events(self, watch: _Watch, request: EventsRequest) -> Steps[tuple[EventsAnswer, bool]]:
-        """The answer to a watch of etcd's API, and whether it has no news."""
-        store = self._state_machine.store
-        searched = min(watch.after, store.changed_at) + watch.offset
-        if searched > request.place.after and watch.offset == store.revisions.offset:
-            request = request._replace(place=Place(searched), is_new=False)
-        answer = yield from next_events(self._state_machine, request)
-        if answer.failure or answer.events or watch.offset != store.revisions.offset:
-            return answer, False
-        watch.after = answer.place.after - watch.offset
-        return answer, True
-
-    def _changes(self, watch: _Watch, request: WatchRequest) -> Steps[tuple[WatchAnswer, bool]]:
-        """The same for a watch of a prefix."""
-        machine, after = self._state_machine, max(watch.after, self._index_after(request))
-        wanted = (watch.prefix, after, watch.origin.is_application, machine.level)
-        if (found := self._shared.get(wanted)) is None:
-            try:
-                found = yield from self._read(*wanted[:3])
-            except ChangesMissing as missing:
-                begins_after = machine.revision_at(max(machine.history.begins_after, missing.index))
-                return WatchAnswer(request.request, begins_after, request.after, True, b""), False
-            if found[1]:
+    def _search(self, watch: _Watch) -> Steps[Found]:
+        """The changes that a watch does not have yet. There may be none."""
+        machine, request = self._state_machine, watch.request
+        search = search_of(request, watch.origin, machine.store.revisions, watch.after)
+        found = failure_of(machine, request, search) or self._shared.get(search)
+        if found is None:
+            found = yield from find(machine, search, place_of(request))
+            if found.quiet_until is None:
                 if len(self._shared) >= SHARED_RESULTS_MAXIMUM:
                     self._shared.clear()
-                self._shared[wanted] = found
-        index, changes = found
-        watch.after = min(after if changes else index, machine.last_applied)
-        # The client takes a later beginning for a loss. But none of its changes were dropped.
-        begins_after = min(machine.revision_at(machine.history.begins_after), request.after)
-        revision, more = (
-            max(machine.revision_at(index), request.after),
-            index < machine.last_applied,
-        )
-        return WatchAnswer(request.request, begins_after, revision, more, changes), not changes
+                self._shared[search] = found
+        return found
 
-    def _index_after(self, request: WatchRequest) -> int:
-        """The log index of the client's position. If this replica is behind, that may change."""
-        return self._state_machine.store.revisions.index_of(request.after)
-
-    def _read(self, prefix: bytes, after: int, is_application: bool) -> Steps[_Found]:
-        """Raises ChangesMissing, also if a revision has deleted too many keys for one answer."""
-        store, applied = self._state_machine.store, self._state_machine.last_applied
-        intervals = view_of(is_application=is_application).of_prefix(prefix)
-        changed_at = store.changed_at
-        changes, revision = yield from read_changes(store, intervals, after, WATCH_ANSWER_BYTES)
-        if store.revisions.advances:
-            of_index = store.revisions.of_index
-            changes = [change._replace(revision=of_index(change.revision)) for change in changes]
-        encoded = encode_changes(changes) if changes else b""
-        yield work_of(len(changes) // 2, len(encoded))
-        if len(encoded) > MESSAGE_BYTES_OLD - ANSWER_OVERHEAD_BYTES:
-            raise ChangesMissing(
-                store.revisions.index_of(changes[0].revision)
-            )  # one deletion of long keys
-        return max(revision, applied) if revision >= changed_at else revision, encoded
+    def _refusal_of_quiet(self, request: ChangesRequest) -> RefusalReason | None:
+        """Why this replica must not say that there are no changes."""
+        machine = self._state_machine
+        if self._refusal is not None or isinstance(request, EventsRequest):
+            return self._refusal  # a watch of etcd's API may start in the future
+        is_behind = index_after(request, machine.store.revisions) > machine.last_applied
+        return RefusalReason.NOT_READY if is_behind else None
 
     # ---- ending
 

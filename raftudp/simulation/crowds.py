@@ -12,7 +12,15 @@ from enum import Enum, auto
 from functools import partial
 from typing import Final
 
-from raftudp.client.requests import Get, ListKeys, Operation, Question, ReadChanges, ReadRange
+from raftudp.client.requests import (
+    Get,
+    ListKeys,
+    Operation,
+    Question,
+    ReadChanges,
+    ReadRange,
+    WatchedRange,
+)
 from raftudp.client.results import Changes, Listing, RangeKeys, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.keyspace import decode_result, encode_operation
@@ -23,7 +31,6 @@ from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedC
 from raftudp.simulation.keyspace_model import select
 from raftudp.simulation.witness import Model, check_changes
 from raftudp.store.commands import Put, Transaction
-from raftudp.store.keys.changes import Place
 from raftudp.store.keys.commands import (
     Compare,
     DeleteRange,
@@ -38,7 +45,6 @@ from raftudp.store.keys.commands import (
 from raftudp.store.keys.records import KeyValue, key_value_of
 from raftudp.store.keys.shared_leases import lease_name
 from raftudp.wire.client_messages import (
-    EventsRequest,
     TxnAnswer,
     TxnRequest,
     renewal_of,
@@ -127,8 +133,8 @@ class Crowd(SimulatedCaller):
             after = max(0, committed - random.randrange(random.choice((20, 100, 200))))
             yield ReadChanges(random.choice(PREFIXES), cluster, after, 0)
         after = random.randint(0, committed)
-        events = EventsRequest(0, QUIET_KEY, b"", Place(after), False, False, 0)
-        yield ReadChanges(QUIET_KEY, cluster, after, 0, events=events)
+        watched = WatchedRange(QUIET_KEY, b"", is_new=False)
+        yield ReadChanges(QUIET_KEY, cluster, after, 0, range=watched)
 
     def _reads(self, committed: int, server: str | None) -> Iterator[Operation]:
         random, latest = self._random, max(self._revision, committed)
@@ -166,11 +172,13 @@ class Crowd(SimulatedCaller):
         operation = self._open.pop(handle)
         check: Callable[[Model], None]
         if isinstance(operation, ReadChanges) and isinstance(value, Changes):
+            if operation.range is not None:
+                return  # only its loss is of interest
             wanted = (operation.prefix, operation.after, value.revision)
             cluster = operation.cluster
             check = partial(check_changes, self.name, wanted, value.changes)
         elif isinstance(operation, ReadChanges) and isinstance(value, ChangesLost):
-            if operation.events is None or value.begins_after is None:
+            if operation.range is None or value.begins_after is None:
                 return
             cluster, check = operation.cluster, partial(_check_loss, operation.after)
         elif isinstance(operation, ListKeys) and isinstance(value, Listing):

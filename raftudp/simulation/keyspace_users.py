@@ -16,7 +16,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 from raftudp.client import keys as api
 from raftudp.client.keys.calls import renewed_in_log
 from raftudp.client.requests import Operation
-from raftudp.client.results import Executed, LevelAtLeast, Value
+from raftudp.client.results import Changes, Executed, LevelAtLeast, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
 from raftudp.replica.lease_expiry import SHARED_MARGIN_US
@@ -344,15 +344,19 @@ class KeyspaceWatcher(KeyspaceUser):
             after = max(after, batch.revision)
 
 
-def _check_of(key_range: tuple[bytes, bytes], after: int, batch: api.Events) -> _Check:
+def _check_of(key_range: tuple[bytes, bytes], after: int, batch: Changes) -> _Check:
     def check(model: KeyspaceModel) -> None:
         made = [
-            api.Event(item is None, item or api.KeyValue(key, b"", 0, revision, 0, 0), previous)
+            (item or api.KeyValue(key, b"", 0, revision, 0, 0), item is None, revision, previous)
             for revision, key, item, previous in model.events
             if after < revision <= batch.revision
         ]
-        wanted = tuple(one for one in made if select({one.item.key: one.item}, *key_range))
-        _require(batch.events == wanted, "a watch after", after, "got", batch, "and not", wanted)
+        wanted = tuple(
+            (key, None if is_deletion else value, revision, created, version, lease, previous)
+            for item, is_deletion, revision, previous in made
+            for key, value, created, _, version, lease in select({item.key: item}, *key_range)
+        )
+        _require(batch.changes == wanted, "a watch after", after, "got", batch, "and not", wanted)
 
     return check
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
+from raftudp.client.keys.watches import Position, WatchProgress
 from raftudp.client.requests import ListKeys
 from raftudp.client.results import Change, Changes, Listing, Value
-from raftudp.client.watches.watch_progress import WatchProgress, position_from
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, ClientError
 from raftudp.simulation.checks.between_servers import Checks
@@ -54,15 +54,15 @@ class Watcher(SimulatedCaller):
         self._schedule.after(0, self._ask)
 
     @property
-    def position(self) -> str | None:
+    def position(self) -> Position | None:
         """How far it is."""
         return self._progress.position
 
     def has_all(self, cluster: Cluster, revision: int) -> bool:
         """Whether it has all changes up to this revision."""
-        if not self._is_recording or self._progress.position is None:
+        position = self._progress.position
+        if not self._is_recording or position is None:
             return False
-        position = position_from(self._progress.position)
         return position.cluster == cluster and position.revision >= revision
 
     def _ask(self) -> None:
@@ -90,7 +90,8 @@ class Watcher(SimulatedCaller):
             return
         pause_us = 0
         if isinstance(value, ChangesLost):
-            self._lose(value)
+            self._progress = WatchProgress(self._prefix, None)
+            self._is_recording = False
         elif isinstance(value, Listing | Changes):
             self._progress.receive(value)
             self._record()
@@ -101,21 +102,13 @@ class Watcher(SimulatedCaller):
             pause_us = PAUSE_US
         self._schedule.after(pause_us, self._ask)
 
-    def _lose(self, error: ChangesLost) -> None:
-        try:
-            self._progress.lose(error)
-        except ChangesLost:
-            self._progress = WatchProgress(self._prefix, None)
-            self._is_recording = False
-
     def _record(self) -> None:
         """Record what the watch yields now."""
         if self._progress.is_starting:
             return
         taken = tuple(iter(self._progress.next_change, None))
-        text = self._progress.position
-        assert text is not None, "everything was taken"
-        cluster, revision = position_from(text)
+        assert self._progress.position is not None, "everything was taken"
+        cluster, revision = self._progress.position
         epoch_record = self._checks.epoch_record(cluster)
         if epoch_record is None or revision > len(epoch_record.committed):
             raise Violation(

@@ -62,7 +62,7 @@ from raftudp.limits import (
     WATCH_WAIT_MS_MAXIMUM,
 )
 from raftudp.store.commands import CallStatus, Outcome
-from raftudp.store.keys.changes import Place
+from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.commands import StoredEvent
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.records import NUMBERS
@@ -376,6 +376,9 @@ REQUESTS: dict[int, Row[wire.Request]] = {
         is_new=boolean,
         wait_ms=in_range(0, WATCH_WAIT_MS_MAXIMUM),
     ),
+    77: row(
+        wire.ContinueWatch, prefix=key, place=_place, wait_ms=in_range(0, WATCH_WAIT_MS_MAXIMUM)
+    ),
 }
 
 ANSWERS: dict[int, Row[wire.Answer]] = {
@@ -466,5 +469,11 @@ ANSWERS: dict[int, Row[wire.Answer]] = {
         events=array_of(_event, LIST_ITEMS_MAXIMUM),
     ),
     85: row(wire.RenewalAnswer, ttls_ms=array_of(or_none(integer), wire.RENEWALS_MAXIMUM)),
+    87: row(
+        wire.WatchPage,
+        loss=lambda value: Loss(integer(value, len(Loss) - 1)),
+        place=_place,
+        changes=bytes_up_to(MESSAGE_BYTES_MAXIMUM),
+    ),
     **_IN_BOTH_DIRECTIONS,
 }

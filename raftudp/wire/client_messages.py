@@ -12,7 +12,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.consensus.vocabulary import Cluster, Membership
 from raftudp.store.commands import CallStatus, Outcome
-from raftudp.store.keys.changes import Place
+from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.commands import Failure, Page, Range, StoredEvent
 from raftudp.store.keys.items import Item
 
@@ -361,8 +361,9 @@ WatchRequest.
 class WatchRequest(NamedTuple):
     """Request the changes after a revision of all keys that begin with `prefix`.
 
-    Any replica answers, as soon as there are changes. Older versions do not know this message and
-    do not answer.
+    Any replica answers, as soon as there are changes: with a `WatchPage` if the number has
+    `NEW_CLIENT`. Other clients get a `WatchAnswer`, and so do all from versions up to 0.5.0.
+    Version 0.1.0 does not answer.
     """
 
     request: int
@@ -378,8 +379,8 @@ class WatchAnswer(NamedTuple):
 
     request: int
     begins_after: int
-    """The replica has only changes after this revision. If it is higher than the requested one,
-    there are no changes in this answer: ask another replica.
+    """If this is higher than the requested revision, the replica has only the changes after it, and
+    there are none in this answer: ask another replica.
     """
     revision: int
     """The next request must continue after this revision."""
@@ -387,6 +388,29 @@ class WatchAnswer(NamedTuple):
     """Whether the replica has applied later revisions."""
     changes: bytes
     """Encoded by `encoding.changes`. Empty if there were none."""
+
+
+class WatchPage(NamedTuple):
+    """The next changes of a prefix. If one revision is too large for a page, it ends within it."""
+
+    request: int
+    loss: Loss
+    """If there is one, another replica may have the changes."""
+    revision: int
+    """The current one. With a loss, the replica has the changes after this one."""
+    place: Place
+    """The next request must continue here."""
+    changes: bytes
+    """Encoded by `encoding.changes`, with the numbers of the keys. Empty if there were none."""
+
+
+class ContinueWatch(NamedTuple):
+    """Request the `WatchPage` after one that ended within a revision, from the same replica."""
+
+    request: int
+    prefix: bytes
+    place: Place
+    wait_ms: int
 
 
 class LockTurn(NamedTuple):
@@ -942,17 +966,17 @@ class PartsArrived(NamedTuple):
 
 RangeRead: TypeAlias = RangePages | RangeRequest | List | ListPages
 KeyspaceRead: TypeAlias = TxnRequest | LeaseRequest | LeasesRequest
+ChangesRequest: TypeAlias = WatchRequest | ContinueWatch | EventsRequest
 Request: TypeAlias = (
     Hello
     | RangeRead
     | KeyspaceRead
-    | EventsRequest
+    | ChangesRequest
     | Write
     | Read
     | Ask
     | LifetimeRequest
     | Backup
-    | WatchRequest
     | Status
     | AddressRequest
     | DiagnosisRequest
@@ -975,6 +999,7 @@ Answer: TypeAlias = (
     | LifetimeAnswer
     | BackupBlock
     | WatchAnswer
+    | WatchPage
     | LockTurn
     | RangeAnswer
     | RangePage

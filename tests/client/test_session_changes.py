@@ -6,24 +6,26 @@ from functools import partial
 
 import pytest
 
-from raftudp.client.keys.watches import EventProgress
-from raftudp.client.requests import ReadChanges
+from raftudp.client.keys.watches import WatchProgress
+from raftudp.client.requests import ReadChanges, WatchedRange
 from raftudp.client.results import Changes, Listing, Written
-from raftudp.client.watches.watch_progress import WatchProgress
+from raftudp.encoding.changes import encode_changes
 from raftudp.errors import ChangesLost, DecodeError, NoAnswer, NotDone
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp.store.commands import Delete, Put
-from raftudp.store.keys.changes import KeyChange
+from raftudp.store.keys.changes import KeyChange, Loss, Place
 from raftudp.store.keys.commands import Failure
 from raftudp.wire.client_messages import (
     WAITS_FOR_LOCK,
     Answer,
+    ContinueWatch,
     EventsAnswer,
     EventsRequest,
     LockTurn,
     RefusalReason,
     Request,
     WatchAnswer,
+    WatchPage,
     WatchRequest,
 )
 from tests.client.world import (
@@ -90,7 +92,7 @@ def test_the_watches_of_etcd_s_api_ask_the_leader() -> None:
     while world.ask(read()) and world.session._watched.current is leader:
         world.session._watched.current = None
     world.session._search.leader = leader
-    request = EventProgress(b"a", b"", 3, with_previous=False).next_request(CLUSTER, 1_000)
+    request = read(3)._replace(range=WatchedRange(b"a", b""))
     for replica in world.replicas.values():
         replica.script = ignores(EventsRequest)
     world.ask(request, SECOND // 100)
@@ -239,7 +241,7 @@ def test_lost_changes_are_reported_also_if_the_time_ends_first() -> None:
 def test_a_watch_of_etcd_learns_where_the_changes_begin() -> None:
     """All replicas are asked. The one that reaches back furthest counts."""
     world = changed()
-    request = EventProgress(b"a", b"", 3, with_previous=False).next_request(CLUSTER, 1_000)
+    request = read(3)._replace(range=WatchedRange(b"a", b""))
 
     def forgotten(first: int, asked: EventsRequest) -> list[Answer]:
         return [EventsAnswer(asked.request, Failure.FORGOTTEN, first, asked.place, ())]
@@ -247,3 +249,95 @@ def test_a_watch_of_etcd_learns_where_the_changes_begin() -> None:
     for first, replica in enumerate(world.replicas.values(), 7):
         replica.script = for_kind(EventsRequest, partial(forgotten, first))
     expect(world.ask(request), ChangesLost, begins_after=6)
+
+
+def page_of(request: int, keys: bytes, place: Place, revision: int = 5) -> list[Answer]:
+    changes = [KeyChange(bytes([key]), None, revision) for key in keys]
+    return [WatchPage(request, Loss.NONE, 9, place, encode_changes(changes, with_numbers=True))]
+
+
+def in_three_pages(request: Request) -> list[Answer] | None:
+    """The revision 5 has deleted four keys."""
+    match request:
+        case WatchRequest(number):
+            return page_of(number, b"ab", Place(4, 2))
+        case ContinueWatch(number, _, Place(4, 2)):
+            return page_of(number, b"c", Place(4, 3))
+        case ContinueWatch(number, _, Place(4, 3)):
+            return page_of(number, b"d", Place(5))
+        case _:
+            return None
+
+
+def keys_in(answer: object) -> bytes:
+    return b"".join(change.key for change in expect(answer, Changes).changes)
+
+
+def test_the_pages_of_a_revision_are_joined() -> None:
+    """Each counts once, although datagrams are lost, repeated and reordered."""
+    world = World(loss=0.2, doubling=0.4, delay_us=(200, 50_000))
+    world.ask(Put(b"a", b"1"), 600 * SECOND)
+    world.change(script=in_three_pages)
+    for _ in range(20):
+        answer = world.ask(read(), 600 * SECOND)
+        assert (keys_in(answer), answer[1:3]) == (b"abcd", (5, True))
+
+
+def test_each_page_has_the_whole_timeout() -> None:
+    """So a revision of any size arrives over a distant link."""
+    world = World(delay_us=(20_000, 20_000))
+    world.ask(Put(b"a", b"1"), 60 * SECOND)
+    world.change(script=in_three_pages)
+    assert keys_in(world.ask(read(), 60_000)) == b"abcd"
+
+
+def test_after_a_failure_the_next_replica_is_asked_for_the_whole_revision() -> None:
+    """It may have a version that can't continue within one."""
+    world = changed()
+    asked: list[Request] = []
+
+    def fail_after_a_page(request: Request) -> list[Answer] | None:
+        if not isinstance(request, WatchRequest | ContinueWatch):
+            return None
+        asked.append(request)
+        if len(asked) == 1:
+            return page_of(request.request, b"x", Place(1, 1), 2)
+        return refuses(RefusalReason.NOT_READY, ContinueWatch)(request)
+
+    world.change(script=fail_after_a_page)
+    assert keys_in(world.ask(read())) == b"aa"
+    assert [type(request) for request in asked] == [WatchRequest, ContinueWatch, WatchRequest]
+
+
+def test_a_revision_is_read_again_if_its_number_changes() -> None:
+    """That happens when the feature level rises between two pages."""
+    world = changed()
+    pages = [(b"a", Place(4, 1), 5), (b"b", Place(8), 8), (b"ab", Place(8), 8)]
+    world.change(
+        script=lambda asked: (
+            page_of(asked.request, *pages.pop(0))
+            if isinstance(asked, WatchRequest | ContinueWatch)
+            else None
+        )
+    )
+    assert [change.revision for change in expect(world.ask(read()), Changes).changes] == [8, 8]
+
+
+@pytest.mark.parametrize(
+    ("loss", "cause"),
+    [
+        (Loss.DROPPED, "pushed them out"),
+        (Loss.NOT_APPLIED, "before its last start"),
+        (Loss.DELETED_RANGE, "keys of a deleted range"),
+    ],
+)
+def test_a_loss_names_its_cause(loss: Loss, cause: str) -> None:
+    """That of the replica which reaches back furthest."""
+    world = changed()
+
+    def lacks(why: Loss, begins_after: int, asked: WatchRequest) -> list[Answer]:
+        return [WatchPage(asked.request, why, begins_after, Place(0), b"")]
+
+    world.change(script=for_kind(WatchRequest, partial(lacks, Loss.NOT_APPLIED, 9)))
+    world["ss-1"].script = for_kind(WatchRequest, partial(lacks, loss, 7))
+    expect(world.ask(read()), ChangesLost, cause, begins_after=7)

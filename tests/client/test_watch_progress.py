@@ -4,19 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.client.requests import ListKeys, ReadChanges
-from raftudp.client.results import Change, Changes, Listing
-from raftudp.client.watches.watch_progress import (
-    STARTS_MAXIMUM,
-    WAIT_MS,
-    Position,
-    WatchProgress,
-    position_from,
-)
+from raftudp.client.keys.watches import Position, WatchProgress, new_watch
+from raftudp.client.requests import WAIT_MS, Administer, ListKeys, ReadChanges, ReadRange
+from raftudp.client.results import Administered, Change, Changes, Listing, RangeKeys
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.errors import ChangesLost, InvalidRequest
+from raftudp.errors import ChangesLost, FutureRevision, InvalidRequest
+from raftudp.feature_level import ONE_REVISION
 from raftudp.store.keys.changes import KeyChange
+from raftudp.store.keys.commands import Failure
 from raftudp.store.keys.items import Item
+from raftudp.wire.client_messages import RaiseLevel
 
 CLUSTER = Cluster(b"c" * 16, 3, b"e" * 16)
 A, B = Item(b"a", b"1", 4), Item(b"b", b"2", 6)
@@ -24,13 +21,14 @@ A, B = Item(b"a", b"1", 4), Item(b"b", b"2", 6)
 
 def started(*items: Item, at: int = 9) -> WatchProgress:
     progress = WatchProgress(b"", None)
-    assert progress.next_request(10) == ListKeys(b"")
+    assert progress.next_request(10) == ListKeys(b"", watch=progress.key)
     progress.receive(Listing(items, at, at, CLUSTER))
     return progress
 
 
 def revision_of(progress: WatchProgress) -> int | None:
-    return None if progress.position is None else position_from(progress.position).revision
+    assert progress.position in (None, (CLUSTER, progress.revision))
+    return progress.position and progress.revision
 
 
 def test_it_begins_with_the_contents() -> None:
@@ -48,23 +46,15 @@ def test_empty_contents_have_a_position_at_once() -> None:
     assert revision_of(started()) == 9
 
 
-def test_changes_between_pages_are_applied_to_the_contents() -> None:
-    """So the contents are those of one revision, though they were read page by page."""
-    progress = WatchProgress(b"", None)
-    progress.next_request(10)
-    progress.receive(Listing((A, B), 9, 5, CLUSTER))
-    assert progress.next_change() is None
-    assert progress.position is None, "another watch would continue without the contents"
-    request = progress.next_request(10)
-    assert isinstance(request, ReadChanges) and request.after == 5
-    progress.receive(Changes((KeyChange(b"b", None, 6),), 7, more=True))
-    assert progress.next_change() is None
-    progress.receive(Changes((KeyChange(b"0", b"x", 8), KeyChange(b"a", b"y", 10)), 10, more=False))
-    assert [progress.next_change(), progress.next_change()] == [
-        Change(b"0", b"x", 8, more=True),
-        Change(b"a", b"y", 10, more=False),
-    ]
-    assert revision_of(progress) == 10
+def test_a_change_has_the_numbers_of_its_key() -> None:
+    """It still unpacks into four. From an old replica, a key looks like a new one."""
+    progress = started(Item(b"a", b"1", 4).with_numbers((2, 3, 77)))
+    changes = KeyChange(b"a", b"", 10, 2, 4, 0), KeyChange(b"a", None, 11), KeyChange(b"b", b"", 12)
+    progress.receive(Changes(changes, 20, more=False))
+    taken = list(iter(progress.next_change, None))
+    numbers = [(one.create_revision, one.version, one.lease) for one in taken]
+    assert numbers == [(2, 3, 77), (2, 4, 0), (0, 0, 0), (12, 1, 0)]
+    assert [*taken[0]] == [b"a", b"1", 4, False] and taken[0]._replace(more=True).lease == 77
 
 
 def test_the_position_follows_what_was_taken() -> None:
@@ -95,32 +85,48 @@ def test_a_quiet_watch_asks_less_often() -> None:
 def test_another_watch_continues_at_a_position() -> None:
     """It requests the changes after it, in the same cluster and recovery epoch."""
     position = started().position
-    request = WatchProgress(b"a", position).next_request(10)
+    request = new_watch(b"a", str(position)).next_request(10)
     assert isinstance(request, ReadChanges)
     assert (request.prefix, request.cluster, request.after) == (b"a", CLUSTER, 9)
 
 
 @pytest.mark.parametrize(
-    "text", ["", "9", 9, "x" * 80, f"{Position(CLUSTER, 9)} ", str(Position(CLUSTER, 2**63))]
+    "after",
+    ["", "9", -1, 2**63, True, 9.0, f"{Position(CLUSTER, 9)} ", str(Position(CLUSTER, 2**63))],
 )
-def test_an_invalid_position_is_refused(text: object) -> None:
-    """A revision alone is not one: it means something else in another cluster."""
+def test_an_invalid_start_is_refused(after: object) -> None:
+    """It must be a position or a revision."""
     with pytest.raises(InvalidRequest, match="`position` of an earlier watch"):
-        WatchProgress(b"", text)  # type: ignore[arg-type]  # any type may be passed here
+        new_watch(b"", after)  # type: ignore[arg-type]  # any type may be passed here
 
 
-def test_lost_changes_end_the_watch() -> None:
-    """Except while the contents are being read: then they are read again, a limited number of
-    times.
-    """
-    error = ChangesLost("lost")
-    with pytest.raises(ChangesLost):
-        started().lose(error)
-    progress = WatchProgress(b"", None)
-    for _ in range(STARTS_MAXIMUM - 1):
-        assert isinstance(progress.next_request(10), ListKeys)
-        progress.receive(Listing((A,), 9, 5, CLUSTER))
-        progress.lose(error)
-    progress.next_request(10)
-    with pytest.raises(ChangesLost):
-        progress.lose(error)
+def checking_revision() -> WatchProgress:
+    """A watch after the revision 7, which waits for the last answer of its start."""
+    progress = new_watch(b"a", 7)
+    assert progress.next_request(10) == Administer(None, RaiseLevel(ONE_REVISION))
+    progress.receive(Administered(""))
+    progress.receive(Listing((A,), 9, 9, CLUSTER))
+    assert isinstance(progress.next_request(10), ReadRange)
+    assert (progress.position, progress.revision) == (None, 7)
+    return progress
+
+
+def test_a_watch_after_a_revision_has_no_contents() -> None:
+    """The revision becomes a position of the cluster that has confirmed it."""
+    progress = checking_revision()
+    progress.receive(RangeKeys(Failure.NONE, 7, 9, (), 0))
+    assert (progress.position, progress.next_change()) == (Position(CLUSTER, 7), None)
+    assert progress.next_request(10)[:3] == (b"a", CLUSTER, 7)
+
+
+@pytest.mark.parametrize(
+    ("failure", "error"),
+    [(Failure.COMPACTED, ChangesLost), (Failure.FUTURE_REVISION, FutureRevision)],
+)
+def test_a_revision_that_is_not_of_this_epoch_is_refused(failure: Failure, error: type) -> None:
+    """Also if the iteration is continued."""
+    progress = checking_revision()
+    for _ in range(2):
+        with pytest.raises(error):
+            progress.receive(RangeKeys(failure, 7, 9, (), 0))
+    assert progress.position is None

@@ -22,17 +22,31 @@ from raftudp.wire.codec import encode_answer
 
 TRANSACTION_KEYS = 4_096
 
+small, numbers = st.binary(max_size=9), st.integers(0, INTEGER_MAXIMUM)
+leases = st.integers(-INTEGER_MAXIMUM, INTEGER_MAXIMUM)
 changes = st.lists(
     st.builds(
-        KeyChange, st.binary(max_size=9), st.none() | st.binary(max_size=9), st.integers(1, 9)
+        KeyChange, small, st.none() | small, st.integers(1, 9), numbers, numbers, leases, st.none()
     )
 ).map(lambda some: sorted(some, key=lambda change: change.revision))
 
 
 @given(changes)
 def test_changes_survive_encoding(some: list[KeyChange]) -> None:
-    """Deletions, empty values and several changes with one revision too."""
-    assert decode_changes(encode_changes(some), 0, 9) == tuple(some)
+    """Deletions, empty values and several changes with one revision too. The released form has no
+    numbers of keys.
+    """
+    data = encode_changes(some, with_numbers=True)
+    assert decode_changes(data, 0, 9, with_numbers=True) == tuple(some)
+    plain = tuple(KeyChange(*change[:3]) for change in some)
+    assert decode_changes(encode_changes(some), 0, 9) == plain
+
+
+@pytest.mark.parametrize("numbers", [(), (1, 1), (-1, 1, 0), (1, b"", 0), (1, 1, 2**63)])
+def test_invalid_numbers_of_a_key_are_refused(numbers: tuple[object, ...]) -> None:
+    """A page has three for each key."""
+    with pytest.raises(DecodeError):
+        decode_changes(cbor.encode(((5, b"k", b"v", *numbers),)), 2, 9, with_numbers=True)
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Sequence
 from contextlib import nullcontext
 from typing import Any
 
@@ -13,17 +12,17 @@ from google.protobuf.json_format import MessageToDict
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.client.keys import Event, Events, Keyspace, KeyValue, LeaseForbidden, Range
+from raftudp.client.keys import Keyspace, LeaseForbidden, Range
 from raftudp.errors import NoAnswer
 from raftudp.etcd import api, frames
-from raftudp.etcd.change_feed import LATE_BATCHES_MAXIMUM, ChangeFeed
 from raftudp.etcd.frames import Frames
 from raftudp.etcd.json_call import json_of
-from raftudp.etcd.key_ranges import KeyRange, RangeIndex, in_range, prefix_end
+from raftudp.etcd.key_ranges import prefix_end
 from raftudp.etcd.lease_rights import LeaseRights
 from raftudp.etcd.messages import pb
 from raftudp.etcd.shared_reads import SharedReads
-from raftudp.serving.turns import ITERATION_WORK, Share, Turns
+from raftudp.serving.key_ranges import KeyRange, RangeIndex, in_range
+from raftudp.serving.turns import Share, Turns
 from raftudp.store.keys.commands import Failure, PlainPut
 from raftudp.wire.client_messages import LeaseAnswer
 from tests.client.test_renewals import settle
@@ -120,7 +119,6 @@ class Space:
 
     def __init__(self) -> None:
         self.reads = 0
-        self.batches: asyncio.Queue[Events] = asyncio.Queue()
 
     async def range(self, *_: object, **__: object) -> None:
         self.reads += 1
@@ -128,12 +126,6 @@ class Space:
             await asyncio.Event().wait()
         finally:
             self.reads -= 1
-
-    def watch(self, *_: object, **__: object) -> Space:
-        return self
-
-    async def read(self) -> Events:
-        return await self.batches.get()
 
 
 @pytest.mark.parametrize("foreign", [None, b"0", b"b", b"d"])
@@ -172,56 +164,6 @@ def test_a_shared_read_ends_with_its_last_caller() -> None:
             caller.cancel()
         await settle()
         assert space.reads == 0
-
-    asyncio.run(main())
-
-
-class Reader:
-    key_range = (b"a", b"")
-
-    def __init__(self, feed: ChangeFeed) -> None:
-        self.feed, self.revision, self.has_left = feed, 0, False
-
-    def take(self, _events: Sequence[Event], revision: int) -> None:
-        self.revision = revision
-
-    def fall_behind(self) -> None:
-        self.has_left = True
-        self.feed.remove(self)
-
-
-def test_an_event_for_many_readers_takes_many_turns() -> None:
-    """Meanwhile no reader can join that would miss it."""
-
-    async def main() -> None:
-        space: Any = Space()
-        feed = ChangeFeed(space, Share(Turns()))
-        readers = [Reader(feed) for _ in range(3 * ITERATION_WORK)]
-        assert all(feed.join(reader, 1, 1) for reader in readers)
-        space.batches.put_nowait(
-            Events(2, (Event(False, KeyValue(b"a", b"", 2, 2, 1, 0), None),), True)
-        )
-        await asyncio.sleep(0)
-        assert (readers[0].revision, readers[-1].revision, feed.revision) == (2, 0, 1)
-        assert not feed.join(Reader(feed), 1, 1)
-        await settle()
-        assert readers[-1].revision == feed.revision == 2
-
-    asyncio.run(main())
-
-
-def test_a_feed_that_stays_behind_sends_its_readers_away() -> None:
-    """By themselves, they can skip the changes of other keys."""
-
-    async def main() -> None:
-        space: Any = Space()
-        reader = Reader(feed := ChangeFeed(space, Share(Turns())))
-        feed.join(reader, 0, 0)
-        for revision in range(LATE_BATCHES_MAXIMUM + 1):
-            assert not reader.has_left
-            space.batches.put_nowait(Events(revision, (), False))
-            await settle()
-        assert reader.has_left
 
     asyncio.run(main())
 

@@ -14,10 +14,11 @@ from raftudp.client.keys import Range
 from raftudp.client.session.refusals import not_sent
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, SessionExpired
 from raftudp.etcd.failures import etcd_error
-from raftudp.etcd.key_ranges import covers, in_range
+from raftudp.etcd.key_ranges import covers
 from raftudp.etcd.messages import pb
 from raftudp.etcd.shared_reads import SharedReads
 from raftudp.serving.access.rights import KeySet
+from raftudp.serving.key_ranges import in_range
 
 BOUNDS = st.lists(st.sampled_from(b"\x00\x01\xfe\xff"), max_size=2).map(bytes)
 KEYS = [bytes(key) for size in range(4) for key in product(b"\x00\x01\x02\xfe\xff", repeat=size)]

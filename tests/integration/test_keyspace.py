@@ -13,7 +13,6 @@ from raftudp.client.keys import (
     Compacted,
     Compare,
     DeleteRange,
-    Event,
     FutureRevision,
     KeyNotFound,
     Keyspace,
@@ -32,6 +31,7 @@ from raftudp.client.keys import (
 from raftudp.client.requests import Operation, ReadRange
 from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 from raftudp.store.keys import commands
+from raftudp.store.keys.changes import KeyChange
 from raftudp.store.keys.commands import Failure
 
 ALL = (b"\0", b"\0")
@@ -57,11 +57,11 @@ def run(cluster: LocalCluster, check: Check) -> None:
     asyncio.run(main())
 
 
-async def events_of(watch: RangeWatch, count: int) -> list[Event]:
-    events: list[Event] = []
+async def events_of(watch: RangeWatch, count: int) -> list[KeyChange]:
+    events: list[KeyChange] = []
     async with asyncio.timeout(60):
         while len(events) < count:
-            events += (await watch.read()).events
+            events += (await watch.read()).changes
     return events
 
 
@@ -151,7 +151,7 @@ def test_a_lease_ends_with_all_its_keys(cluster: LocalCluster) -> None:
         assert (await space.leases()).leases == (-7,)
         assert await client.lifetime("a") is not None
         revision = await space.revoke(-7)
-        deletions = [(True, KeyValue(key, b"", 0, revision, 0, 0), None) for key in (b"a", b"b")]
+        deletions = [KeyChange(key, None, revision) for key in (b"a", b"b")]
         assert await events_of(watch, 2) == deletions
         for call in (
             space.keep_alive(-7),

@@ -161,6 +161,6 @@ def test_a_restore_keeps_leases_and_numbers(tmp_path: Path) -> None:
         with pytest.raises(Compacted) as raised:
             call(new, lambda space: space.watch(b"a", after=last).read())
         after = raised.value.revision - 1
-        assert not call(new, lambda space: space.watch(b"a", after=after).read(wait=False)).events
+        assert not call(new, lambda space: space.watch(b"a", after=after).read(wait=False)).changes
     finally:
         new.end()

@@ -17,7 +17,7 @@ import pytest
 
 from raftudp import AsyncClient, Change, Client, ClientError, NoAnswer, NotDone
 from tests.integration.cluster_status import wait_for_voters
-from tests.integration.released_version import released_source
+from tests.integration.released_version import BEFORE_RENEWALS_COMMIT, released_source
 from tests.integration.replicas import (
     ROOT,
     TIMEOUT_S,
@@ -28,6 +28,7 @@ from tests.integration.replicas import (
     wait_until,
 )
 from tests.integration.scripted_servers import KEY, ScriptedServers
+from tests.integration.test_rolling_updates import cluster_of, restart
 from tests.integration.writers import Writers
 
 pytestmark = pytest.mark.timeout(300)
@@ -201,6 +202,24 @@ def test_replicas_of_the_released_version_do_not_know_watches(tmp_path: Path) ->
             assert next(later).value == b"1"
             client.put("a", "2")
             assert next(later).value == b"2"
+
+
+def test_a_watch_goes_on_while_replicas_are_updated_and_go_back(tmp_path: Path) -> None:
+    """It needs no feature level. Only a watch after a plain revision does."""
+    source = released_source(tmp_path, BEFORE_RENEWALS_COMMIT)
+    with (
+        cluster_of(source, "disk", tmp_path) as cluster,
+        cluster.client(timeout=TIMEOUT_S) as client,
+    ):
+        wait_for_voters(client, *cluster.names)
+        watch = client.watch("a", timeout=LONG_S)
+        watch.read()
+        for name, version in [*zip(cluster.names, [None] * 3, strict=True), ("ss-0", source)]:
+            restart(cluster, client, name, version)
+            revision = client.put("a", name).revision
+            assert next(watch) == (b"a", name.encode(), revision, False)
+        with pytest.raises(NotDone, match=r"ss-0.*finish the update"):
+            next(client.watch("a", after=revision))
 
 
 def test_the_example_of_the_manual(tmp_path: Path) -> None:

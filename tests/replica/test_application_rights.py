@@ -78,6 +78,7 @@ def test_forbidden_commands_do_not_reach_the_log(
         w.Read(True, (w.GetRequest(1, SECRET + b"absent"),)),
         w.List(1, True, SYSTEM_PREFIX, None, 10),
         w.WatchRequest(1, SECRET, 0, 0),
+        w.ContinueWatch(1, SECRET, Place(0), 0),
         w.LifetimeRequest(1, SECRET),
         w.Backup(1, bytes(16), 0),
         w.DigestRequest(1, 1),

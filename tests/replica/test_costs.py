@@ -391,6 +391,16 @@ def test_watches_that_resume(cluster: MeteredCluster) -> None:
     assert all(one.begins_after > after for one in answers)  # too many for one answer
 
 
+@row(w.WatchRequest, w.ContinueWatch)
+def test_watches_within_a_large_revision(cluster: MeteredCluster) -> None:
+    """Its first page, and the next one."""
+    after = cluster.add_history(map(key, range(MANY)))
+    (first,) = each(cluster, w.WatchRequest(w.NEW_CLIENT, b"k", after, 0), 1)
+    for page in each(cluster, w.ContinueWatch(0, b"k", first.place, 0), 32):
+        changes = decode_changes(page.changes, after, page.revision, with_numbers=True)
+        assert [change.key for change in changes[:1]] == [key(LIST_ITEMS_MAXIMUM)]
+
+
 @row(w.EventsRequest)
 def test_a_watch_from_before_the_history(start: Start) -> None:
     """The records of its keys prove that nothing was missed."""

@@ -7,8 +7,10 @@ import pytest
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.feature_level import KEYSPACE
 from raftudp.limits import KEY_BYTES_OLD, TOKEN_RECORD_PREFIX
-from raftudp.replica.keyspace_requests import RETRY_US, KeyspaceRequests, next_events
+from raftudp.replica.keyspace_requests import RETRY_US, KeyspaceRequests
 from raftudp.replica.log_work import LogWork
+from raftudp.replica.received import Origin
+from raftudp.replica.watch_answers import find, search_of
 from raftudp.store.commands import Put, Transaction
 from raftudp.store.keys import commands as k
 from raftudp.store.keys.changes import Place
@@ -41,7 +43,8 @@ def receipt(client: InMemoryClient, operation: k.KeyspaceWrite) -> k.Receipt:
 
 
 def events_of(machine: ReplicatedState, watch: w.EventsRequest) -> w.EventsAnswer:
-    return finish(next_events(machine, watch))
+    search = search_of(watch, Origin(("a", 1), bytes(16)), machine.store.revisions, 0)
+    return only([finish(find(machine, search, watch.place)).answer], w.EventsAnswer)
 
 
 def keys_count(cluster: InMemoryCluster) -> int:

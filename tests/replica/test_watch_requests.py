@@ -4,20 +4,27 @@ from __future__ import annotations
 
 from unittest import mock
 
+import pytest
+
 from raftudp.encoding.changes import decode_changes
 from raftudp.encoding.records import decode_command
-from raftudp.limits import REPEATED_WITHIN_US, VALUE_BYTES_MAXIMUM, WATCHES_MAXIMUM
-from raftudp.replica import watch_requests
+from raftudp.feature_level import TRANSACTIONS
+from raftudp.limits import REPEATED_WITHIN_US, SYSTEM_PREFIX, VALUE_BYTES_MAXIMUM, WATCHES_MAXIMUM
+from raftudp.replica import watch_answers
 from raftudp.replica.received import Origin
 from raftudp.replica.watch_requests import NEVER_US, TICK_US
-from raftudp.store.commands import Delete, Put
+from raftudp.store.commands import Delete, Put, Transaction
+from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import (
+    NEW_CLIENT,
     Answer,
+    ContinueWatch,
     RefusalReason,
     RequestRefused,
     WatchAnswer,
+    WatchPage,
     WatchRequest,
 )
 from tests.replica.in_memory_cluster import (
@@ -32,8 +39,10 @@ from tests.store.applying import SHORT_HISTORY
 
 
 def changes_in(answer: Answer) -> list[tuple[bytes, bytes | None, int]]:
-    assert isinstance(answer, WatchAnswer)
-    return [(*change,) for change in decode_changes(answer.changes, 0, answer.revision)]
+    assert isinstance(answer, WatchAnswer | WatchPage)
+    is_page = isinstance(answer, WatchPage)
+    changes = decode_changes(answer.changes, 0, answer.revision, with_numbers=is_page)
+    return [change[:3] for change in changes]
 
 
 def test_a_watch_waits_for_a_key_with_its_prefix() -> None:
@@ -97,14 +106,14 @@ def test_changes_that_were_dropped_are_not_skipped() -> None:
     store = WatchedStore(SHORT_HISTORY)
     store.change(*[Put(b"b", b"")] * 10, *[Put(b"a", b"")] * 50)
     begins_after = store.machine.history.begins_after
-    assert store.watch(1, b"b", 5) == [WatchAnswer(1, begins_after, 5, True, b"")]
+    assert store.watch(1, b"b", 5) == [WatchAnswer(1, begins_after, 0, True, b"")]
 
 
 def test_a_quiet_watch_resumes_from_before_the_history() -> None:
     """None of its changes were dropped. The client must not take the answer for a loss."""
     store = WatchedStore(SHORT_HISTORY)
     store.change(Put(b"b1", b""), *[Put(b"a", b"")] * 50)
-    assert store.watch(1, b"b", 2, wait_ms=0) == [WatchAnswer(1, 2, 52, False, b"")]
+    assert store.watch(1, b"b", 2, wait_ms=0) == [WatchAnswer(1, 0, 52, False, b"")]
     store.change(Put(b"b2", b"x"))
     (answer,) = store.watch(1, b"b", 2)
     assert changes_in(answer) == [(b"b2", b"x", 53)]
@@ -116,7 +125,7 @@ def test_an_installed_snapshot_ends_the_waiting() -> None:
     loaded.finish_loading(100)
     store.watch(1, b"a", 1)
     store.machine.swap(loaded)
-    assert store.answer() == [WatchAnswer(1, 100, 1, True, b"")]
+    assert store.answer() == [WatchAnswer(1, 100, 0, True, b"")]
 
 
 def test_a_watch_ahead_of_the_replica_waits_for_it() -> None:
@@ -140,22 +149,65 @@ def test_a_replica_without_a_leader_refuses_quiet_watches() -> None:
     assert only(store.run_for(2 * SECOND), RequestRefused)
 
 
-def test_many_watches_of_one_prefix_share_the_work() -> None:
+@pytest.mark.parametrize("client", [0, NEW_CLIENT], ids=["old", "new"])
+def test_many_watches_of_one_prefix_share_the_work(client: int) -> None:
     """The changes are searched and encoded once, and all get them within a few iterations."""
     store = WatchedStore()
     for number in range(1_000):
-        store.watch(number, b"a", 1)
+        store.watch(client + number, b"a", 1)
         store.now_us += 1_000  # they asked at different times
         if number % 100 == 0:
             store.change(Put(b"b", b""))
     with mock.patch.object(
-        watch_requests, "encode_changes", wraps=watch_requests.encode_changes
+        watch_answers, "encode_changes", wraps=watch_answers.encode_changes
     ) as encode:
         answers = store.change(Put(b"a", b"1"))
         assert 1 < len(answers) < 1_000
         answers += store.run_for(0)
     assert encode.call_count == 1 and len(answers) == 1_000
     assert len({answer[1:] for answer in answers}) == 1
+
+
+def test_a_new_client_gets_a_large_revision_in_pages() -> None:
+    """A page ends within a revision only if it has nothing else. The keys of the system are left
+    out for applications.
+    """
+    store, keys = WatchedStore(), [b"s%04d" % number for number in range(1_500)]
+    secret = SYSTEM_PREFIX + b"secret"
+    store.machine.apply_level(2, TRANSACTIONS)
+    store.change(Put(b"a", b""), Transaction((), tuple((key, b"") for key in [*keys, secret]), ()))
+    request: WatchRequest | ContinueWatch = WatchRequest(NEW_CLIENT, b"", 1, 0)
+    pages = []
+    for _ in range(3):
+        page = only(store.ask(request, is_application=True) + store.run_for(0), WatchPage)
+        pages.append(([key for key, _, _ in changes_in(page)], page.place))
+        request = ContinueWatch(1, b"", page.place, 0)
+    last = store.machine.last_applied
+    assert pages == [
+        ([b"a"], Place(last - 1)),
+        (keys[:1_000], Place(last - 1, 1_000)),
+        (keys[1_000:], Place(last)),
+    ]
+
+
+def test_a_new_client_is_told_why_changes_are_missing() -> None:
+    """A short history, a snapshot, or a deleted range whose keys don't fit."""
+
+    def loss_after(store: WatchedStore, after: int) -> tuple[Loss, int]:
+        return only(store.watch(NEW_CLIENT, b"a", after), WatchPage)[1:3]
+
+    store, loaded = WatchedStore(SHORT_HISTORY), ReplicatedState(decode_command)
+    store.change(*[Put(b"a%d" % number, b"") for number in range(50)])
+    assert loss_after(store, 1) == (Loss.DROPPED, store.machine.history.begins_after)
+    store = WatchedStore(SHORT_HISTORY._replace(single_deletions=2))
+    store.change(*[Put(b"a%d" % number, b"") for number in range(50)])
+    store.machine.store.delete_interval(b"a", b"b", 52)
+    while store.machine.store.needs_clean_up:
+        store.machine.store.clean_up()
+    assert loss_after(store, 51) == (Loss.DELETED_RANGE, 52)
+    loaded.finish_loading(100)
+    store.machine.swap(loaded)
+    assert loss_after(store, 51) == (Loss.NOT_APPLIED, 100)
 
 
 def test_a_search_whose_client_has_gone_is_dropped() -> None:

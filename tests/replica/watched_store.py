@@ -10,7 +10,13 @@ from raftudp.replica.turns import Turns
 from raftudp.replica.watch_requests import Watches
 from raftudp.store.commands import Operation
 from raftudp.store.keys.history import HistoryLimits
-from raftudp.wire.client_messages import Answer, LeaderHint, RefusalReason, WatchRequest
+from raftudp.wire.client_messages import (
+    Answer,
+    ChangesRequest,
+    LeaderHint,
+    RefusalReason,
+    WatchRequest,
+)
 from tests.store.applying import execute, machine_with_session
 
 SECOND = 1_000_000
@@ -35,8 +41,12 @@ class WatchedStore:
 
     def watch(self, number: int, prefix: bytes, after: int, wait_ms: int = 1_000) -> list[Answer]:
         """A client, known by the number, asks once."""
-        origin = Origin(("10.0.0.9", number), number.to_bytes(16))
-        self.watches.receive(origin, WatchRequest(number, prefix, after, wait_ms), self.now_us)
+        return self.ask(WatchRequest(number, prefix, after, wait_ms))
+
+    def ask(self, request: ChangesRequest, *, is_application: bool = False) -> list[Answer]:
+        """The same for any kind of request."""
+        process = request.request.to_bytes(16) + b"key" * is_application
+        self.watches.receive(Origin(("10.0.0.9", 1), process), request, self.now_us)
         return self.answer()
 
     def answer(self) -> list[Answer]:

@@ -341,9 +341,10 @@ def test_watch_ends_after_count_lines(capsys: Captured) -> None:
     """Then the next command runs. With --json, each line has the same fields."""
     status = run(FakeCluster(), "put a 1", "watch a --count 2", "get a", as_json=True)
     lines = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
+    numbers = {"create_revision": 5, "version": 1, "lease": None}
     assert lines[1:3] == [
-        {"key": "a", "value": "1", "revision": 5, "more": False},
-        {"key": "anew", "value": None, "revision": 5, "more": False},
+        {"key": "a", "value": "1", "revision": 5, "more": False, **numbers},
+        {"key": "anew", "value": None, "revision": 5, "more": False, **dict.fromkeys(numbers)},
     ]
     assert lines[3]["operation"] == "read"
     assert status is ExitStatus.DONE
@@ -360,7 +361,9 @@ def test_a_failed_watch_has_the_same_fields(capsys: Captured) -> None:
     failed = FakeCluster(failure=NoAnswer("nobody leads", "no-leader"))
     assert run(failed, "watch a", as_json=True) is ExitStatus.FAILED
     assert json.loads(capsys.readouterr().out) == {
-        **dict.fromkeys(("key", "value", "revision", "more")),
+        **dict.fromkeys(
+            ("key", "value", "revision", "more", "create_revision", "version", "lease")
+        ),
         "error": "nobody leads",
     }
 

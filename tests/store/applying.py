@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.store.commands import Command, OpenSession, Operation, Outcome, Result
-from raftudp.store.keys.changes import KeyChange
-from raftudp.store.keys.event_reads import read_changes
+from raftudp.store.keys.changes import KeyChange, Place, change_of
+from raftudp.store.keys.event_reads import read_revisions
 from raftudp.store.keys.history import HistoryLimits
-from raftudp.store.keys.intervals import prefix_end
+from raftudp.store.keys.intervals import Interval, prefix_end
+from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.slices import Slice
 from raftudp.store.state_machine import FrozenState, ReplicatedState
-from raftudp.store.work import finish
+from raftudp.store.work import Steps, finish
 
 CLIENT = bytes(16)
 SHORT_HISTORY = HistoryLimits(size_bytes=2_500, block_changes=2)
@@ -47,6 +48,14 @@ def execute(machine: ReplicatedState, *operations: Operation) -> None:
     """Apply new commands of `CLIENT`."""
     for operation in operations:
         apply(machine, write(machine.last_applied, operation))
+
+
+def read_changes(
+    store: KeyValueStore, intervals: list[Interval], after: int, bytes_maximum: int
+) -> Steps[tuple[list[KeyChange], int]]:
+    """What an older client gets: whole revisions, without the numbers of the keys."""
+    events, place = yield from read_revisions(store, intervals, Place(after), bytes_maximum)
+    return [KeyChange(*change_of(event)[:3]) for event in events], place.after
 
 
 def changes_of(

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from itertools import groupby
 from random import Random
 from typing import TypeVar
@@ -21,7 +22,7 @@ from raftudp.store.keys import range_reads as keyspace_reads
 from raftudp.store.keys.change_log import ChangesMissing
 from raftudp.store.keys.changes import KeyChange, Place
 from raftudp.store.keys.commands import Range
-from raftudp.store.keys.event_reads import read_changes, read_events
+from raftudp.store.keys.event_reads import read_events
 from raftudp.store.keys.history import HistoryLimits, default_history_bytes
 from raftudp.store.keys.intervals import Interval
 from raftudp.store.keys.key_value_store import KeyValueStore
@@ -29,7 +30,13 @@ from raftudp.store.keys.range_reads import read_page
 from raftudp.store.keys.records import key_value_of
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps, finish
-from tests.store.applying import SHORT_HISTORY, changes_of, execute, machine_with_session
+from tests.store.applying import (
+    SHORT_HISTORY,
+    changes_of,
+    execute,
+    machine_with_session,
+    read_changes,
+)
 
 T = TypeVar("T")
 KEYS = [bytes([letter]) for letter in b"abcdefghijklmnop"]
@@ -156,7 +163,7 @@ def test_reading_on_gives_every_change_once_and_in_order(
             steps = read_events(store, [interval], place, with_previous=False, bytes_maximum=room)
             events, place = changing.interrupted(steps)
             told += [
-                (key, key_value_of(key, record).value if record else None, revision)
+                KeyChange(key, key_value_of(key, record).value if record else None, revision)
                 for revision, key, record, _ in events
             ]
             complete = [one for one in told if one[2] <= place.after]
@@ -206,6 +213,35 @@ def test_the_latest_revision_is_kept_whole() -> None:
     assert store.history.changes.size_bytes <= SHORT_HISTORY.size_bytes
 
 
+@pytest.mark.parametrize("is_frozen", [False, True])
+def test_of_a_deleted_range_with_large_values_the_keys_are_kept(is_frozen: bool) -> None:
+    """Watches get each deletion. The values are freed, except for a freeze that reads them."""
+    store, everything = KeyValueStore(HistoryLimits(2 * MIB, single_deletions=2)), (b"", b"z")
+    keys = [b"k%04d" % number for number in range(2_000)]
+    for key in keys:
+        store.put(key, bytes(1_000), 1)
+    frozen = store.freeze() if is_frozen else None
+    store.delete_interval(*everything, 2)
+    while store.needs_clean_up:
+        store.clean_up()
+    if frozen is not None:
+        records = [
+            record for some in iter(partial(frozen.read, MIB), None) for record in some.records
+        ]
+        assert [len(record) > 1_000 for record in records] == [True] * len(keys)
+        store.release()
+    while store.needs_clean_up:
+        store.clean_up()
+    changes, _ = finish(read_changes(store, [everything], 1, 100))
+    assert changes == [KeyChange(key, None, 2) for key in keys]
+    (kept,) = store.history._ranges.values()
+    assert not any(record for _, record in kept.records.items())
+    with pytest.raises(ChangesMissing):
+        finish(read_events(store, [everything], Place(1), with_previous=True, bytes_maximum=100))
+    with pytest.raises(ChangesMissing):
+        finish(read_page(store, Range(*everything, None, False), Place(1), 1_000))
+
+
 @pytest.mark.parametrize("prefix", [b"quiet", b"quiet/1", b"absent"])
 def test_a_quiet_watch_resumes_after_a_gigabyte_for_other_keys(prefix: bytes) -> None:
     """With the smallest default history, which has dropped nearly all of it."""
@@ -250,7 +286,7 @@ def test_every_command_records_what_it_changed() -> None:
     execute(machine, CompareAndSet(b"a", b"0", b"x"), CompareAndSet(b"a", b"1", b"2"))
     execute(machine, Delete(b"absent"), Delete(b"a"), Put(b"a", b""))
     assert changes_of(machine, b"", 0) == (
-        [(b"a", b"1", 2), (b"a", b"2", 4), (b"a", None, 6), (b"a", b"", 7)],
+        [KeyChange(b"a", *one) for one in [(b"1", 2), (b"2", 4), (None, 6), (b"", 7)]],
         7,
     )
 

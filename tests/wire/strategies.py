@@ -39,7 +39,7 @@ from raftudp.limits import (
 )
 from raftudp.store import commands as c
 from raftudp.store.keys import commands as k
-from raftudp.store.keys.changes import Place
+from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.items import Item
 from raftudp.wire import client_messages as w
 
@@ -319,6 +319,7 @@ requests = st.one_of(
     st.builds(w.Backup, integers, identifiers, integers),
     st.builds(w.AddressRequest, integers, addresses),
     st.builds(w.WatchRequest, integers, keys, integers, st.integers(0, WATCH_WAIT_MS_MAXIMUM)),
+    st.builds(w.ContinueWatch, integers, keys, places, st.integers(0, WATCH_WAIT_MS_MAXIMUM)),
     st.builds(w.DiagnosisRequest, integers),
     st.builds(w.DigestRequest, integers, integers),
     st.builds(w.HistoryRequest, integers, integers, st.integers(0, LOG_ENTRIES_MAXIMUM)),
@@ -393,6 +394,7 @@ answers = st.one_of(
     st.builds(w.BackupBlock, integers, integers, integers, integers, values),
     st.builds(w.AddressAnswer, integers, st.just("") | addresses),
     st.builds(w.WatchAnswer, integers, integers, integers, st.booleans(), values),
+    st.builds(w.WatchPage, integers, st.sampled_from(Loss), integers, places, values),
     st.builds(w.LockTurn, integers),
     st.builds(
         w.RangeAnswer,

@@ -46,9 +46,9 @@ def item_fields(item: Item | Change) -> JsonObject:
     return {"key": key, "value": value, "revision": item.revision}
 
 
-def number_fields(item: Item | None) -> JsonObject:
+def number_fields(item: Item | Change | None) -> JsonObject:
     """The create revision, the version and the lease of a key. All are null if it is absent."""
-    if item is None:
+    if item is None or item.value is None:
         return dict.fromkeys(("create_revision", "version", "lease"))
     lease = lease_text(item.lease) if item.lease else None
     return {"create_revision": item.create_revision, "version": item.version, "lease": lease}
@@ -77,7 +77,7 @@ def lease_fields(lease: LeaseInfo) -> JsonObject:
 
 def change_fields(change: Change) -> JsonObject:
     """A change from a watch."""
-    return {**item_fields(change), "more": change.more}
+    return {**item_fields(change), "more": change.more, **number_fields(change)}
 
 
 def lock_fields(name: bytes, holder: Holder) -> JsonObject:

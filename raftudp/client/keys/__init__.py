@@ -11,8 +11,6 @@ from raftudp.client.keys.failures import (
     ReservedKey,
 )
 from raftudp.client.keys.types import (
-    Event,
-    Events,
     LeaseInfo,
     LeaseList,
     Range,
@@ -28,8 +26,6 @@ __all__ = [
     "Compacted",
     "Compare",
     "DeleteRange",
-    "Event",
-    "Events",
     "FutureRevision",
     "KeyNotFound",
     "KeyValue",

@@ -20,7 +20,6 @@ from raftudp.client.keys import ranges, transactions
 from raftudp.client.keys.failures import LeaseExists, error_of
 from raftudp.client.keys.transactions import Fetched
 from raftudp.client.keys.types import (
-    Events,
     LeaseInfo,
     LeaseList,
     Range,
@@ -28,16 +27,25 @@ from raftudp.client.keys.types import (
     StepResult,
     TxnResult,
 )
-from raftudp.client.keys.watches import EventProgress
+from raftudp.client.keys.watches import Position, WatchProgress
 from raftudp.client.requests import (
     KnownLevel,
     Operation,
     Question,
     ReadRange,
+    WatchedRange,
     check_limits,
     is_long,
 )
-from raftudp.client.results import Executed, LevelAtLeast, RangeKeys, Swapped, Value, Written
+from raftudp.client.results import (
+    Changes,
+    Executed,
+    LevelAtLeast,
+    RangeKeys,
+    Swapped,
+    Value,
+    Written,
+)
 from raftudp.client.session.range_reads import STARTS_MAXIMUM, too_many_changes
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.keyspace import decode_result, encode_operation
@@ -295,8 +303,13 @@ class Keyspace:
         is_new: bool = True,
     ) -> RangeWatch:
         """The changes of a range after a revision. `compact` refuses only a new watch."""
-        progress = EventProgress(key, end, after, with_previous=with_previous, is_new=is_new)
-        return RangeWatch(self, progress)
+        return RangeWatch(
+            self, WatchedRange(*ranges.bounds(key, end), with_previous, is_new), after
+        )
+
+    def watch_prefix(self, prefix: bytes, after: Position) -> PrefixWatch:
+        """The changes that `Client.watch` yields, in batches. This needs no feature level."""
+        return PrefixWatch(self, WatchProgress(prefix, after))
 
     # ---- leases
 
@@ -450,40 +463,56 @@ class Keyspace:
         return answer
 
 
-class RangeWatch:
-    """A watch of a range. It needs no closing."""
+class PrefixWatch:
+    """A watch of a prefix. It needs no closing."""
 
-    def __init__(self, keyspace: Keyspace, progress: EventProgress) -> None:
+    def __init__(self, keyspace: Keyspace, progress: WatchProgress) -> None:
         self._keyspace = keyspace
         self._progress = progress
 
-    async def read(self, *, wait: bool = True, timeout: float | None = None) -> Events:
+    async def read(self, *, wait: bool = True) -> Changes:
         """The next changes. There may be none, after about a second at most.
 
-        Raises Compacted if changes are missing. After other errors it can be called again.
+        Raises ChangesLost. After other errors it can be called again.
         """
-        keyspace = self._keyspace
-        wait_ms = int(call_timeout(timeout, keyspace._timeout_s) * 500) if wait else 0
+        request = self._progress.next_request(self._keyspace._timeout_s if wait else 0)
+        changes = await self._keyspace.call(request, Changes, None)
+        self._progress.advance(changes)
+        return changes
+
+
+class RangeWatch:
+    """A watch of one of etcd's ranges. Its revisions belong to whichever cluster answers."""
+
+    def __init__(self, keyspace: Keyspace, watched: WatchedRange, after: int) -> None:
+        self._keyspace = keyspace
+        self._progress = WatchProgress(watched, max(after, 0))
+
+    async def read(self, *, wait: bool = True, timeout: float | None = None) -> Changes:
+        """As `PrefixWatch.read`, but it raises Compacted if changes are missing."""
+        keyspace, progress = self._keyspace, self._progress
+        timeout_s = call_timeout(timeout, keyspace._timeout_s)
         while True:
-            cluster = keyspace._cluster()
+            cluster = progress.cluster = keyspace._cluster()
             if cluster is None:
                 await keyspace.revision(timeout=timeout)
                 continue
-            try:
-                request = self._progress.next_request(cluster, wait_ms)
-                answer = await keyspace.call(request, wire.EventsAnswer, timeout)
-            except ChangesLost as lost:
-                if lost.begins_after is not None:
-                    raise error_of(Failure.COMPACTED, lost.begins_after + 1) from lost
+            request = progress.next_request(timeout_s if wait else 0)
+            answer = await keyspace._result_of(request, timeout_s)
+            if isinstance(answer, ChangesLost):
+                if answer.begins_after is not None:
+                    raise error_of(Failure.COMPACTED, answer.begins_after + 1) from answer
                 if keyspace._cluster() == cluster:
-                    raise NoAnswer(f"no answer: {lost}", "other-cluster") from lost
-                continue  # after a recovery, the replicas say from where a watch can start
-            if answer.failure is Failure.NOT_ENABLED:
+                    raise NoAnswer(f"no answer: {answer}", "other-cluster") from answer
+                # After a recovery, the replicas say from where a watch can start.
+            elif not isinstance(answer, wire.EventsAnswer):
+                changes = value_or_raise(answer, Changes)
+                progress.advance(changes)
+                return changes
+            elif answer.failure is Failure.NOT_ENABLED:
                 await keyspace.enable(timeout=timeout)
-            elif answer.failure:
+            else:
                 raise error_of(answer.failure, answer.revision)
-            elif events := self._progress.receive(answer):
-                return events
 
 
 def renewed_in_log(lease: int, outcome: Value | ClientError) -> LeaseInfo | ClientError:

@@ -83,22 +83,3 @@ class LeaseList(NamedTuple):
 
     revision: int
     leases: tuple[int, ...]
-
-
-class Event(NamedTuple):
-    """A change of a key."""
-
-    is_deletion: bool
-    item: KeyValue
-    """Of a deletion, it has only the key and `mod_revision`."""
-    previous: KeyValue | None
-
-
-class Events(NamedTuple):
-    """The next changes. Those of one revision are never separated."""
-
-    revision: int
-    """All changes up to this revision were delivered."""
-    events: tuple[Event, ...]
-    is_current: bool
-    """Whether the replica had no later revision."""

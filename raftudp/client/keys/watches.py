@@ -1,55 +1,199 @@
-"""What a watch of a range has delivered, and what it must ask for next. It has no I/O."""
+"""What a watch has delivered, and what it must ask for next. All kinds of watches use it.
+
+A watch of a prefix begins with one list of its keys, from the leader. From then on, only changes
+are read. Their position names the cluster, its recovery epoch and the revision, because a recovery
+may undo changes, and the revisions of another cluster mean something else.
+"""
 
 from __future__ import annotations
 
-from typing import Final
+import re
+from collections import deque
+from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.client.keys import ranges
-from raftudp.client.keys.types import Event, Events
-from raftudp.client.requests import WAIT_MS, ReadChanges
-from raftudp.client.watches.watch_progress import BUSY_WAIT_MS
+from raftudp.client.calls import in_bytes
+from raftudp.client.keys.failures import error_of
+from raftudp.client.requests import (
+    START_AGAIN,
+    WAIT_MS,
+    Administer,
+    ListKeys,
+    ReadChanges,
+    ReadRange,
+    WatchedRange,
+    WatchKey,
+    check_limits,
+)
+from raftudp.client.results import Change, Changes, Listing, RangeKeys, Value
+from raftudp.common.quick import new_tuple
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.store.keys.changes import Place
-from raftudp.store.keys.commands import StoredEvent
-from raftudp.store.keys.records import KeyValue, key_value_of
-from raftudp.wire.client_messages import EventsAnswer, EventsRequest
+from raftudp.errors import ChangesLost, InvalidRequest
+from raftudp.feature_level import ONE_REVISION
+from raftudp.limits import INTEGER_MAXIMUM, RESERVED_PREFIX
+from raftudp.store.keys.changes import KeyChange
+from raftudp.store.keys.commands import Failure, Range
+from raftudp.store.keys.items import Item
+from raftudp.wire.client_messages import RaiseLevel
+
+BUSY_WAIT_MS: Final = 100
+"""Replaces `WAIT_MS` after a change, so that a lost answer does not delay the next ones long."""
+
+_POSITION: Final = re.compile(r"([0-9a-f]{32})-([0-9]{1,19})-([0-9a-f]{32})-([0-9]{1,19})")
+_NO_KEYS: Final = Range(RESERVED_PREFIX, b"", 0, False)
+"""It can be read at any revision, without the history."""
+
+WatchStep: TypeAlias = ListKeys | ReadChanges | Administer | ReadRange
 
 
-class EventProgress:
-    """Of one watch."""
+class Position(NamedTuple):
+    """A place in the changes of one cluster."""
 
-    def __init__(
-        self, key: bytes, end: bytes, after: int, *, with_previous: bool, is_new: bool = True
-    ) -> None:
-        self._range: Final = ranges.bounds(key, end)
-        self._with_previous = with_previous
-        self._place = Place(max(after, 0))
-        self._is_new = is_new
+    cluster: Cluster
+    revision: int
+    """All changes up to this revision were delivered."""
+
+    def __str__(self) -> str:
+        cluster_id, epoch, epoch_id = self.cluster
+        return f"{cluster_id.hex()}-{epoch}-{epoch_id.hex()}-{self.revision}"
+
+
+def position_from(text: object) -> Position:
+    """Read a position from its text, or raise InvalidRequest."""
+    match = _POSITION.fullmatch(text) if isinstance(text, str) else None
+    if match is None or max(int(match[2]), int(match[4])) > INTEGER_MAXIMUM:
+        raise InvalidRequest(
+            f"`after` is a revision or the `position` of an earlier watch, not {text!r}"
+        )
+    cluster = Cluster(bytes.fromhex(match[1]), int(match[2]), bytes.fromhex(match[3]))
+    return Position(cluster, int(match[4]))
+
+
+class WatchProgress:
+    """Of one watch. It has no I/O: submit `next_request`, and give the result to `receive`."""
+
+    def __init__(self, watched: bytes | WatchedRange, after: Position | int | None) -> None:
+        """`watched` is a prefix or a range. Without `after`, a prefix begins with its contents. For
+        a range, the caller sets `cluster`.
+        """
+        self._watched = watched
+        self.key: Final = WatchKey()
+        self.cluster = after.cluster if isinstance(after, Position) else None
+        """The cluster and the recovery epoch that the revisions belong to."""
+        self.revision = after.revision if isinstance(after, Position) else after
+        """All changes up to here were taken. None until the contents were."""
+        self._read = self.revision or 0
+        """All changes up to here were read."""
+        self._start: deque[WatchStep] = deque()
+        """What must be answered before changes are asked for."""
+        if isinstance(watched, bytes) and not isinstance(after, Position):
+            self._start += [ListKeys(watched, watch=self.key)] if after is None else _checks(after)
+        self._contents: deque[Item] = deque()
+        self._changes: deque[KeyChange] = deque()
+        """These were read, and not taken yet. The changes follow the contents."""
+        self._contents_at = 0
+        self.is_current = False
+        """Whether the last answer had everything that its replica knew."""
         self._wait_ms = BUSY_WAIT_MS
-        self._held: list[Event] = []
-        """The first changes of a revision, until the rest is read."""
 
-    def next_request(self, cluster: Cluster, wait_ms_maximum: int) -> ReadChanges:
-        """What to ask for."""
-        request = EventsRequest(0, *self._range, self._place, self._with_previous, self._is_new, 0)
-        wait_ms = min(self._wait_ms, wait_ms_maximum)
-        return ReadChanges(b"", cluster, self._place.after, wait_ms, events=request)
+    @property
+    def is_starting(self) -> bool:
+        """Whether the contents, or what is needed to start after a revision, are not read yet."""
+        return bool(self._start)
 
-    def receive(self, answer: EventsAnswer) -> Events | None:
-        """Take in an answer without a failure. None if more of its revision must be read first."""
-        self._is_new, self._place = False, answer.place
-        self._wait_ms = BUSY_WAIT_MS if answer.events else min(2 * self._wait_ms, WAIT_MS)
-        events, after = self._held, answer.place.after
-        events += map(_event_of, answer.events)
-        if events and events[0].item.mod_revision > after:
+    @property
+    def position(self) -> Position | None:
+        """Where another watch can continue. None until the contents were taken."""
+        if self._start or self.cluster is None or self.revision is None:
             return None
-        self._held = [event for event in events if event.item.mod_revision > after]
-        complete = tuple(events[: len(events) - len(self._held)])
-        # A watch that starts in the future must not report that revision as progress.
-        return Events(min(after, answer.revision), complete, after >= answer.revision)
+        return Position(self.cluster, self.revision)
+
+    def next_request(self, timeout_s: float) -> WatchStep:
+        """What to ask for. A replica never waits for longer than half of the timeout."""
+        if self._start:
+            return self._start[0]
+        assert self.cluster is not None, "a list has told it"
+        watched, wait_ms = self._watched, min(self._wait_ms, int(timeout_s * 500))
+        if isinstance(watched, WatchedRange):
+            return ReadChanges(b"", self.cluster, self._read, wait_ms, range=watched)
+        return ReadChanges(watched, self.cluster, self._read, wait_ms, watch=self.key)
+
+    def receive(self, answer: Value) -> None:
+        """Take in the result of `next_request`. Raises if the watch can't start at its revision."""
+        if isinstance(answer, Changes):
+            self._changes += answer.changes
+            self.advance(answer)
+        else:
+            self._receive_start(answer)
+            self._start.popleft()
+        if not (self._start or self._contents or self._changes):
+            self.revision = self._read
+
+    def advance(self, answer: Changes) -> None:
+        """In place of `receive`, for a caller that delivers these changes itself."""
+        self._read, self.is_current = max(self._read, answer.revision), not answer.more
+        self._wait_ms = BUSY_WAIT_MS if answer.changes else min(2 * self._wait_ms, WAIT_MS)
+        if isinstance(self._watched, WatchedRange) and self._watched.is_new:
+            self._watched = self._watched._replace(is_new=False)
+
+    def _receive_start(self, answer: Value) -> None:
+        if isinstance(answer, Listing):
+            self.cluster = answer.cluster
+            if self.revision is None:
+                self._contents += answer.items
+                # A leader of version 0.1.0 can't show one moment. Then still no change is missed.
+                self._read = self._contents_at = answer.first_applied_index
+                self.is_current = True
+        elif isinstance(answer, RangeKeys) and answer.failure is Failure.COMPACTED:
+            raise ChangesLost(
+                f"the watch can't start after revision {self.revision}: the cluster was recovered"
+                f" or restored since then, and earlier changes may have been undone. {START_AGAIN}"
+            )
+        elif isinstance(answer, RangeKeys) and answer.failure:
+            raise error_of(answer.failure)
+
+    def next_change(self) -> Change | None:
+        """The next change, or None if more must be read. `revision` moves after the last one of the
+        contents, and of each revision.
+        """
+        contents, changes = self._contents, self._changes
+        if contents:
+            item = contents.popleft()
+            if not contents:
+                self.revision = self._contents_at if changes else self._read
+            numbers = (item.create_revision, item.version, item.lease)
+            return new_tuple(Change, (*item, bool(contents))).with_numbers(numbers)
+        if not changes:
+            return None
+        change = changes.popleft()
+        more = bool(changes) and changes[0].revision == change.revision
+        if not more:
+            self.revision = change.revision if changes else self._read
+        return as_change(change, more=more)
 
 
-def _event_of(stored: StoredEvent) -> Event:
-    revision, key, record, previous = stored
-    item = key_value_of(key, record) if record else KeyValue(key, b"", 0, revision, 0, 0)
-    return Event(not record, item, key_value_of(key, previous) if previous else None)
+def as_change(change: KeyChange, *, more: bool) -> Change:
+    """A change as users get it."""
+    made = new_tuple(Change, (*change[:3], more))
+    is_from_old_replica = not change.version and change.value is not None
+    return made if is_from_old_replica else made.with_numbers(change[3:6])
+
+
+def _checks(revision: int) -> list[WatchStep]:
+    """How a plain revision becomes a position. From the level `ONE_REVISION` on, no revision is
+    repeated, and a read refuses those from before a recovery or restore. The list tells the
+    cluster. It comes before that read, so that a recovery between the two ends the watch.
+    """
+    return [
+        Administer(None, RaiseLevel(ONE_REVISION)),
+        ListKeys(b"\xff" * 8, limit=1),
+        ReadRange(_NO_KEYS, revision, entries=0),
+    ]
+
+
+def new_watch(prefix: str | bytes, after: str | int | None) -> WatchProgress:
+    """Start to watch the keys that begin with a prefix. Raises InvalidRequest."""
+    wanted = in_bytes(prefix)
+    check_limits(ListKeys(wanted))
+    if after is None or (type(after) is int and 0 <= after <= INTEGER_MAXIMUM):
+        return WatchProgress(wanted, after)
+    return WatchProgress(wanted, position_from(after))

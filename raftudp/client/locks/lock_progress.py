@@ -311,7 +311,7 @@ class LockProgress:
             self._is_free, self._try_us = True, now_us
             return
         self._read_up_to = changes.revision
-        for key, value, _ in changes.changes:
+        for key, value, *_ in changes.changes:
             if key != self.key:
                 continue
             if value is None and not self._is_free:

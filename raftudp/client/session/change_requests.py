@@ -8,14 +8,18 @@ it is busy, and the session stays with it: moving on would spread the overload.
 A client that waits for a lock asks the leader, which knows whose turn it is. Without a leader, it
 watches the key of the lock like any other. The watches of etcd's API prefer the leader too, because
 a follower learns of a commit a few milliseconds later.
+
+A large revision comes in many answers of one replica. They are joined here, so callers see only
+whole revisions. If that replica fails meanwhile, the next one is asked for the whole revision.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from random import Random
 from typing import Final
 
-from raftudp.client.requests import ReadChanges
+from raftudp.client.requests import START_AGAIN, ReadChanges
 from raftudp.client.results import Changes
 from raftudp.client.session.pending import PendingRequest, PendingRequests, Submission
 from raftudp.client.session.refusals import overloaded, refusal_text
@@ -27,10 +31,13 @@ from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.changes import decode_changes
 from raftudp.errors import ChangesLost, NoAnswer, NotDone
 from raftudp.limits import INTEGER_MAXIMUM, WATCH_WAIT_MS_MAXIMUM
+from raftudp.store.keys.changes import KeyChange, Loss, Place, change_of
 from raftudp.store.keys.commands import Failure
 from raftudp.wire.client_messages import (
     WAITS_FOR_LOCK,
     Answer,
+    ChangesRequest,
+    ContinueWatch,
     EventsAnswer,
     EventsRequest,
     LockTurn,
@@ -39,6 +46,7 @@ from raftudp.wire.client_messages import (
     Status,
     StatusAnswer,
     WatchAnswer,
+    WatchPage,
     WatchRequest,
 )
 
@@ -61,7 +69,16 @@ WITHOUT_EVENTS: Final = ("0.1.", "0.2.", "0.3.", "0.4.")
 ROUNDS_MAXIMUM: Final = 2
 """How often servers that are silent or not ready are asked, if the others do not have the changes.
 """
-START_AGAIN: Final = "Start a new watch without `after`: it begins with the current contents"
+CAUSES: Final = {
+    Loss.DROPPED: "later changes have pushed them out of the replicas' history"
+    " (`--history-bytes-maximum`)",
+    Loss.NOT_APPLIED: "a replica has no changes from before its last start or resync",
+    Loss.DELETED_RANGE: "the replicas' history has no room for the keys of a deleted range"
+    " (`--history-bytes-maximum`)",
+    Loss.NONE: "replicas keep only the latest changes and none from before their last start, and"
+    " up to version 0.5.0 they can't send a deletion of very many keys",
+}
+"""Older replicas don't say why they lack changes."""
 
 
 class WatchedServers:
@@ -125,7 +142,7 @@ class WatchedServers:
     def old_version(self, server: KnownServer, wanted: ReadChanges) -> str:
         """The version of a server that does not know this request. Otherwise empty."""
         version = self._versions.get(server.address, "")
-        is_old = version.startswith(WITHOUT_WATCHES if wanted.events is None else WITHOUT_EVENTS)
+        is_old = version.startswith(WITHOUT_WATCHES if wanted.range is None else WITHOUT_EVENTS)
         return version if is_old else ""
 
 
@@ -143,13 +160,19 @@ class PendingChanges(PendingRequest):
         super().__init__(submission, REQUESTS[WatchRequest], number=number, window=watched.window)
         self.wanted = wanted
         self._watched = watched
-        self._deadline_us = deadlines.time_of(self.handle)
+        self._deadlines = deadlines
+        self._timeout_us = deadlines.time_of(self.handle) - self.submitted_us
+        self._place = Place(wanted.after)
+        self._held: list[KeyChange] = []
+        """The first changes of a large revision. They end at `_place`."""
+        self._held_from: KnownServer | None = None
+        """The server that has sent them."""
         self.avoided: set[str] = set()
         """Addresses of servers that did not help in this round."""
         self.without_changes: set[str] = set()
         """Addresses of servers that do not have these changes any more."""
-        self.beginnings: list[int] = []
-        """The revisions after which these servers have all changes."""
+        self.beginnings: list[tuple[int, Loss]] = []
+        """The revisions after which these servers have all changes, and why not before."""
         self.other_cluster: Cluster | None = None
         """What a server belongs to instead of the wanted cluster and epoch."""
         self._rounds = 0
@@ -169,18 +192,14 @@ class PendingChanges(PendingRequest):
             return
         if self._late_at is not None and watched.is_silent(self._late_at):
             self._avoid(self._late_at)
-        server = self._late_at or self._choose()
+        server = self._late_at or self._held_from or self._choose()
         if server is None:
             self._ask_later(now_us)
             return
         # A server that may not answer is asked not to wait, so that its silence is noticed soon.
         answers = not self.tries and server in (watched.current, self.requests.search.serving)
-        wait_ms = self._wait_ms(now_us) if answers else 0
-        request: WatchRequest | EventsRequest
-        if wanted.events is None:
-            request = WatchRequest(self.number, wanted.prefix, wanted.after, wait_ms)
-        else:
-            request = wanted.events._replace(request=self.number, wait_ms=wait_ms)
+        wait_ms = self._wait_ms(now_us) if answers and not self._held else 0
+        request = self._message(wait_ms)
         delivery = self.requests.transport.send(server.address, request, now_us, wanted.cluster)
         probed_us = None if answers else watched.probe(server, now_us)
         self.tries += 1
@@ -196,13 +215,23 @@ class PendingChanges(PendingRequest):
             of_kind=watched.window.round_trips,
         )
 
+    def _message(self, wait_ms: int) -> ChangesRequest:
+        number, wanted, place = self.number, self.wanted, self._place
+        if wanted.range is not None:
+            key, end, with_previous, is_new = wanted.range
+            is_new = is_new and not self._held
+            return EventsRequest(number, key, end, place, with_previous, is_new, wait_ms)
+        if self._held:
+            return ContinueWatch(number, wanted.prefix, place, wait_ms)
+        return WatchRequest(number, wanted.prefix, wanted.after, wait_ms)
+
     def _wait_ms(self, now_us: int) -> int:
         """How long the replica may wait for a change. A lock needs exactly what it asked for."""
         wait_ms = self.wanted.wait_ms
         factor = 1 + len(self._watched.window.sent) // QUIET_REQUESTS_PER_SECOND
         if factor == 1 or self.wanted.is_for_lock:
             return wait_ms
-        half_left_ms = (self._deadline_us - now_us) // 2_000
+        half_left_ms = (self._deadlines.time_of(self.handle) - now_us) // 2_000
         return max(wait_ms, min(wait_ms * factor, half_left_ms, WATCH_WAIT_MS_MAXIMUM))
 
     def _timed_out(self, server: KnownServer, probed_us: int | None) -> None:
@@ -234,7 +263,7 @@ class PendingChanges(PendingRequest):
         useless, leader = self.avoided | self.without_changes, self.requests.search.serving
         if self.wanted.is_for_lock:
             current = leader or current
-        elif self.wanted.events is not None and leader is not None and not leader.unanswered_count:
+        elif self.wanted.range is not None and leader is not None and not leader.unanswered_count:
             current = leader
         if current is not None and current.address not in useless:
             return current
@@ -274,11 +303,23 @@ class PendingChanges(PendingRequest):
         self.avoided.add(server.address)
         self._late_at, self._late_count = None, 0
         self.stop_waiting()
+        if self._held:  # the next server may have a version that can't continue within a revision
+            self._begin_again()
+
+    def _begin_again(self) -> None:
+        self._held = []
+        self._ask_from(Place(self.wanted.after), None)
+
+    def _ask_from(self, place: Place, server: KnownServer | None) -> None:
+        """Use a new number, so that late answers for the previous place are ignored."""
+        self.renumber()
+        self._place, self._held_from = place, server
+        self._late_at, self._late_count, self._due_us = None, 0, 0
 
     def _is_asking(self, server: KnownServer) -> bool:
         """Whether no other server was chosen since this one was asked."""
         timer = self.response_timer
-        return server is (self._late_at if timer is None else timer.server)
+        return server is (self._late_at or self._held_from if timer is None else timer.server)
 
     def receive(self, source: Source, answer: Answer, now_us: int) -> None:
         """Process changes, or this client's turn to get a lock. Raises DecodeError."""
@@ -286,26 +327,59 @@ class PendingChanges(PendingRequest):
         self._watched.answered_us = now_us
         if now_us >= self._due_us:  # an earlier answer has changes, and did not wait
             self._watched.window.round_trips.note_unless_lost(now_us - self._due_us)
-        if isinstance(answer, LockTurn):
-            self.finish(Changes((), after, False, is_turn=True))
-        elif isinstance(answer, EventsAnswer) and answer.failure is Failure.FORGOTTEN:
-            self._lacks_changes(server, answer.revision - 1)
-        elif isinstance(answer, EventsAnswer):
-            self._watched.current = server
-            self.finish(answer)
-        if not isinstance(answer, WatchAnswer):
-            return
-        if answer.begins_after > after:
-            self._lacks_changes(server, answer.begins_after)
-            return
-        changes = decode_changes(answer.changes, after, answer.revision) if answer.changes else ()
-        if answer.revision >= after:
-            if not self.wanted.is_for_lock or server is not self.requests.search.serving:
-                self._watched.current = server
-            self.finish(Changes(changes, answer.revision, answer.more))
+        match answer:
+            case LockTurn():
+                self.finish(Changes((), after, False, is_turn=True))
+            case WatchPage(_, Loss.NONE, current, place, data):
+                changes = decode_changes(data, after, current, with_numbers=True)
+                self._take(server, changes, place, current, now_us)
+            case WatchPage(_, loss, begins_after):
+                self._lacks_changes(server, begins_after, loss)
+            case EventsAnswer(_, Failure.NONE, current, place, events):
+                self._take(server, tuple(map(change_of, events)), place, current, now_us)
+            case EventsAnswer(_, Failure.FORGOTTEN, first):
+                self._lacks_changes(server, first - 1, Loss.NONE)
+            case EventsAnswer():
+                self.finish(answer)
+            case WatchAnswer(_, begins_after) if begins_after > after:
+                self._lacks_changes(server, begins_after, Loss.NONE)
+            case WatchAnswer(_, _, revision, more, data) if revision >= after:
+                changes = decode_changes(data, after, revision)
+                self._take(server, changes, Place(revision), revision + more, now_us)
+            case _:
+                pass
 
-    def _lacks_changes(self, server: KnownServer | None, begins_after: int) -> None:
-        self.beginnings.append(begins_after)
+    def _take(
+        self,
+        server: KnownServer | None,
+        changes: Sequence[KeyChange],
+        place: Place,
+        current: int,
+        now_us: int,
+    ) -> None:
+        """End with the revisions that are whole. If there is only a part of one, read on."""
+        if not self.wanted.is_for_lock or server is not self.requests.search.serving:
+            self._watched.current = server
+        held = self._held
+        if held and not (changes and changes[0].revision == held[0].revision):
+            # The replica was restarted, or the feature level has changed the number.
+            self._begin_again()
+            self.enqueue()
+            return
+        held += changes
+        if not held or held[0].revision <= place.after:
+            while held and held[-1].revision > place.after:
+                held.pop()
+            # A watch that starts in the future must not report that revision as progress.
+            self.finish(Changes(tuple(held), min(place.after, current), place.after < current))
+            return
+        self._deadlines.remove(self.handle)
+        self._deadlines.add(self.handle, now_us + self._timeout_us)
+        self._ask_from(place, server)
+        self.enqueue()
+
+    def _lacks_changes(self, server: KnownServer | None, begins_after: int, loss: Loss) -> None:
+        self.beginnings.append((begins_after, loss))
         if server is not None:
             self.without_changes.add(server.address)
             if self._is_asking(server):
@@ -361,7 +435,7 @@ class PendingChanges(PendingRequest):
         """
         if self._watched.answered_us < self.submitted_us:
             self._watched.current = None
-        if self.wanted.events is None and not self.wanted.is_for_lock:
+        if self.wanted.range is None and not self.wanted.is_for_lock:
             self.finish(Changes((), self.wanted.after, more=True))
         else:
             self.finish(self.why_unanswered())
@@ -392,11 +466,9 @@ def _is_later(one: Cluster, other: Cluster) -> bool:
 
 def _changes_lost(pending: PendingChanges) -> ChangesLost:
     after, mine, theirs = pending.wanted.after, pending.wanted.cluster, pending.other_cluster
+    begins_after, loss = min(pending.beginnings, default=(None, Loss.NONE))
     if theirs is None:
-        why = (
-            f"the changes after revision {after} are lost: replicas keep only the latest changes,"
-            " none from before their last start, and can't send a deletion of very many keys"
-        )
+        why = f"the changes after revision {after} are lost: {CAUSES[loss]}"
     elif theirs.cluster_id == mine.cluster_id:
         why = (
             f"the watch can't continue after revision {after}: the cluster was recovered since"
@@ -408,5 +480,5 @@ def _changes_lost(pending: PendingChanges) -> ChangesLost:
             f" {mine.cluster_id.hex()}, and the servers belong to {theirs.cluster_id.hex()}"
         )
     lost = ChangesLost(f"{why}. {START_AGAIN}")
-    lost.begins_after = min(pending.beginnings, default=None) if theirs is None else None
+    lost.begins_after = begins_after if theirs is None else None
     return lost

@@ -106,8 +106,8 @@ class ReadAhead:
         if isinstance(value, Changes):
             paused.changes += value.changes
             paused.revision = value.revision
-            for key, content, _ in value.changes:
-                size_bytes = KEY_MEMORY_BYTES + len(key) + len(content or b"")
+            for change in value.changes:
+                size_bytes = KEY_MEMORY_BYTES + len(change.key) + len(change.value or b"")
                 paused.size_bytes += size_bytes
                 self._size_bytes += size_bytes
             self._due.append(paused)

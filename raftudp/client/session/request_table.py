@@ -48,7 +48,10 @@ REQUESTS: Final[dict[type[wire.Request], RequestKind]] = {
     wire.Ask: RequestKind((wire.AskAnswer,), Receiver.LEADER, Scope.STORE),
     wire.LifetimeRequest: RequestKind((wire.LifetimeAnswer,), Receiver.LEADER, Scope.STORE),
     wire.Backup: RequestKind((wire.BackupBlock,), Receiver.LEADER, Scope.STORE),
-    wire.WatchRequest: RequestKind((wire.WatchAnswer, wire.LockTurn), Receiver.ANY, Scope.STORE),
+    wire.WatchRequest: RequestKind(
+        (wire.WatchPage, wire.WatchAnswer, wire.LockTurn), Receiver.ANY, Scope.STORE
+    ),
+    wire.ContinueWatch: RequestKind((wire.WatchPage,), Receiver.ANY, Scope.STORE),
     wire.RangePages: RequestKind((wire.RangePage,), Receiver.LEADER, Scope.STORE),
     wire.RangeRequest: RequestKind(
         (wire.RangeAnswer, wire.RangePage), Receiver.LEADER, Scope.STORE

@@ -8,19 +8,10 @@ from queue import SimpleQueue
 
 from raftudp.client import calls
 from raftudp.client.connection.session_thread import ResultQueue, SessionThread
+from raftudp.client.keys.watches import WatchProgress, WatchStep
 from raftudp.client.not_copied import NotCopied
-from raftudp.client.requests import WatchKey
-from raftudp.client.results import Change, Changes, Listing, Value
-from raftudp.client.watches.watch_progress import WatchProgress, WatchStep
-from raftudp.errors import ChangesLost, ClientError
-
-
-def _answer_of(value: Value | ClientError) -> Listing | Changes:
-    """The answer to a watch's request, or its error raised."""
-    if isinstance(value, ClientError):
-        raise value
-    assert isinstance(value, Listing | Changes), "a watch asks for nothing else"
-    return value
+from raftudp.client.results import Change, Value
+from raftudp.errors import ClientError
 
 
 class WatchState(NotCopied):
@@ -29,14 +20,16 @@ class WatchState(NotCopied):
     def __init__(self, progress: WatchProgress, timeout_s: float) -> None:
         self._progress = progress
         self._timeout_s = timeout_s
-        self._key = WatchKey()
+        self._key = progress.key
 
     @property
     def _is_closed(self) -> bool:
         return self._key.is_closed
 
-    def _next_request(self) -> WatchStep:
-        return self._progress.next_request(self._timeout_s)._replace(watch=self._key)
+    def _receive(self, value: Value | ClientError) -> None:
+        if isinstance(value, ClientError):
+            raise value
+        self._progress.receive(value)
 
     @property
     def position(self) -> str | None:
@@ -44,7 +37,15 @@ class WatchState(NotCopied):
 
         `client.watch(prefix, after=position)` continues there, also in another process.
         """
-        return self._progress.position
+        position = self._progress.position
+        return None if position is None else str(position)
+
+    @property
+    def revision(self) -> int | None:
+        """All changes up to this revision were returned. None until all contents were; then it is
+        the revision whose moment they show.
+        """
+        return self._progress.revision
 
     @property
     def is_starting(self) -> bool:
@@ -111,16 +112,12 @@ class Watch(WatchState):
     def read(self) -> None:
         """Ask once for more, and wait for the answer. There may be nothing new."""
         try:
-            answer = self._ask(self._next_request())
-        except ChangesLost as error:
-            self._progress.lose(error)
+            self._receive(self._ask(self._progress.next_request(self._timeout_s)))
         except ClientError:
             if not self._is_closed:
                 raise
-        else:
-            self._progress.receive(answer)
 
-    def _ask(self, operation: WatchStep) -> Listing | Changes:
+    def _ask(self, operation: WatchStep) -> Value | ClientError:
         outcome: ResultQueue = SimpleQueue()
         self._outcome = outcome
         try:
@@ -136,7 +133,7 @@ class Watch(WatchState):
             raise
         finally:
             self._outcome = None
-        return _answer_of(value)
+        return value
 
 
 class AsyncWatch(WatchState):
@@ -178,16 +175,12 @@ class AsyncWatch(WatchState):
 
     async def read(self) -> None:
         """Ask once for more. There may be nothing new."""
-        operation = self._next_request()
+        operation = self._progress.next_request(self._timeout_s)
         asked = self._asked = asyncio.ensure_future(self._ask(operation, self._timeout_s))
         try:
-            answer = _answer_of(await asked)
-        except ChangesLost as error:
-            self._progress.lose(error)
+            self._receive(await asked)
         except asyncio.CancelledError:
             if not self._is_closed:
                 raise
-        else:
-            self._progress.receive(answer)
         finally:
             self._asked = None

@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 
 from starlette.requests import Request
 
-from raftudp.client.watches.watch_progress import Position, position_from
+from raftudp.client.keys.watches import Position, position_from
 from raftudp.errors import InvalidRequest
 from raftudp.gateway.caller import Caller, ConditionFailed
 from raftudp.serving.requests import header

@@ -123,7 +123,15 @@ _SCHEMAS: Final = {
     },
     "ETag": {**_TEXT, "pattern": '^"[0-9a-f]{32}-[0-9]+-[0-9a-f]{32}-[0-9]+"$'},
     "Item": _object(key=_BYTES, value=_BYTES, revision=_INTEGER, etag=_named("ETag")),
-    "Change": _object(key=_BYTES, value=_either(_BYTES, _NULL), revision=_INTEGER, more=_FLAG),
+    "Change": _object(
+        key=_BYTES,
+        value=_either(_BYTES, _NULL),
+        revision=_INTEGER,
+        more=_FLAG,
+        create_revision=_either(_INTEGER, _NULL),
+        version=_either(_INTEGER, _NULL),
+        lease=_either(_TEXT, _NULL),
+    ),
     "Lock": _object(**_LOCK),
     "Expectation": {
         "description": "A value, an ETag, a revision, or null: the key is absent.",

@@ -8,7 +8,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from raftudp.client.watches.watch_progress import position_from
+from raftudp.client.keys.watches import position_from
 from raftudp.errors import ClientError, InvalidRequest
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.request_input import Query, while_connected

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from raftudp.client.keys.watches import WatchProgress, WatchStep
 from raftudp.client.requests import ListKeys
-from raftudp.client.results import Changes, Listing
+from raftudp.client.results import Changes, Value
 from raftudp.client.session.change_requests import PendingChanges
 from raftudp.client.session.pending import PendingRequest
-from raftudp.client.watches.watch_progress import WatchProgress, WatchStep
 from raftudp.consensus import replication
 from raftudp.errors import ClientError
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, do_nothing, replaces
@@ -62,10 +62,9 @@ def _read_contents_anywhere(self: WatchProgress, timeout_s: float) -> WatchStep:
     script=part_schedules.watch_continued_while_it_starts,
 )
 @replaces(WatchProgress, "receive")
-def _report_position_early(self: WatchProgress, answer: Listing | Changes) -> None:
+def _report_position_early(self: WatchProgress, answer: Value) -> None:
     """A watch has a position before it has yielded its contents, so that another process continues
     without them.
     """
     _receive(self, answer)
-    if not self._ready:
-        self._delivered = self._read
+    self.revision = self._read

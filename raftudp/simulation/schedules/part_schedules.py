@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from random import Random
 
+from raftudp.client.keys.watches import WatchProgress
 from raftudp.client.requests import ListKeys
 from raftudp.client.results import Listing
-from raftudp.client.watches.watch_progress import WatchProgress
 from raftudp.consensus.outputs import Outputs
 from raftudp.disk.log_file import segment_name
 from raftudp.disk.log_records import writing_of
@@ -57,12 +57,11 @@ def _disk_of(servers: ScriptedCluster, name: str) -> SimulatedFiles:
 def watch_continued_while_it_starts(_seed: int) -> None:
     """A watch must have no position before it has yielded its contents.
 
-    The contents take two pages, and a key changes between them. So the watch must read this change
-    before it yields anything. Now another process continues the watch.
+    It has read them, and its consumer has not taken them. Now another process continues the watch.
     """
     watch = WatchProgress(b"", None)
     item = Item(b"key", b"value", 4)
-    watch.receive(Listing((item,), applied_index=6, first_applied_index=5, cluster=CLUSTER))
+    watch.receive(Listing((item,), applied_index=6, first_applied_index=6, cluster=CLUSTER))
     continued = WatchProgress(b"", watch.position)
     if not isinstance(continued.next_request(1.0), ListKeys):
         raise Violation("watch", f"it continues at {watch.position} without {item}")

@@ -1,16 +1,28 @@
-"""What clients know of the history: a change, and a place between two changes."""
+"""What clients know of the history: a change, a place between two changes, and a loss."""
 
+from enum import IntEnum
 from typing import NamedTuple
+
+from raftudp.common.quick import new_tuple
+from raftudp.store.keys.commands import StoredEvent
+from raftudp.store.keys.records import KeyValue, key_value_of
 
 
 class KeyChange(NamedTuple):
-    """One change of a key."""
+    """One change of a key. The numbers after `revision` are 0 for a deletion, and in the answer of
+    a replica of version 0.5.0 or older to a watch of a prefix.
+    """
 
     key: bytes
     value: bytes | None
     """None if the key was deleted."""
     revision: int
-    """The log index of the change. Changes of one command have the same revision."""
+    """Changes of one command have the same revision."""
+    create_revision: int = 0
+    version: int = 0
+    lease: int = 0
+    previous: KeyValue | None = None
+    """The key before, if it existed and the watch has asked for that."""
 
 
 class Place(NamedTuple):
@@ -22,3 +34,25 @@ class Place(NamedTuple):
     """And after so many entries of the next revision."""
     key: bytes | None = None
     """If the next entry is a deleted range: and after its keys up to this one."""
+
+
+class Loss(IntEnum):
+    """Why a replica does not have the changes that a watch needs."""
+
+    NONE = 0
+    DROPPED = 1
+    """Later changes have pushed them out of its history."""
+    NOT_APPLIED = 2
+    """It was started after them, or has got them as part of a snapshot."""
+    DELETED_RANGE = 3
+    """Its history has no room for the keys of a deleted range."""
+
+
+def change_of(event: StoredEvent) -> KeyChange:
+    """All that an event says about its key."""
+    revision, key, record, previous = event
+    before = key_value_of(key, previous) if previous else None
+    if not record:
+        return new_tuple(KeyChange, (key, None, revision, 0, 0, 0, before))
+    _, value, create_revision, _, version, lease = key_value_of(key, record)
+    return new_tuple(KeyChange, (key, value, revision, create_revision, version, lease, before))

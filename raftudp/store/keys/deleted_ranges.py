@@ -10,17 +10,23 @@ from collections import deque
 from typing import Final
 
 from raftudp.store.keys.ordered_records import OrderedRecords
+from raftudp.store.untracked import untracked
+from raftudp.store.work import PASSED_PER_KEY
 
 
 class DeletedRange:
     """The records of a large range that was deleted."""
 
     def __init__(self, records: OrderedRecords) -> None:
-        self.records: Final = records
+        self.records = records
+        self.has_values = True
+        """False: only the keys are kept, for watches. Their records must not be read."""
         self.name = b""
         """The record of its entry in the history."""
         self.size_bytes = 0
         """The size of the keys and records that were visited so far."""
+        self.keys_bytes = 0
+        """The same for the keys alone."""
         self.visited_blocks = 0
 
 
@@ -31,6 +37,8 @@ class Leftovers:
         self.unvisited: Final[deque[DeletedRange]] = deque()
         self.unvisited_keys = 0
         self.unused: Final[list[OrderedRecords]] = []
+        self.with_values: Final[list[tuple[OrderedRecords, int]]] = []
+        """Records whose values are not needed, each with the next block that still has them."""
 
     def add(self, deleted: DeletedRange) -> None:
         """A range was deleted."""
@@ -41,15 +49,31 @@ class Leftovers:
         """The next block, the size of its keys and records, and its range if it was the last."""
         deleted = self.unvisited[0]
         block = deleted.records.blocks[deleted.visited_blocks]
-        size_bytes = sum(map(len, block)) + sum(map(len, block.values()))
+        keys_bytes = sum(map(len, block))
+        size_bytes = keys_bytes + sum(map(len, block.values()))
+        deleted.keys_bytes += keys_bytes
         deleted.size_bytes += size_bytes
         deleted.visited_blocks += 1
         self.unvisited_keys -= len(block)
         is_last = deleted.visited_blocks == len(deleted.records.blocks)
         return block, size_bytes, self.unvisited.popleft() if is_last else None
 
+    def keep_only_keys(self, deleted: DeletedRange) -> None:
+        """Free the values of a visited range. It gets a copy, because a freeze may read them."""
+        self.unused.append(deleted.records)
+        deleted.records = deleted.records.with_same_blocks()
+        deleted.has_values, deleted.size_bytes = False, deleted.keys_bytes
+        self.with_values.append((deleted.records, 0))
+
     def free_some(self) -> int:
-        """Free one block. Returns the work; 0 if nothing is left."""
+        """Free one block, or its values. Returns the work; 0 if nothing is left."""
+        if self.with_values:
+            records, at = self.with_values.pop()
+            if at >= len(records.blocks):
+                return 1
+            self.with_values.append((records, at + 1))
+            block = records.blocks[at] = untracked(dict.fromkeys(records.blocks[at], b""))
+            return 1 + len(block) // PASSED_PER_KEY
         if not self.unused:
             return 0
         work = self.unused[-1].free_some()

@@ -17,17 +17,17 @@ from raftudp.limits import (
     WATCH_ANSWER_BYTES,
 )
 from raftudp.store.keys.change_log import Block, ChangeLog, ChangesMissing
-from raftudp.store.keys.changes import KeyChange, Place
+from raftudp.store.keys.changes import Place
 from raftudp.store.keys.commands import StoredEvent
 from raftudp.store.keys.history import RANGE_KEY, ChangeHistory, range_overlaps
 from raftudp.store.keys.intervals import Interval
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.range_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, window_at
-from raftudp.store.keys.records import head_bytes, index_of
+from raftudp.store.keys.records import index_of
 from raftudp.store.work import PASSED_PER_KEY, STEP_WORK, Steps, work_of
 
 REVISION_BYTES_MAXIMUM: Final = 4 * WATCH_ANSWER_BYTES
-"""`read_changes` returns a larger revision only if it has no more changes than a transaction."""
+"""`read_revisions` returns a larger revision only if it has no more changes than a transaction."""
 
 
 def read_events(
@@ -38,8 +38,8 @@ def read_events(
     with_previous: bool,
     bytes_maximum: int,
 ) -> Steps[tuple[list[StoredEvent], Place]]:
-    """The next changes in sorted intervals, and the place from which to read on. That may be in the
-    middle of a revision. The revisions of events are log indexes.
+    """The next changes in sorted intervals, and the place from which to read on. That is within a
+    revision only if all events are of this one. The revisions of events are log indexes.
 
     Raises ChangesMissing, if there are no changes before the missing ones.
     """
@@ -66,34 +66,37 @@ def read_events(
             if found.events or not is_overtaken:
                 raise
         else:
-            return found.events, reached or Place(last)
+            if reached is None or found.events[0].revision > reached.after:
+                return found.events, reached or Place(last)
+            whole = [event for event in found.events if event.revision <= reached.after]
+            return whole, Place(reached.after)
 
 
-def read_changes(
-    store: KeyValueStore, intervals: Sequence[Interval], after: int, bytes_maximum: int
-) -> Steps[tuple[list[KeyChange], int]]:
-    """The next changes of whole revisions, and the revision up to which these are all.
+def read_revisions(
+    store: KeyValueStore, intervals: Sequence[Interval], place: Place, bytes_maximum: int
+) -> Steps[tuple[list[StoredEvent], Place]]:
+    """The same without previous records, for clients that can't continue within a revision.
 
-    The first revision may be larger than `bytes_maximum`. Raises ChangesMissing as `read_events`
-    does, and if that revision has deleted too many keys.
+    The first revision may be larger than `bytes_maximum`. Raises ChangesMissing also if that
+    revision has deleted too many keys.
     """
-    changes: list[KeyChange] = []
-    place, size_bytes = Place(after), 0
-    while not changes or changes[0].revision > place.after:
-        if size_bytes > REVISION_BYTES_MAXIMUM and len(changes) > TRANSACTION_KEYS_MAXIMUM:
-            raise ChangesMissing(changes[0].revision)
+    whole: list[StoredEvent] = []
+    size_bytes = 0
+    while not whole or whole[0].revision > place.after:
+        if size_bytes > REVISION_BYTES_MAXIMUM and len(whole) > TRANSACTION_KEYS_MAXIMUM:
+            raise ChangesMissing(whole[0].revision)
         events, place = yield from read_events(
             store, intervals, place, with_previous=False, bytes_maximum=bytes_maximum
         )
-        if changes and place.after > changes[0].revision:
-            place = Place(changes[0].revision)  # a large revision is alone in its answer
-        for revision, key, record, _ in events:
-            value = record[head_bytes(record) :] if record else None
-            changes.append(new_tuple(KeyChange, (key, value, revision)))
-            size_bytes += len(key) + REVISION_BYTES + len(value or b"")
+        if whole and place.after > whole[0].revision:
+            place = Place(whole[0].revision)  # a large revision is alone in its answer
         if not events:
             break
-    return [change for change in changes if change.revision <= place.after], place.after
+        whole += events
+        size_bytes += sum(
+            [len(key) + (len(record) or REVISION_BYTES) for _, key, record, _ in events]
+        )
+    return [event for event in whole if event.revision <= place.after], Place(place.after)
 
 
 class _Events:
@@ -160,7 +163,7 @@ class _Events:
         for first, end in self._intervals:
             if key is RANGE_KEY:
                 start = first if after_key is None else max(first, after_key + b"\0")
-                deleted = self._history.deleted_between(record, start, end)
+                deleted = self._history.deleted_between(record, start, end, self._with_previous)
                 for each, previous in () if deleted is None else deleted.items_between(start, end):
                     yield each, record[:REVISION_BYTES], previous
             elif first <= key < end:

@@ -21,7 +21,7 @@ from raftudp.limits import (
 )
 from raftudp.store.keys.change_log import ChangeLog, ChangesMissing
 from raftudp.store.keys.changes import Place
-from raftudp.store.keys.deleted_ranges import DeletedRange
+from raftudp.store.keys.deleted_ranges import DeletedRange, Leftovers
 from raftudp.store.keys.intervals import ABOVE_ALL_KEYS, Interval
 from raftudp.store.keys.ordered_records import OrderedRecords
 from raftudp.store.keys.records import index_of
@@ -115,16 +115,18 @@ class ChangeHistory:
 
     # ---- old values
 
-    def count_range(self, deleted: DeletedRange) -> bool:
-        """The size of a deleted range is known now. Returns whether it is kept. One that is too
-        large by itself must not push out all other values.
+    def count_range(self, deleted: DeletedRange, leftovers: Leftovers) -> None:
+        """The size of a deleted range is known now. One that is too large by itself must not push
+        out all other values. Only its keys are kept then, if they fit.
         """
-        size_bytes = _memory_of(deleted)
-        if size_bytes > self._old_values_bytes_maximum:
+        bytes_maximum = self._old_values_bytes_maximum
+        if deleted.keys_bytes + KEY_MEMORY_BYTES * len(deleted.records) > bytes_maximum:
             del self._ranges[deleted.name]
-            return False
-        self._ranges_bytes += size_bytes
-        return True
+            leftovers.unused.append(deleted.records)
+            return
+        if _memory_of(deleted) > bytes_maximum:
+            leftovers.keep_only_keys(deleted)
+        self._ranges_bytes += _memory_of(deleted)
 
     @property
     def has_surplus(self) -> bool:
@@ -172,15 +174,18 @@ class ChangeHistory:
         is_short = self.changes.end - position <= count_maximum
         return self.changes.keys_from(position) if is_short else None
 
-    def deleted_between(self, record: bytes, start: bytes, end: bytes) -> OrderedRecords | None:
+    def deleted_between(
+        self, record: bytes, start: bytes, end: bytes, needs_values: bool = True
+    ) -> OrderedRecords | None:
         """The records of a deleted range. None if it has no key of this interval. Raises
         ChangesMissing if they are not kept.
         """
         if not range_overlaps(record, start, end):
             return None
-        if record not in self._ranges:
+        deleted = self._ranges.get(record)
+        if deleted is None or (needs_values and not deleted.has_values):
             raise ChangesMissing(index_of(record))
-        return self._ranges[record].records
+        return deleted.records
 
 
 def _memory_of(deleted: DeletedRange) -> int:

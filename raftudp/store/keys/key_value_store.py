@@ -193,8 +193,8 @@ class KeyValueStore:
         long_records = [item for item in block.items() if item[1][0] & LONG_FLAG]
         for key, record in long_records:
             self._uncount(key, record)
-        if visited is not None and not self.history.count_range(visited):
-            leftovers.unused.append(visited.records)
+        if visited is not None:
+            self.history.count_range(visited, leftovers)
         return 1 + 2 * len(block) // PASSED_PER_KEY + 2 * len(long_records)
 
     def advance_revision(self, index: int, minimum: int, epoch: int) -> None:

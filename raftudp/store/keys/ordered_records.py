@@ -171,6 +171,13 @@ class OrderedRecords:
         taken._drop_empty(last - first, 0)
         return taken
 
+    def with_same_blocks(self) -> OrderedRecords:
+        """A copy that shares the blocks. Neither may change a block, but each can replace one."""
+        copy = OrderedRecords()
+        copy.blocks, copy.lower_bounds = self.blocks[:], self.lower_bounds[:]
+        copy._length = self._length
+        return copy
+
     def _positions(self, start: bytes, end: bytes) -> tuple[int, int]:
         first = bisect_right(self.lower_bounds, start) - 1
         return first, max(first, bisect_left(self.lower_bounds, end) - 1)

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftudp.client.inspection.json_fields import JsonObject, item_fields, text_or_base64
+from raftudp.client.keys.watches import position_from
 from raftudp.client.results import Change, Listing
-from raftudp.client.watches.watch_progress import position_from
 from raftudp.errors import ChangesLost, NotDone
 from raftudp_shell.arguments import CommandCall, WrongUsage
 from raftudp_shell.command_results import (

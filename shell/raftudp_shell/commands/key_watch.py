@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from raftudp.client.inspection.json_fields import JsonObject, change_fields
+from raftudp.client.keys.watches import Position
 from raftudp.client.results import Change, Listing
-from raftudp.client.watches.watch_progress import Position
 from raftudp_shell.arguments import WrongUsage
 from raftudp_shell.command_results import CommandResult, FailedCommand, LongResult
 from raftudp_shell.context import CommandContext
@@ -71,4 +71,6 @@ def _result(changes: Sequence[Change]) -> LongResult:
 
 def failed_fields(_failed: FailedCommand) -> JsonObject:
     """The JSON fields after an error."""
-    return dict.fromkeys(("key", "value", "revision", "more"))
+    return dict.fromkeys(
+        ("key", "value", "revision", "more", "create_revision", "version", "lease")
+    )

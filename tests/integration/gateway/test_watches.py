@@ -9,6 +9,7 @@ from itertools import islice
 import pytest
 
 from raftudp import Client
+from raftudp.client.keys import DeleteRange, PutKey, Txn, blocking
 from raftudp.gateway import watches
 from tests.integration.gateway.callers import Http, until
 
@@ -47,12 +48,12 @@ def test_lost_changes(http: Http, client: Client, last_id: str) -> None:
     )
 
 
-@pytest.mark.parametrize("batches", [1, watches.FEED_BATCHES])
+@pytest.mark.parametrize("batches", [1, watches.UNSENT_BATCHES_MAXIMUM])
 def test_watchers_that_come_and_go_get_each_change_once(
     http: Http, client: Client, monkeypatch: pytest.MonkeyPatch, batches: int
 ) -> None:
-    """They join before, within and after the changes that the gateway keeps."""
-    monkeypatch.setattr(watches, "FEED_BATCHES", batches)
+    """They start behind the feed, join it, and leave it when too many batches wait for them."""
+    monkeypatch.setattr(watches, "UNSENT_BATCHES_MAXIMUM", batches)
     with http.watch("prefix=count&after=now") as events:
         start = next(events).id
 
@@ -93,3 +94,49 @@ def test_a_slow_watcher_holds_nobody_up(http: Http, client: Client) -> None:
             revisions.append(client.put("slow", bytes(100_000)).revision)  # 600 kB in JSON
             assert next(fast).data["revision"] == revisions[-1]
         assert [event.data["revision"] for event in islice(slow, 30)] == revisions
+
+
+def test_an_event_has_the_numbers_of_its_key(http: Http, client: Client) -> None:
+    """In the contents and in changes. A deletion has none."""
+    lease = client.grant_lease(600).id
+    created = client.put("numbers", "1").revision
+    client.put("numbers", "2", lease=lease)
+    with http.watch("prefix=numbers") as events:
+        item, _ = islice(events, 2)
+        client.put("numbers", "3")
+        client.delete("numbers")
+        told = [event.data for event in (item, *islice(events, 2))]
+    numbers = [(each["create_revision"], each["version"], each["lease"]) for each in told]
+    assert numbers == [(created, 2, f"{lease:016x}"), (created, 3, None), (None, None, None)]
+
+
+@pytest.mark.parametrize("way", ["prefix", "range", "lease"])
+def test_a_deletion_of_many_keys_reaches_every_kind_of_watch(
+    http: Http, client: Client, way: str
+) -> None:
+    """Python's, a mirror and HTTP's. Only its last change has a position, and no `more`."""
+    keys = [b"many/%060d" % number for number in range(10_000)]
+    lease = client.grant_lease(600).id
+    for first in range(0, len(keys), 2_000):
+        puts = tuple(PutKey(key, b"", lease) for key in keys[first : first + 2_000])
+        before = blocking(client.keys.txn(Txn((), puts, ()))).revision
+    with (
+        client.watch("many/", after=before) as watch,
+        client.mirror("many/") as mirror,
+        http.watch("prefix=many/&after=now") as events,
+    ):
+        assert (next(events).name, len(mirror)) == ("ready", len(keys))
+        if way == "prefix":
+            revision = client.delete_prefix("many/").revision
+        elif way == "range":
+            revision = blocking(client.keys.delete(DeleteRange(b"many/", b"many0"))).revision
+        else:
+            revision = client.revoke_lease(lease)
+        expected = [((key, None, revision, True), before) for key in keys[:-1]]
+        expected.append(((keys[-1], None, revision, False), revision))
+        assert [(change, watch.revision) for change in islice(watch, len(keys))] == expected
+        told = [
+            (one.data["key"], one.data["more"], not one.id) for one in islice(events, len(keys))
+        ]
+        assert told == [(key.decode(), more, more) for (key, _, _, more), _ in expected]
+        until(lambda: not mirror)

@@ -1,0 +1,257 @@
+"""Reads changes once for many watches of a server.
+
+A watch reads by itself until it has caught up, and then joins a feed. If its caller reads too
+slowly, it leaves the feed. So a feed never waits for a caller, and keeps no changes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from functools import cached_property
+from typing import Final, Protocol
+
+from raftudp.client.results import Changes
+from raftudp.errors import ClientError
+from raftudp.serving.key_ranges import KeyRange, RangeIndex
+from raftudp.serving.turns import PIECE_WORK, Share, pieces
+from raftudp.store.keys.changes import KeyChange
+
+LATE_BATCHES_MAXIMUM: Final = 64
+READERS_PER_LATE_BATCH: Final = 4
+"""A feed that has not caught up after so many batches sends its readers away. Each then needs one
+request to skip the changes of other keys, so a feed with many readers goes on for longer.
+"""
+OVERHEAD_BYTES: Final = 128
+"""What a change or a message counts beside its key and values."""
+
+
+class Source(Protocol):
+    """A watch at the replicas."""
+
+    async def read(self, *, wait: bool = True) -> Changes:
+        """The next changes. Raises ClientError."""
+
+
+def bytes_of(change: KeyChange) -> int:
+    """About how much memory a change takes."""
+    previous_bytes = len(change.previous.value) if change.previous else 0
+    return OVERHEAD_BYTES + len(change.key) + len(change.value or b"") + previous_bytes
+
+
+class Batch:
+    """The changes of one range in some whole revisions. All readers of the range share it."""
+
+    def __init__(self, changes: Sequence[KeyChange], revision: int) -> None:
+        self.changes: Final = changes
+        self.revision: Final = revision
+        """There are no other changes up to this one."""
+        self._encoded: bytes | None = None
+
+    @cached_property
+    def size_bytes(self) -> int:
+        """About how much memory it takes."""
+        return sum(map(bytes_of, self.changes))
+
+    @cached_property
+    def _encoding(self) -> asyncio.Lock:
+        return asyncio.Lock()
+
+    async def encoded(self, encode: Callable[[Sequence[KeyChange]], Awaitable[bytes]]) -> bytes:
+        """The changes as they are sent. Only the first reader encodes them."""
+        if self._encoded is None:
+            async with self._encoding:
+                if self._encoded is None:
+                    self._encoded = await encode(self.changes)
+        return self._encoded
+
+
+class FeedReader(ABC):
+    """One watch of a caller. A subclass sends its changes, and calls `read` while it is behind."""
+
+    def __init__(self, feed: ChangeFeed, key_range: KeyRange, revision: int) -> None:
+        self.feed: Final = feed
+        self.key_range: Final = key_range
+        self.revision = revision
+        """The changes up to here were posted. In the feed, so were those up to its revision."""
+        self.is_in_feed = self.is_stopped = False
+        self._own: Source | None = None
+
+    @abstractmethod
+    def open_source(self) -> Source:
+        """A watch of its own keys after `revision`."""
+
+    @abstractmethod
+    def has_room_for(self, batch: Batch) -> bool:
+        """Whether the caller reads fast enough for this batch too."""
+
+    @abstractmethod
+    def post(self, batch: Batch, after: int) -> None:
+        """Queue the changes of a batch that are after a revision."""
+
+    @abstractmethod
+    def catch_up(self) -> None:
+        """It has left the feed. Call `read` until it has joined again."""
+
+    @property
+    def is_current(self) -> bool:
+        """Whether it has posted exactly the changes up to the feed's revision."""
+        return self.is_in_feed and self.revision <= self.feed.revision
+
+    def join(self, current: int | None) -> bool:
+        """Join the feed, unless that is further. `current` is a recent revision of the cluster.
+        Without one, a feed does not start.
+        """
+        self.is_in_feed = self.feed.add(self, current)
+        if self.is_in_feed:
+            self._own = None
+        return self.is_in_feed
+
+    async def read(self, *, wait: bool) -> bool:
+        """Read the next changes without the feed, and join it if possible. Returns whether the
+        replica had no more. Raises ClientError.
+        """
+        self._own = self._own or self.open_source()
+        changes, revision, more, _ = await self._own.read(wait=wait)
+        if not self.is_stopped:
+            self._advance(Batch(changes, revision))
+            self.join(None if more else revision)
+        return not more
+
+    def take(self, batch: Batch) -> None:
+        """Post a batch of the feed, or leave the feed if the caller is too slow."""
+        if self.is_in_feed and self.has_room_for(batch):
+            self._advance(batch)
+        else:
+            self.fall_behind()
+
+    def fall_behind(self) -> None:
+        """Go on without the feed."""
+        if self.is_in_feed:
+            self._leave()
+            self.catch_up()
+
+    def stop(self) -> None:
+        """Post no more changes."""
+        self.is_stopped = True
+        if self.is_in_feed:
+            self._leave()
+
+    def _leave(self) -> None:
+        self.is_in_feed = False
+        self.revision = max(self.revision, self.feed.revision)
+        self.feed.remove(self)
+
+    def _advance(self, batch: Batch) -> None:
+        if batch.changes and batch.changes[-1].revision > self.revision:
+            self.post(batch, self.revision)
+        self.revision = max(self.revision, batch.revision)
+
+
+class ChangeFeed:
+    """One watch at the replicas for many readers. It runs while it has readers."""
+
+    def __init__(
+        self,
+        open_source: Callable[[int], Source],
+        share: Share,
+        pause_s: Callable[[Changes], float] | None = None,
+    ) -> None:
+        """`open_source` gets a revision, and returns a watch of the keys of all readers after it.
+
+        A feed with `pause_s` saves work: it pauses whenever it has caught up, and it keeps its
+        readers however late it is.
+        """
+        self._open_source = open_source
+        self._share = share
+        self._pause_s = pause_s
+        self.revision = 0
+        """The readers have all changes up to this revision."""
+        self._read_up_to: float = 0
+        """Higher than `revision` while a batch is given out. A new reader would miss some of it."""
+        self.advanced = asyncio.Event()
+        """Wakes those who wait for a revision, or for a reader to join."""
+        self._readers: dict[KeyRange, dict[FeedReader, None]] = {}
+        self.reader_count = 0
+        self._index = RangeIndex()
+        self._task: asyncio.Task[None] | None = None
+
+    def add(self, reader: FeedReader, current: int | None) -> bool:
+        """See `FeedReader.join`."""
+        if self._task is None:
+            if current is None:
+                return False
+            self.revision = self._read_up_to = min(reader.revision, current)
+            self._task = asyncio.create_task(self._run())
+        elif reader.revision < self._read_up_to:
+            return False
+        if reader.key_range not in self._readers:
+            self._readers[reader.key_range] = {}
+            self._index.add(reader.key_range)
+        self._readers[reader.key_range][reader] = None
+        self.reader_count += 1
+        self._wake()
+        return True
+
+    def remove(self, reader: FeedReader) -> None:
+        """Remove a reader that has joined."""
+        readers = self._readers[reader.key_range]
+        del readers[reader]
+        self.reader_count -= 1
+        if not readers:
+            del self._readers[reader.key_range]
+            self._index.remove(reader.key_range)
+        if self._task is not None and not self._readers:
+            self._task.cancel()
+            self._task = None
+
+    async def _run(self) -> None:
+        try:
+            with suppress(ClientError):  # each reader then reads by itself, and gets the error
+                await self._follow()
+        finally:
+            if self._task is asyncio.current_task():
+                self._read_up_to = float("inf")
+                readers = [reader for each in self._readers.values() for reader in each]
+                for piece, work in pieces(readers, lambda _: 2):
+                    await self._share.take(work)
+                    for reader in piece:
+                        reader.fall_behind()
+
+    async def _follow(self) -> None:
+        source, late_batches = self._open_source(self.revision), 0
+        while self._task is asyncio.current_task():
+            read = await source.read()
+            late_batches = late_batches + 1 if read.more and self._pause_s is None else 0
+            if late_batches > LATE_BATCHES_MAXIMUM + self.reader_count // READERS_PER_LATE_BATCH:
+                return
+            self._read_up_to = max(self._read_up_to, read.revision)
+            await self._give_out(read)
+            if self._pause_s is not None and not read.more:
+                await asyncio.sleep(self._pause_s(read))
+
+    async def _give_out(self, read: Changes) -> None:
+        found: dict[KeyRange, list[KeyChange]] = {}
+        work = 0
+        for change in read.changes:
+            key_ranges, tests = self._index.find(change.key)
+            for key_range in key_ranges:
+                found.setdefault(key_range, []).append(change)
+            if (work := work + 1 + tests // 4) >= PIECE_WORK:
+                await self._share.take(work)
+                work = 0
+        batches = ((at, Batch(changes, read.revision)) for at, changes in found.items())
+        takers = ((one, batch) for at, batch in batches for one in [*self._readers.get(at, ())])
+        for piece, work in pieces(takers, lambda _: 1):
+            await self._share.take(work)
+            for reader, batch in piece:
+                reader.take(batch)
+        if self._task is asyncio.current_task():
+            self.revision = max(self.revision, read.revision)
+            self._wake()
+
+    def _wake(self) -> None:
+        self.advanced.set()
+        self.advanced.clear()

@@ -1,0 +1,56 @@
+"""Finds the watched ranges that have a key. A range is a start, and an end that is not included."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TypeAlias
+
+from raftudp.store.keys.intervals import NO_END, common_prefix
+
+KeyRange: TypeAlias = tuple[bytes, bytes]
+
+
+def in_range(key: bytes, start: bytes, end: bytes) -> bool:
+    """Whether a range has this key. Without an end, it has only its start."""
+    return start <= key and (end == NO_END or key < end) if end else key == start
+
+
+class RangeIndex:
+    """Finds the ranges that have a key. Each range is filed under a prefix of all its keys."""
+
+    def __init__(self) -> None:
+        self._keys: set[bytes] = set()
+        self._by_prefix: dict[bytes, set[KeyRange]] = {}
+        self._lengths: Counter[int] = Counter()
+        """How many ranges have a prefix of each length."""
+
+    def add(self, key_range: KeyRange) -> None:
+        """Add a range that is not in the index."""
+        if not key_range[1]:
+            self._keys.add(key_range[0])
+            return
+        prefix = common_prefix(*key_range)
+        self._by_prefix.setdefault(prefix, set()).add(key_range)
+        self._lengths[len(prefix)] += 1
+
+    def remove(self, key_range: KeyRange) -> None:
+        """Remove a range that is in the index."""
+        if not key_range[1]:
+            self._keys.remove(key_range[0])
+            return
+        prefix = common_prefix(*key_range)
+        self._by_prefix[prefix].remove(key_range)
+        if not self._by_prefix[prefix]:
+            del self._by_prefix[prefix]
+        self._lengths[len(prefix)] -= 1
+        if not self._lengths[len(prefix)]:
+            del self._lengths[len(prefix)]
+
+    def find(self, key: bytes) -> tuple[list[KeyRange], int]:
+        """The ranges that have this key, and how many tests were needed."""
+        found, tests = [(key, b"")] if key in self._keys else [], len(self._lengths)
+        for length in self._lengths:
+            if length <= len(key) and (candidates := self._by_prefix.get(key[:length])):
+                found += [one for one in candidates if in_range(key, *one)]
+                tests += len(candidates)
+        return found, tests

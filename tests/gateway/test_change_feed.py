@@ -1,0 +1,148 @@
+"""A feed reads changes once for all its readers, and never waits for one."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+
+import pytest
+
+from raftudp.client.results import Changes
+from raftudp.errors import NoAnswer
+from raftudp.serving.change_feed import LATE_BATCHES_MAXIMUM, Batch, ChangeFeed, FeedReader
+from raftudp.serving.turns import ITERATION_WORK, Share, Turns
+from raftudp.store.keys.changes import KeyChange
+from tests.client.test_renewals import settle
+
+
+class Replicas:
+    """In place of a watch at the replicas."""
+
+    def __init__(self) -> None:
+        self.answers: asyncio.Queue[Changes | NoAnswer] = asyncio.Queue()
+
+    def change(self, *revisions: int, key: bytes = b"a", more: bool = False) -> None:
+        changes = tuple(KeyChange(key, b"", revision) for revision in revisions)
+        self.answers.put_nowait(Changes(changes, revisions[-1], more))
+
+    async def read(self, **_: bool) -> Changes:
+        if isinstance(answer := await self.answers.get(), NoAnswer):
+            raise answer
+        return answer
+
+
+class Reader(FeedReader):
+    """Of the key `a`."""
+
+    def __init__(self, feed: ChangeFeed, revision: int) -> None:
+        super().__init__(feed, (b"a", b""), revision)
+        self.replicas, self.has_room = Replicas(), True
+        self.batches: list[Batch] = []
+        self.got: list[int] = []
+
+    def open_source(self) -> Replicas:
+        return self.replicas
+
+    def has_room_for(self, _batch: Batch) -> bool:
+        return self.has_room
+
+    def post(self, batch: Batch, after: int) -> None:
+        self.batches.append(batch)
+        self.got += [change.revision for change in batch.changes if change.revision > after]
+
+    def catch_up(self) -> None:
+        assert not self.is_in_feed
+
+
+def started(
+    count: int, pause_s: Callable[[Changes], float] | None = None
+) -> tuple[Replicas, ChangeFeed, list[Reader]]:
+    """A feed with readers at the revision 1."""
+    replicas = Replicas()
+    feed = ChangeFeed(lambda _: replicas, Share(Turns()), pause_s)
+    readers = [Reader(feed, 1) for _ in range(count)]
+    assert all(reader.join(1) for reader in readers)
+    return replicas, feed, readers
+
+
+def test_a_change_for_many_readers_takes_many_turns() -> None:
+    """Meanwhile no reader can join that would miss it."""
+
+    async def main() -> None:
+        replicas, feed, readers = started(3 * ITERATION_WORK)
+        replicas.change(2)
+        await asyncio.sleep(0)
+        assert (readers[0].revision, readers[-1].revision, feed.revision) == (2, 1, 1)
+        assert not Reader(feed, 1).join(1)
+        await settle()
+        assert readers[-1].revision == feed.revision == 2
+
+    asyncio.run(main())
+
+
+def test_a_batch_is_encoded_once() -> None:
+    """Also if its readers ask while the first one still encodes it."""
+    encoded: list[Sequence[KeyChange]] = []
+
+    async def encode(changes: Sequence[KeyChange]) -> bytes:
+        encoded.append(changes)
+        await asyncio.sleep(0)
+        return b"encoded"
+
+    async def main() -> None:
+        replicas, _, readers = started(3)
+        replicas.change(2)
+        await settle()
+        sent = await asyncio.gather(*[reader.batches[0].encoded(encode) for reader in readers])
+        assert (sent, len(encoded)) == ([b"encoded"] * 3, 1)
+
+    asyncio.run(main())
+
+
+def test_a_slow_reader_leaves_and_joins_again() -> None:
+    """It gets each change once, although it is first behind the feed and then ahead of it."""
+
+    async def main() -> None:
+        replicas, _, (slow, fast) = started(2)
+        slow.has_room = False
+        replicas.change(2, 3)
+        await settle()
+        slow.has_room = True
+        for revisions, has_joined in (((2,), False), ((3, 4), True)):
+            slow.replicas.change(*revisions)
+            await slow.read(wait=False)
+            assert slow.is_in_feed == has_joined
+        replicas.change(4, 5)
+        await settle()
+        assert slow.got == fast.got == [2, 3, 4, 5]
+
+    asyncio.run(main())
+
+
+def test_a_feed_that_fails_sends_its_readers_away() -> None:
+    """They go on after its revision, and the next one that has caught up starts it again."""
+
+    async def main() -> None:
+        replicas, _, (reader,) = started(1)
+        replicas.change(7, key=b"other")
+        replicas.answers.put_nowait(NoAnswer("no answer", "silent"))
+        await settle()
+        assert (reader.is_in_feed, reader.revision, reader.got) == (False, 7, [])
+        assert reader.join(7)
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("pauses", [False, True])
+def test_a_feed_that_stays_behind_sends_its_readers_away(pauses: bool) -> None:
+    """By themselves, they can skip the changes of other keys. A feed with pauses keeps them."""
+
+    async def main() -> None:
+        replicas, _, (reader,) = started(1, (lambda _: 0) if pauses else None)
+        for revision in range(LATE_BATCHES_MAXIMUM + 1):
+            assert reader.is_in_feed
+            replicas.change(2 + revision, key=b"other", more=True)
+            await settle()
+        assert reader.is_in_feed == pauses
+
+    asyncio.run(main())
