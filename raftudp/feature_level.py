@@ -5,7 +5,7 @@ raftudp/consensus/README.md#feature-levels.
 
 To add a level, add its constant, raise `LEVEL_SUPPORTED`, and say in `store.commands` which
 operations need the level. The log gets it when a client asks for it. `client.feature_gate` does
-so before the first of these operations. New clusters have `LEVEL_OF_NEW_CLUSTERS`.
+so before the first of these operations. New clusters have it from the beginning.
 """
 
 from __future__ import annotations
@@ -32,10 +32,12 @@ LARGE_WINDOWS: Final = KEYSPACE
 """A follower that supports this level keeps `limits.REORDER_BYTES_MAXIMUM` after a lost datagram.
 The log's own level does not matter for that.
 """
-LEVEL_OF_NEW_CLUSTERS: Final = MACHINES
-"""A new cluster has this level from the beginning, if all its members support it."""
 LEVEL_SUPPORTED: Final = ONE_REVISION
 """The highest level that this version can read."""
+LEVELS_OF_NEW_CLUSTERS: Final = (LEVEL_SUPPORTED, MACHINES)
+"""A new cluster has the first of these that all its members support. The second one is what
+versions 0.3.0 to 0.5.0 give it.
+"""
 VERSIONS_WITHOUT: Final = {
     TRANSACTIONS: "0.1.0",
     LEASES: "0.2.0 or older",

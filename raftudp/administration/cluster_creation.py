@@ -136,10 +136,13 @@ class _Creation(AdministrativeCommand):
         if content.state is not MarkerState.CREATING:
             return self._reopen(content)
         self._join_members(content)
+        notices: tuple[str, ...] = ()
+        if content.cluster.epoch > FIRST_EPOCH:
+            notices = self._keep_revisions_rising(content.cluster, "created")
         self._mark_created(content)
         self._say("the cluster is created; opening it to clients")
         self._open(content.cluster, "created")
-        notices = self._risks()
+        notices += self._risks()
         if self._replaces_lost:
             notices += (OTHER_CLIENTS, str(advice.REPLACED.found(self._site)))
         return CreatedCluster(content.cluster, is_new=True, notices=notices)
@@ -203,12 +206,14 @@ class _Creation(AdministrativeCommand):
         recorded = tuple(member._replace(vacated=None) for member in members)
         return MarkerContent(state, cluster, Membership(recorded))
 
-    def _new_content(self, answers: dict[str, StatusAnswer]) -> MarkerContent:
+    def _new_content(
+        self, answers: dict[str, StatusAnswer], epoch: int = FIRST_EPOCH
+    ) -> MarkerContent:
         members = tuple(
             Member(name, address, answers[name].instance_id) for name, address in self._expected
         )
         fresh = self._settings.random_bytes
-        cluster = Cluster(fresh(IDENTIFIER_BYTES), FIRST_EPOCH, fresh(IDENTIFIER_BYTES))
+        cluster = Cluster(fresh(IDENTIFIER_BYTES), epoch, fresh(IDENTIFIER_BYTES))
         return MarkerContent(MarkerState.CREATING, cluster, Membership(members))
 
     def _earlier(self) -> MarkerContent:
@@ -258,7 +263,10 @@ class _Creation(AdministrativeCommand):
             )
         self._require_all_empty(content)
         confirm(lost, self._confirmation_lines(content))
-        fresh = self._new_content(self._require_all_empty(content))
+        # In a later recovery epoch than the first, revisions begin above those of the lost cluster.
+        epoch = content.cluster.epoch + (content.state is not MarkerState.CREATING)
+        epoch = FIRST_EPOCH if self._outdated() else epoch
+        fresh = self._new_content(self._require_all_empty(content), epoch)
         if not self._marker.replace(content, fresh):
             return self._earlier()
         self._say(f"creating the cluster {fresh.cluster.cluster_id.hex()}")

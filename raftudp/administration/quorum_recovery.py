@@ -6,7 +6,8 @@ See raftudp/administration/README.md#recovery.
 1. The marker file changes to *recovering* by compare-and-set, before the surviving server is told.
    So only one of two recoveries at the same time succeeds.
 2. It changes to *recovered* only after that server has started the epoch: until then other copies
-   of the data must be kept.
+   of the data must be kept. The feature level is raised before that too, so that no command can
+   open the cluster without it.
 3. Then clients are let in.
 
 If a run ends between two steps, the next run continues from the marker file. If the surviving
@@ -263,13 +264,13 @@ class _Recovery(AdministrativeCommand):
             if not self._has_adopted(content, member) and not self._pause():
                 epoch = content.cluster.epoch
                 raise self._refusal(advice.RECOVERY_TIMEOUT, survivor=member.name, epoch=epoch)
+        notices = self._keep_revisions_rising(content.cluster, "recovered")
         if not self._write_state(content, MarkerState.RECOVERED):
             raise self._marker_changed()
         self._say("opening the cluster to clients")
         self._open(content.cluster, "recovered")
-        return Recovered(
-            content.cluster, member.name, is_new=True, notices=self._notices(member.name)
-        )
+        notices += self._notices(member.name)
+        return Recovered(content.cluster, member.name, is_new=True, notices=notices)
 
     def _notices(self, survivor: str) -> tuple[str, ...]:
         """What to do next, if the surviving server is alone. The shell of `raftudp up` says it with

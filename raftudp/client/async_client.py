@@ -40,6 +40,7 @@ from raftudp.client.results import (
     Deleted,
     Dump,
     Executed,
+    FeatureLevel,
     Found,
     Items,
     Listing,
@@ -486,6 +487,18 @@ class AsyncClient(ClientBase):
             self._places,
             self.cluster_id,
         )
+
+    async def feature_level(self, *, timeout: float | None = STATUS_TIMEOUT_S) -> FeatureLevel:
+        """The feature level of the cluster. See `Client.feature_level`."""
+        from raftudp.client.inspection.levels import feature_level_of
+
+        reports = await self.status(timeout=timeout)
+        answering = [report.server for report in reports if report.answer is not None]
+        return feature_level_of(reports, await self.ask_diagnosis(answering))
+
+    async def raise_feature_level(self, *, timeout: float | None = None) -> Administered:
+        """Give the cluster the newest feature level. See `Client.raise_feature_level`."""
+        return await self._call(calls.RAISE_LEVEL, Administered, timeout)
 
     async def ask_diagnosis(
         self, servers: Iterable[str], *, timeout: float = DIAGNOSIS_TIMEOUT_S

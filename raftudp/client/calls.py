@@ -28,6 +28,7 @@ from raftudp.client.results import (
 )
 from raftudp.common.clock import monotonic_us
 from raftudp.errors import CallRejected, ClientError, ConfigurationError, InvalidRequest, NotDone
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import INTEGER_MAXIMUM, SHARED_LEASE_MS_MAXIMUM
 from raftudp.store.commands import (
     Call,
@@ -46,6 +47,7 @@ from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import (
     AddMember,
     LifetimeRequest,
+    RaiseLevel,
     RemoveMember,
     Request,
     StatusAnswer,
@@ -65,6 +67,7 @@ STATUS_TIMEOUT_S: Final = 1.0
 """`status` is mostly called when a server is down, so it must not wait long."""
 MEMBER_TIMEOUT_S: Final = 20.0
 """A leader tries for about ten seconds to change the membership, before it refuses the change."""
+RAISE_LEVEL: Final = Administer(None, RaiseLevel(LEVEL_SUPPORTED))
 
 CLOSED: Final = "the client is closed"
 BEGUN_ANEW: Final = "the client was reset by begin_anew()"

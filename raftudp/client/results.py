@@ -17,7 +17,7 @@ class Written(NamedTuple):
     """The result of a put."""
 
     revision: int
-    """The log index of this change."""
+    """The revision of this change."""
     request_id: str
     """Identifies the request in the replicas' logs. They log requests that failed or were slow."""
 
@@ -227,6 +227,19 @@ class Change(KeyNumbers, _ChangeFields):
 
     The other attributes are those of an `Item`. For a deletion they are 0.
     """
+
+
+class FeatureLevel(NamedTuple):
+    """Which features a cluster may use. See raftudp/docs/upgrading.md#go-back."""
+
+    level: int | None
+    """The level of the cluster. None if no server with a version after 0.5.0 has answered."""
+    newest: int
+    """The highest level of this version."""
+    outdated: tuple[str, ...]
+    """The names of the servers that don't support `newest`."""
+    unknown: tuple[str, ...]
+    """The names of the servers that have not answered."""
 
 
 class Dump(NamedTuple):

@@ -43,6 +43,7 @@ from raftudp.client.results import (
     Deleted,
     Dump,
     Executed,
+    FeatureLevel,
     Fetched,
     Found,
     Items,
@@ -612,6 +613,24 @@ class Client(ClientBase):
         from raftudp.client.inspection import explanation
 
         return explanation.explain(self, lambda: self.status(timeout=timeout), self._places)
+
+    def feature_level(self, *, timeout: float | None = STATUS_TIMEOUT_S) -> FeatureLevel:
+        """The feature level of the cluster, and the servers that are too old for the newest one.
+        The servers update what they tell several times a second.
+        """
+        from raftudp.client.inspection.levels import feature_level_of
+
+        reports = self.status(timeout=timeout)
+        answering = [report.server for report in reports if report.answer is not None]
+        return feature_level_of(reports, self.ask_diagnosis(answering))
+
+    def raise_feature_level(self, *, timeout: float | None = None) -> Administered:
+        """Give the cluster the newest feature level, unless it has it. Afterwards replicas can't
+        go back to an earlier version: see raftudp/docs/upgrading.md#go-back.
+
+        All members must run. Raises `NotDone`, and names a member that is too old or silent.
+        """
+        return self._call(calls.RAISE_LEVEL, Administered, timeout)
 
     def ask_diagnosis(
         self, servers: Iterable[str], *, timeout: float = DIAGNOSIS_TIMEOUT_S

@@ -9,7 +9,7 @@ from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.state import State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import ServerId
-from raftudp.feature_level import LEVEL_OF_NEW_CLUSTERS, MACHINES
+from raftudp.feature_level import LEVELS_OF_NEW_CLUSTERS, MACHINES
 from raftudp.machines.numbers import can_replace
 
 
@@ -42,19 +42,33 @@ def obstacle(state: State, level: int, now_us: int) -> tuple[Refusal, str] | Non
     return (Refusal.VERSION_UNKNOWN, unknown) if unknown else None
 
 
-def is_due_in_new_cluster(state: State, now_us: int) -> bool:
-    """Whether to raise the level now, because this leader has just created the cluster.
+def obstacle_before_opening(state: State, level: int, now_us: int) -> tuple[Refusal, str] | None:
+    """The same in a recovery epoch that is not open yet. A silent member does not count then: a
+    recovery must not wait for it.
+    """
+    if state.commit_index < state.first_index_of_term:
+        return Refusal.NOT_READY, ""  # the leader does not know the versions of a quorum yet
+    found = obstacle(state, level, now_us)
+    return None if found is not None and found[0] is Refusal.VERSION_UNKNOWN else found
 
-    It waits for members that were not heard yet. A member with an old version ends this: then the
-    level stays low until a client needs it, so that further replicas can run that version too.
+
+def due_in_new_cluster(state: State, now_us: int) -> int | None:
+    """The level to append now, if this leader has just created the cluster.
+
+    It waits for members that were not heard yet. With a member of an old version the level is
+    lower, or stays 0, so that further replicas can run that version too.
     """
     if not state.raises_level:
-        return False
-    found = obstacle(state, LEVEL_OF_NEW_CLUSTERS, now_us)
-    if found is not None and found[0] is Refusal.VERSION_UNKNOWN:
-        return False
+        return None
+    for level in LEVELS_OF_NEW_CLUSTERS:
+        found = obstacle(state, level, now_us)
+        if found is None:
+            state.raises_level = False
+            return level if level > state.log.level else None
+        if found[0] is Refusal.VERSION_UNKNOWN:
+            return None
     state.raises_level = False
-    return found is None and state.log.level < LEVEL_OF_NEW_CLUSTERS
+    return None
 
 
 def machine_obstacle(state: State, now_us: int) -> tuple[Refusal, str] | None:

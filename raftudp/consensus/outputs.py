@@ -214,3 +214,5 @@ class ServerStatus(NamedTuple):
     """The round trip and the shortest election timeout in microseconds, if the round trip is too
     long for it.
     """
+    level: int = 0
+    """The feature level of the log, with the entries that are not committed yet."""

@@ -116,7 +116,7 @@ from raftudp.consensus.vocabulary import (
     SnapshotHead,
     Term,
 )
-from raftudp.feature_level import LEVEL_OF_NEW_CLUSTERS, MACHINES, SKIPS
+from raftudp.feature_level import MACHINES, SKIPS
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     COMMITTED_PER_STEP_MAXIMUM,
@@ -264,6 +264,7 @@ class Server:
             cluster_seen=state.cluster_seen,
             leader_seen=state.leader_seen,
             long_round_trip=timeouts.long_round_trip(state),
+            level=state.log.level,
         )
 
     @property
@@ -793,13 +794,19 @@ class Server:
         self._outputs.proposals.append(Proposal(token, None, index, term))
 
     def _raise_level(self, token: Hashable, level: int, now_us: int) -> None:
-        """Accept the request if the log has the level. Otherwise raise it, if that is possible."""
+        """Accept the request if the log has the level. Otherwise raise it, if that is possible. A
+        recovery does so before it opens the cluster.
+        """
         state = self._state
         refusal, member = self._commands_refusal([b""]), ""
+        find_obstacle = levels.obstacle
+        if refusal is Refusal.NOT_OPEN and state.cluster and state.cluster.epoch > FIRST_EPOCH:
+            refusal = None if state.transfer is None else Refusal.TRANSFERRING
+            find_obstacle = levels.obstacle_before_opening
         if refusal is None and not levels.is_committed(state, level):
             refusal = Refusal.NOT_READY
             if state.log.level < level:
-                obstacle = levels.obstacle(state, level, now_us)
+                obstacle = find_obstacle(state, level, now_us)
                 if obstacle is None:
                     self._append_level(level)
                 else:
@@ -807,11 +814,11 @@ class Server:
         self._outputs.proposals.append(Proposal(token, refusal, member=member))
 
     def _raise_level_if_new(self, now_us: int) -> None:
-        """The first lock or time to live must not need all members, so a new cluster has the level
+        """The first use of a feature must not need all members, so a new cluster has the level
         from the beginning, if that is possible.
         """
-        if levels.is_due_in_new_cluster(self._state, now_us):
-            self._append_level(LEVEL_OF_NEW_CLUSTERS)
+        if level := levels.due_in_new_cluster(self._state, now_us):
+            self._append_level(level)
 
     def _append_level(self, level: int) -> None:
         entry = Entry(self._state.current_term, EntryKind.LEVEL, level)

@@ -43,7 +43,7 @@ class Cluster(NamedTuple):
 
     cluster_id: bytes
     epoch: int
-    """`FIRST_EPOCH` until the first recovery."""
+    """`FIRST_EPOCH` until the first recovery. A cluster that replaces a lost one counts on."""
     epoch_id: bytes
 
 

@@ -392,6 +392,12 @@ INIT_OTHER_CLUSTER = Case(
 OPEN_TIMEOUT = Case(
     "", "The cluster {ours} is {reached}, but {state} open to clients yet ({why}).", RUN_AGAIN
 )
+REVISIONS_REPEAT = Case(
+    "",
+    "New writes can get the revisions of lost ones, because {servers} {servers:runs|run} version"
+    " 0.5.0 or older.",
+    "Restart the programs that remember revisions.",
+)
 
 # -- why `recover` refuses -------------------------------------------------------------------------
 

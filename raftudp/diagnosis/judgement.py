@@ -272,9 +272,11 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
 
 def _not_open(evidence: Evidence, leader: StatusAnswer) -> Finding:
     marker, epoch, survivor = evidence.marker, log_position(leader)[0], leader.name
-    if epoch == FIRST_EPOCH:
+    is_ours = marker is not None and marker.cluster == leader.cluster
+    state = marker.state if marker is not None and is_ours else None
+    if epoch == FIRST_EPOCH or state in (MarkerState.CREATING, MarkerState.CREATED):
         return advice.NOT_OPEN.found(evidence.site)
-    if marker is not None and marker.cluster == leader.cluster:
+    if marker is not None and is_ours:
         survivor = marker.survivor.name
     return advice.EPOCH_NOT_OPEN.found(evidence.site, survivor=survivor, epoch=epoch)
 

@@ -1,7 +1,7 @@
 """Answers the reads and commands of etcd's API from the store.
 
-After a recovery they must wait until the revisions have advanced. The leader proposes that when the
-first of them arrives.
+After a recovery they must wait until the revisions have advanced, and from the level `ONE_REVISION`
+on all other requests too. The leader proposes that when the first request arrives.
 """
 
 from __future__ import annotations
@@ -13,8 +13,10 @@ from itertools import accumulate
 from typing import Final, TypeAlias, assert_never
 
 from raftudp.consensus.inputs import CommandsProposed
-from raftudp.consensus.vocabulary import FIRST_EPOCH
+from raftudp.consensus.outputs import ServerStatus
+from raftudp.consensus.vocabulary import FIRST_EPOCH, Role
 from raftudp.encoding.keyspace import decode_reading, encode_result
+from raftudp.feature_level import ONE_REVISION
 from raftudp.limits import (
     CALL_RESULT_BYTES_MAXIMUM,
     LIST_BYTES_MAXIMUM,
@@ -48,6 +50,7 @@ from raftudp.wire.client_messages import (
     LeaseRequest,
     LeasesAnswer,
     LeasesRequest,
+    RefusalReason,
     TxnAnswer,
     TxnRequest,
 )
@@ -70,13 +73,30 @@ class KeyspaceRequests:
         self._time_of_day_us = time_of_day_us
         self.expiry: Final = SharedLeaseExpiry(state_machine, log_work)
         self.epoch = FIRST_EPOCH
-        """The recovery epoch of this replica. The service keeps it current."""
+        """The recovery epoch of this replica."""
+        self._log_level = 0
+        self._is_leader = False
         self.is_advance_wanted = False
         self._advance_us = 0
         """When an advance may be proposed again."""
 
+    def note_status(self, status: ServerStatus) -> None:
+        """The server's status has changed."""
+        self.epoch = self.epoch if status.cluster is None else status.cluster.epoch
+        self._log_level, self._is_leader = status.level, status.role is Role.LEADER
+        if status.is_open:
+            self.refusal_of_all()  # the advance need not wait for the first write
+
+    def refusal_of_all(self) -> RefusalReason | None:
+        """Why all writes and linearizable reads are refused. From the level `ONE_REVISION` on, each
+        of them names a revision. The log's level counts: the store may not have applied it yet.
+        """
+        if max(self._log_level, self._state_machine.level) < ONE_REVISION or not self.must_wait():
+            return None
+        return RefusalReason.NOT_READY if self._is_leader else RefusalReason.NOT_LEADER
+
     def must_wait(self) -> bool:
-        """Whether a request must be refused, because the revisions may have fallen."""
+        """Whether a request of etcd's API must be refused, because revisions may have fallen."""
         store = self._state_machine.store
         is_behind = store.revisions.epoch < self.epoch
         self.is_advance_wanted = is_behind and store.counts_versions
@@ -92,7 +112,9 @@ class KeyspaceRequests:
         if now_us < self._advance_us:
             return []
         self._advance_us = now_us + RETRY_US
-        advance = AdvanceEpoch(revision_at(self._time_of_day_us()), self.epoch)
+        # Each earlier epoch may have gone one step ahead of the clock, also in a lost cluster.
+        minimum = revision_at(self._time_of_day_us(), steps=self.epoch)
+        advance = AdvanceEpoch(minimum, self.epoch)
         return [CommandsProposed(PROPOSAL, [leader_command(advance)])]
 
     # ---- commands

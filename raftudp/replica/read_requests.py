@@ -19,6 +19,7 @@ from raftudp.consensus.inputs import ReadRequested
 from raftudp.consensus.outputs import ReadGrant, Refusal
 from raftudp.consensus.reading import ROUND_WAIT_US
 from raftudp.consensus.state import NEVER
+from raftudp.consensus.vocabulary import FIRST_EPOCH
 from raftudp.errors import DecodeError
 from raftudp.limits import (
     KIB,
@@ -267,8 +268,12 @@ class Reads:
             for token, batch in self._batches.items()
             if batch.read_index is not None and batch.read_index <= applied
         ]
+        is_recovered = self._keyspace.epoch > FIRST_EPOCH
         for token in due:
             batch = self._batches.pop(token)
+            if is_recovered and (reason := self._keyspace.refusal_of_all()):
+                self._responses.add_later(self._refuse_batch(batch, reason, now_us))
+                continue
             count, duration_us = len(batch.wanted) + len(batch.renewals), now_us - batch.received_us
             self._pending -= count
             self.durations.note(duration_us, count)

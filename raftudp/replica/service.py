@@ -169,7 +169,7 @@ class ClientService:
         state_machine, budget = self._state_machine, self._budget
         self.lock_queues = LockQueues(state_machine, self._responses, budget)
         self._keyspace = KeyspaceRequests(state_machine, self.log_work, time_of_day_us)
-        self._note_epoch()
+        self._keyspace.note_status(self._status)
         self.writes = WriteRequests(
             self._process,
             state_machine,
@@ -442,8 +442,8 @@ class ClientService:
         self._leader = leader_hint(status)
         if status.is_open:
             self.administration.opened()
+        self._keyspace.note_status(status)
         if status.cluster != before.cluster:
-            self._note_epoch()
             self.watches.refuse_all(RefusalReason.OTHER_EPOCH)
         if before.role is Role.LEADER and (status.role, status.term) != (before.role, before.term):
             self.writes.refuse_pending(now_us)
@@ -455,10 +455,6 @@ class ClientService:
         if status.role is Role.LEADER and (before.role, before.term) != (status.role, status.term):
             self.lease_expiry.lead()
             self.shared_expiry.lead()
-
-    def _note_epoch(self) -> None:
-        if self._status.cluster is not None:
-            self._keyspace.epoch = self._status.cluster.epoch
 
     def read(self, now_us: int, *, is_stopped: bool) -> None:
         """Answer reads and watches, after the commands of this iteration were applied.

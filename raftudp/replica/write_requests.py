@@ -12,6 +12,7 @@ from raftudp.common.histogram import Durations
 from raftudp.common.quick import new_tuple
 from raftudp.consensus.inputs import CommandsProposed
 from raftudp.consensus.outputs import Refusal
+from raftudp.consensus.vocabulary import FIRST_EPOCH
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import DecodeError
 from raftudp.feature_level import ONE_REVISION
@@ -37,6 +38,7 @@ from raftudp.store.commands import (
     CallStatus,
     Command,
     CommandKey,
+    OpenSession,
     Operation,
     Outcome,
     Put,
@@ -184,6 +186,7 @@ class WriteRequests:
         commands, work = self._read_commands(origin, write)
         pending = new_tuple(ProposedWrite, (origin, now_us, self._proposal, False))
         keys, is_checked = [], refusal is not None or origin.is_application
+        held = self._keyspace.refusal_of_all() if self._keyspace.epoch > FIRST_EPOCH else None
         for (key, operation), data in zip(commands, write.commands, strict=False):
             if is_checked and (reason := _forbidden(origin, data, operation) or refusal):
                 self._refuse(origin, key, write.attempt, reason, 0)
@@ -200,6 +203,8 @@ class WriteRequests:
                 # The earlier process may have refused this write, so that its client reported "not
                 # done". A late copy of the datagram must not execute it now.
                 self._refuse(origin, key, write.attempt, RefusalReason.OTHER_PROCESS, 0)
+            elif held and type(operation) is not OpenSession:
+                self._refuse(origin, key, write.attempt, held, 0)
             else:
                 applying = 0 if operation is None else state_machine.work_of(operation)
                 if applying > SMALL_WORK and not (may_be_long and self._log_work.has_room):

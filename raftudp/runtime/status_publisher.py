@@ -10,6 +10,7 @@ from raftudp.common.clock import time_of_day_us
 from raftudp.common.recent_maximum import RecentMaximum
 from raftudp.consensus.outputs import ServerStatus
 from raftudp.diagnosis.finding import Finding
+from raftudp.diagnosis.level_figure import level_figure
 from raftudp.diagnosis.path_figures import path_figures
 from raftudp.diagnosis.stopped_machine import StoppedMachine
 from raftudp.network.udp import UdpSocket
@@ -86,7 +87,9 @@ class StatusPublisher:
         self._telemetry.handle_commit_index(status, now_us)
         self._telemetry.handle_followers(status, now_us)
         self._report_state(state, found, now_us, is_removed=status.is_dismissed)
-        self._transport.figures = self._figures(now_us) | path_figures(status)
+        self._transport.figures = (
+            self._figures(now_us) | level_figure(status.level) | path_figures(status)
+        )
         self._telemetry.handle_data(replica.data_memory_bytes, service.writes.data_limit)
         what_to_do = self._explain_wait(shutdown, status, found.line, now_us) or found.line
         refused = self._transport.refused + service.refusals

@@ -20,6 +20,7 @@ from raftudp.simulation.checks.member_calls import MemberCalls
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.simulation.operators import (
+    TIMEOUT_S,
     Interruptions,
     Operator,
     SimulatedMarker,
@@ -108,6 +109,10 @@ class Administrators:
 
         if len(self.running) < OPERATORS_MAXIMUM:
             self.start_operator(work)
+
+    def raise_level(self) -> None:
+        """Raise the feature level, if all members support it."""
+        self.start_operator(lambda operator: operator.raise_feature_level(timeout=TIMEOUT_S))
 
     def dismissed(self) -> tuple[str, ...]:
         """Names that were removed from the cluster."""

@@ -21,8 +21,8 @@ from raftudp.client.requests import (
     ReadRange,
     WatchedRange,
 )
-from raftudp.client.results import Changes, Listing, RangeKeys, Value
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.client.results import Changes, Listing, RangeKeys, Value, Written
+from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.errors import ChangesLost, ClientError
 from raftudp.simulation.checks.between_servers import Checks
@@ -89,6 +89,8 @@ class Crowd(SimulatedCaller):
         self._checks = checks
         self._open: dict[int, Operation] = {}
         self._written = 0
+        self._written_at: dict[Cluster | None, int] = {}
+        """The revision of its latest put in each epoch."""
         self._revision = 0
         """The latest one of etcd's API that it has seen."""
         self.answer_checks: list[tuple[Cluster, Callable[[Model], None]]] = []
@@ -129,8 +131,10 @@ class Crowd(SimulatedCaller):
 
     def _watches(self, cluster: Cluster, committed: int) -> Iterator[Operation]:
         random = self._random
+        # After a recovery, revisions may be far above the log's indexes.
+        latest = committed if cluster.epoch == FIRST_EPOCH else self._written_at.get(cluster, 0)
         for _ in range(REQUESTS):
-            after = max(0, committed - random.randrange(random.choice((20, 100, 200))))
+            after = max(0, latest - random.randrange(random.choice((20, 100, 200))))
             yield ReadChanges(random.choice(PREFIXES), cluster, after, 0)
         after = random.randint(0, committed)
         watched = WatchedRange(QUIET_KEY, b"", is_new=False)
@@ -192,6 +196,8 @@ class Crowd(SimulatedCaller):
         elif isinstance(value, TxnAnswer):
             check = partial(_check_long_read, value)
         else:
+            if isinstance(value, Written):
+                self._written_at[cluster] = value.revision
             return
         if cluster is not None:
             self.answer_checks.append((cluster, check))
@@ -217,7 +223,8 @@ def _check_long_read(answer: TxnAnswer, model: Model) -> None:
 
 def _check_list(wanted: ListKeys, listing: Listing, model: Model) -> None:
     assert wanted.after is not None
-    keys = model.keyspace.between(listing.applied_index, listing.applied_index)[0].keys
+    index = model.index_at(listing.applied_index)
+    keys = model.keyspace.between(index, index)[0].keys
     items = [item[:2] for item in select(keys, wanted.after + b"\0", b"d")]
     listed = [item[:2] for item in listing.items]
     if listed != (items[: len(listed)] if listing.more else items):

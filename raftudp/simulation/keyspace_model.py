@@ -56,6 +56,8 @@ class KeyspaceModel:
         """By log index. None if the transaction failed."""
         self.expiries: dict[int, int] = {}
         """For each lease that has expired, the log index."""
+        self.offsets = [(0, 0)]
+        """Each offset, with the log index from which it is added."""
         self._is_enabled = False
         self._offset = 0
         self._epoch = 1
@@ -68,7 +70,7 @@ class KeyspaceModel:
         """The log has the feature level from here on."""
         if not self._is_enabled:
             self._is_enabled = True
-            self._note_moment(index)
+            self.note_moment(index)
 
     def note_change(self, key: bytes, index: int, value: bytes | None) -> None:
         """Any command has changed a key."""
@@ -80,9 +82,10 @@ class KeyspaceModel:
             )
             self.keys[key] = KeyValue(key, value, created, revision, version + 1, self._lease)
         self.events.append((revision, key, self.keys.get(key), before))
-        self._note_moment(index)
+        self.note_moment(index)
 
-    def _note_moment(self, index: int) -> None:
+    def note_moment(self, index: int) -> None:
+        """This entry has the current revision from now on."""
         if self.moments[-1].since == index:
             self.moments.pop()
         self.moments.append(Moment(index, index + self._offset, dict(self.keys)))
@@ -120,7 +123,8 @@ class KeyspaceModel:
             case commands.AdvanceEpoch(minimum, epoch) if epoch > self._epoch:
                 self._offset = max(self._offset + (epoch - self._epoch) * 2**20, minimum - index)
                 self._epoch = epoch
-                self._note_moment(index)
+                self.offsets.append((index, self._offset))
+                self.note_moment(index)
             case _:
                 pass
 

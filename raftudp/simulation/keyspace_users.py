@@ -22,6 +22,7 @@ from raftudp.errors import ClientError
 from raftudp.replica.lease_expiry import SHARED_MARGIN_US
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.instance_state import Moment
+from raftudp.simulation.checks.rising_revisions import Told
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 from raftudp.simulation.keyspace_model import Execution, Items, KeyspaceModel, select
@@ -46,6 +47,8 @@ class Observations:
     highest: dict[bytes, int] = field(default_factory=dict)
     """The highest revision, by the ID of the cluster."""
     checks: list[tuple[Cluster, _Check]] = field(default_factory=list)
+    told: list[Told] = field(default_factory=list)
+    """For the comparison with the revisions of all other clients."""
     stale_renewals: list[Violation] = field(default_factory=list)
     """They are raised last, so that a run also shows whether a lease has ended early."""
 
@@ -149,12 +152,12 @@ class KeyspaceUser(SimulatedCaller):
         before and after it.
         """
         began, highest = self._checks.moment(), dict(self._seen.highest)
-        self._answered_by, self._index = [], 0
+        self._answered_by, self._index, invoked_us = [], 0, self._schedule.now_us
         result = await call
         cluster, record = self._answered_by[-1], self._checks.epoch_record(self._answered_by[-1])
         if cluster is None or record is None or set(self._answered_by) != {cluster}:
             return result
-        revision: int = result[0]  # type: ignore[index]  # all results begin with it
+        revision: int = result.revision  # type: ignore[attr-defined]  # all results have it
         if revision < highest.get(cluster.cluster_id, 0):
             fallen = Violation("revision", f"{self.name} got {result} after {highest} was seen")
             if not isinstance(result, api.LeaseInfo):
@@ -165,6 +168,10 @@ class KeyspaceUser(SimulatedCaller):
         )
         before, after = began.committed if began.cluster == cluster else 0, len(record.committed)
         self._seen.checks.append((cluster, lambda model: check(model, result, before, after)))
+        if not isinstance(result, api.LeaseInfo):
+            times = (invoked_us, self._schedule.now_us, before)
+            is_change = isinstance(result, api.StepResult)  # only a put is made alone
+            self._seen.told.append(Told(revision, is_change, cluster, *times, result))
         return result
 
     def _new_value(self) -> bytes:

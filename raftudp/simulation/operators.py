@@ -8,7 +8,7 @@ one seed gives one run.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from random import Random
 from threading import Semaphore, Thread
 from typing import Final, TypeAlias
@@ -25,7 +25,14 @@ from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.simulation.clients import CallerEnvironment, SimulatedCaller
 from raftudp.simulation.simulated_clock import MILLION
 from raftudp.simulation.transport import address_of
-from raftudp.wire.client_messages import CreateCluster, OpenCluster, RecoverEpoch, Status
+from raftudp.wire.client_messages import (
+    CreateCluster,
+    DiagnosisAnswer,
+    DiagnosisRequest,
+    OpenCluster,
+    RecoverEpoch,
+    Status,
+)
 
 STALL_US_MAXIMUM: Final = 8_000_000
 TIMEOUT_S: Final = 30.0
@@ -208,9 +215,24 @@ class Operator(SimulatedCaller):
         self, servers: Sequence[str], *, timeout: float
     ) -> Mapping[str, Reported | ClientError]:
         """Ask all servers for their status at once."""
-        asked = {server: self._submit(Question(Status(0), server), timeout) for server in servers}
+        return calls.reported(self._ask_all(servers, Status(0), timeout))
+
+    def ask_diagnosis(
+        self, servers: Iterable[str], *, timeout: float
+    ) -> Mapping[str, DiagnosisAnswer]:
+        """The same for their diagnoses."""
+        return calls.answers(self._ask_all(servers, DiagnosisRequest(0), timeout), DiagnosisAnswer)
+
+    def _ask_all(
+        self, servers: Iterable[str], request: Status | DiagnosisRequest, timeout_s: float
+    ) -> dict[str, Value | ClientError]:
+        asked = {server: self._submit(Question(request, server), timeout_s) for server in servers}
         self._await(asked.values())
-        return calls.reported({server: self._answers.pop(each) for server, each in asked.items()})
+        return {server: self._answers.pop(each) for server, each in asked.items()}
+
+    def raise_feature_level(self, *, timeout: float) -> Administered:
+        """Tell the leader to raise the feature level."""
+        return self._administer(calls.RAISE_LEVEL, timeout)
 
     def create_cluster(
         self, server: str, cluster: Cluster, membership: Membership, *, timeout: float

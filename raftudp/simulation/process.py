@@ -18,6 +18,7 @@ from raftudp.consensus.server import ServerConfiguration
 from raftudp.consensus.state import NEVER, State
 from raftudp.consensus.trace import TraceEvent
 from raftudp.consensus.vocabulary import ServerId
+from raftudp.diagnosis.level_figure import level_figure
 from raftudp.disk.recovery import StoredInstance
 from raftudp.encoding.records import decode_command
 from raftudp.feature_level import LEVEL_SUPPORTED
@@ -108,6 +109,8 @@ class Environment(DiskEnvironment):
     """The disk of a name, or None."""
     runs_old_version: Callable[[str], bool]
     """Whether a process that starts now under this name runs the old version."""
+    newest_level: Callable[[], int]
+    """The feature level that all other processes support at present."""
 
 
 class WatchedStateMachine(ReplicatedState):
@@ -197,7 +200,7 @@ class Process:
         self.state_machine: WatchedStateMachine
         self.disk = environment.disk_of(name)
         self.runs_old_version = environment.runs_old_version(name)
-        self._level = self._drawn.old_level if self.runs_old_version else LEVEL_SUPPORTED
+        self._level = self._drawn.old_level if self.runs_old_version else environment.newest_level()
         self._machine = None if self.runs_old_version else environment.machine
         self._decode = environment.decode
         if self.runs_old_version:
@@ -205,6 +208,13 @@ class Process:
         self._disk_storage: SimulatedDiskStorage | None = None
         self._kept: StoredInstance | None = None
         self.replica = self._new_replica()
+
+    def upgrade(self) -> None:
+        """Version 0.5.0 becomes the present one. Restarts are left to the other faults."""
+        if not self.runs_old_version:
+            self._level = LEVEL_SUPPORTED
+            self.state.configuration = self.state.configuration._replace(level=self._level)
+            self.environment.checks.note_upgrade(self.identity, self._level)
 
     def _new_replica(self) -> Replica:
         environment = self.environment
@@ -441,6 +451,12 @@ class Process:
         # A replica that was removed must end before its new, empty instance finds the cluster.
         if self.shutdown is not None and self.identity != identity:
             self._continue_shutdown(self.shutdown)
+
+    @property
+    def figures(self) -> dict[str, int]:
+        """What its transport tells in a diagnosis."""
+        is_new = self._level == LEVEL_SUPPORTED
+        return {"pause_us": 0} | (level_figure(self.state.log.level) if is_new else {})
 
     def _spend_time(self, datagrams: int) -> None:
         """Check the iteration that has run, and be busy for its duration."""

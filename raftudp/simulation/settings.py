@@ -26,6 +26,7 @@ FAULTS: Final = (
     "doubling",
     "full-stores",
     "holding",
+    "late-upgrade",
     "long-round-trips",
     "loss",
     "partitions",
@@ -61,6 +62,8 @@ FAULTS: Final = (
 - doubling: messages arrive twice.
 - full-stores: the data limit is so low that leaders refuse writes. Not all servers have the same.
 - holding: messages are held back and delivered much later, even after their sender has ended.
+- late-upgrade: the cluster begins with version 0.5.0. At some time all its processes have the
+  present one, and later an administrator may raise the feature level.
 - long-round-trips: for some seconds, round trips to some servers or to all take up to 1 s.
 - loss: messages are lost.
 - partitions: links are cut in both directions or one. This isolates one server, or splits the
@@ -81,6 +84,7 @@ HARMLESS: Final = ("crowds", "long-round-trips", "slow-syncs")
 """Faults that must not cause an election. A run that drew one begins with only these."""
 RARE: Final = {"disaster": 0.3, "disks": 0.3, "distance": 0.2, "full-stores": 0.2}
 RARE["slow-processors"] = 0.3
+RARE["late-upgrade"] = 0.4
 RARE.update(dict.fromkeys(HARMLESS, 0.15))
 """The probability that a seed draws a fault, if all faults are allowed. The default is one half."""
 BODY_BYTES: Final = 944
@@ -118,8 +122,8 @@ class Settings(NamedTuple):
     is_exhaustive: bool | None = None
     """Whether to encrypt messages and to search for linearizability. None means for some seeds."""
     uses_keyspace: bool | None = None
-    """Whether there are also clients of etcd's API. None means for some seeds, so that the others
-    run at lower feature levels.
+    """Whether there are also clients of etcd's API. None means for some seeds, so that upgraded
+    clusters also run at lower feature levels.
     """
 
 
@@ -166,6 +170,7 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
     # Some faults have a generator of their own, so that a seed has the same other faults with them.
     of_links = Random(f"links {seed}")
     own = {fault: Random(f"{fault} {seed}") for fault in (*HARMLESS, "slow-processors")}
+    own["late-upgrade"] = Random(f"late-upgrade {seed}")
     own["distance"] = of_links
     faults = tuple(
         fault for fault in settings.faults if own.get(fault, random).random() < rare.get(fault, 0.5)

@@ -16,7 +16,7 @@ from raftudp.replica.received import AnswerTo, ReceivedRequest
 from raftudp.runtime.datagram_transport import DatagramTransport
 from raftudp.simulation.network import EncryptedPacket
 from raftudp.simulation.process import Process
-from raftudp.wire.client_messages import Answer
+from raftudp.wire.client_messages import Answer, DiagnosisAnswer, DiagnosisRequest, Figure
 from raftudp.wire.codec import encode_answer, encode_message, encode_request
 from raftudp.wire.envelope import KeyRing
 
@@ -115,8 +115,17 @@ class PlainTransport:
             elif isinstance(packet, RequestPacket) and self._is_news(packet):
                 named = packet.request.cluster
                 if named is None or mine is None or named.cluster_id == mine.cluster_id:
-                    requests.append(packet.request)
+                    self._take(packet.request, requests)
         return addressed_messages, requests
+
+    def _take(self, received: ReceivedRequest, requests: list[ReceivedRequest]) -> None:
+        """Like the product's transport, this one answers the question for a diagnosis itself."""
+        if not isinstance(received.request, DiagnosisRequest):
+            requests.append(received)
+            return
+        figures = tuple(Figure(*figure) for figure in self._process.figures.items())
+        answer = DiagnosisAnswer(received.request.request, (), "", figures)
+        self.send_answers([AnswerTo(received.origin, answer)])
 
     def _is_news(self, packet: RequestPacket) -> bool:
         """Whether this packet was not handled before."""
@@ -159,6 +168,14 @@ class EncryptedTransport:
     def heard(self, server: ServerId, address: object, now_us: int) -> None:
         """Ignored: servers keep their addresses here."""
 
+    def heard_us(self) -> Sequence[tuple[str, int]]:
+        """Not known."""
+        return ()
+
+    def unresolved(self) -> str:
+        """All names are resolved."""
+        return ""
+
     def add_if_unknown(self, name: str, host_port: str, now_us: int) -> None:
         """Ignored."""
 
@@ -178,6 +195,7 @@ class EncryptedTransport:
     ) -> tuple[Sequence[AddressedMessage], Sequence[ReceivedRequest]]:
         """The messages and requests in these packets."""
         self._transport.cluster = self._process.state.cluster
+        self._transport.figures = self._process.figures
         datagrams = [cast("EncryptedPacket", packet) for packet in packets]
         arrivals = self._transport.open_batch(
             [(each.data, (each.source, 0)) for each in datagrams], self._process.now_us()

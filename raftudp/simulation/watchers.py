@@ -36,6 +36,8 @@ class Watched:
     changes: list[Change] = field(default_factory=list)
     up_to: int = 0
     """It claims to have all changes up to this revision."""
+    positions: list[tuple[int, int]] = field(default_factory=list)
+    """Each such claim, and how much was committed at that time."""
 
 
 class Watcher(SimulatedCaller):
@@ -110,7 +112,7 @@ class Watcher(SimulatedCaller):
         assert self._progress.position is not None, "everything was taken"
         cluster, revision = self._progress.position
         epoch_record = self._checks.epoch_record(cluster)
-        if epoch_record is None or revision > len(epoch_record.committed):
+        if epoch_record is None:
             raise Violation(
                 "watch", f"{self.name} has changes up to {revision}, which is not committed"
             )
@@ -122,3 +124,4 @@ class Watcher(SimulatedCaller):
             started = Watched(self.name, self._prefix, cluster, before, revision, taken)
             self.watched.append(started)
         self.watched[-1].up_to = revision
+        self.watched[-1].positions.append((revision, len(epoch_record.committed)))

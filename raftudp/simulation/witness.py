@@ -7,6 +7,8 @@ It replays the log on a simple model of its own, and looks up each operation:
   was committed after the invocation and before the return, and the model has the same result.
 - A read saw the key at some index between what was committed anywhere at its invocation and what
   was committed at its return.
+- From feature level 6 on, answers have revisions in place of log indexes: those of the model of
+  etcd's API. A write that changes nothing names the revision of the latest change.
 - A write that was not done is not in the log.
 - A watch begins with the contents at one revision, and has each change after it once and in order.
 """
@@ -14,7 +16,7 @@ It replays the log on a simple model of its own, and looks up each operation:
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import itemgetter
 
@@ -22,6 +24,8 @@ from raftudp.client.requests import AskMachine, Get, WriteOperation
 from raftudp.client.results import Change, Deleted, Found, Renewed, Swapped, Transacted, Written
 from raftudp.consensus.vocabulary import Cluster, Entry, EntryKind, Skip
 from raftudp.encoding.records import decode_command
+from raftudp.limits import CLIENT_ID_BYTES_SHOWN
+from raftudp.simulation.checks.rising_revisions import Told
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import Done
 from raftudp.simulation.keyspace_model import KeyspaceModel
@@ -54,6 +58,7 @@ from raftudp.store.keys.commands import (
 ABSENT = (0, None)
 LEVELS = {Transaction: 1, PutLeased: 2, RenewLease: 2, ExpireLease: 2}
 KEYSPACE_LEVEL = 5
+ONE_REVISION_LEVEL = 6
 LEVELS |= dict.fromkeys(KEYSPACE_OPERATIONS, KEYSPACE_LEVEL)
 
 
@@ -65,6 +70,11 @@ class Model:
         """By key: index and value of every change, in order."""
         self.applied: dict[int, tuple[Operation, Outcome]] = {}
         """By index: the operation that was executed there for the first time, and its result."""
+        self.indexes: dict[str, int] = {}
+        """The index of each of these operations, by the ID of its request."""
+        self.unified_at = len(log) + 1
+        """The index of the entry from which all answers have revisions. Maybe beyond the log."""
+        self.last_index = len(log)
         self._values: dict[bytes, tuple[int, bytes | None]] = {}
         self._sessions: dict[bytes, int] = {}
         self._seen: set[tuple[bytes, int]] = set()
@@ -94,9 +104,12 @@ class Model:
                 self._apply(index, decode_command(b"".join([*parts, data])))
             elif kind is EntryKind.LEVEL:
                 assert isinstance(data, int)
-                self._level = max(self._level, data)
-                if self._level >= KEYSPACE_LEVEL:
+                if data >= KEYSPACE_LEVEL:
                     self.keyspace.enable(index)
+                if self._level < ONE_REVISION_LEVEL <= data:
+                    self.unified_at = index
+                    self.keyspace.note_moment(index)
+                self._level = max(self._level, data)
             parts = []
 
     def _apply(self, index: int, command: Command) -> None:
@@ -129,6 +142,7 @@ class Model:
             self.keyspace.execute(index, operation)
         else:
             self.applied[index] = (operation, self._run(index, operation))
+            self.indexes[f"{client[:CLIENT_ID_BYTES_SHOWN].hex()}-{command.sequence}"] = index
 
     def _run(self, index: int, operation: WriteOperation) -> Outcome:
         if isinstance(operation, Call | RestoreMachine):
@@ -137,8 +151,7 @@ class Model:
             return self._run_leased(index, operation)
         if isinstance(operation, Transaction):
             for key, expected in operation.expected:
-                revision, now = self._values.get(key, ABSENT)
-                if expected != ((0 if now is None else revision) if type(expected) is int else now):
+                if not self._is_met(key, expected):
                     return Outcome.DIFFERENT
             for key, value in (*operation.puts, *((key, None) for key in operation.deletes)):
                 self._change(key, index, value)
@@ -156,8 +169,10 @@ class Model:
 
     def _run_leased(self, index: int, operation: PutLeased | RenewLease) -> Outcome:
         key = operation.key
-        revision, now = self._values.get(key, ABSENT)
-        if operation.expected not in (None, now, 0 if now is None else revision):
+        if operation.expected is not None and not self._is_met(key, operation.expected):
+            is_for_lock = isinstance(operation, PutLeased) and operation.token_minimum is not None
+            if is_for_lock and index > self.unified_at:
+                self.keyspace.note_moment(index)
             return Outcome.DIFFERENT
         if isinstance(operation, PutLeased):
             value = operation.value
@@ -170,6 +185,14 @@ class Model:
         self._renewals[key] = index
         return Outcome.DONE
 
+    def _is_met(self, key: bytes, expected: bytes | int) -> bool:
+        index, now = self._values.get(key, ABSENT)
+        if isinstance(expected, bytes) or now is None:
+            return expected == (0 if now is None else now)
+        if self._level < ONE_REVISION_LEVEL:
+            return expected == index
+        return expected == self.revision_of(index) or expected == index < self.unified_at
+
     def _change(self, key: bytes, index: int, value: bytes | None) -> None:
         if value is None and self._values.get(key, ABSENT)[1] is None:
             return  # a transaction may delete a key that is absent
@@ -178,10 +201,30 @@ class Model:
         self.keyspace.note_change(key, index, value)
         self.changes.setdefault(key, []).append((index, value))
 
+    def revision_of(self, index: int) -> int:
+        """The revision of a change at this index."""
+        offsets = self.keyspace.offsets
+        return index + offsets[bisect_right(offsets, index, key=itemgetter(0)) - 1][1]
+
+    def latest_change(self, index: int) -> int:
+        """The index of the revision that was current after this entry."""
+        return self.keyspace.between(index, index)[0].since
+
+    def numbers_of(self, index: int, first: int, last: int) -> set[int]:
+        """What a replica that has applied between `first` and `last` entries calls a change."""
+        numbers = {index} if max(first, index) < self.unified_at else set()
+        return numbers | ({self.revision_of(index)} if last >= self.unified_at else set())
+
+    def index_at(self, number: int) -> int:
+        """The last index up to the position with this number. It may be beyond the log."""
+        if number < self.unified_at or self.unified_at > self.last_index:
+            return number
+        return bisect_right(range(self.last_index + 2), number, key=self.revision_of) - 1
+
     def changes_between(
         self, prefix: bytes, after: int, up_to: int
     ) -> list[tuple[bytes, bytes | None, int]]:
-        """Key, value and revision of these changes, in the order of revisions and keys."""
+        """Key, value and index of the changes between two indexes, by index and key."""
         made = [
             (key, value, revision)
             for key, changes in self.changes.items()
@@ -203,8 +246,8 @@ class Model:
     def contents(self) -> dict[bytes, tuple[int, bytes]]:
         """The final keys, with revisions and values."""
         return {
-            key: (revision, value)
-            for key, (revision, value) in self._values.items()
+            key: (self.revision_of(index) if self._level >= ONE_REVISION_LEVEL else index, value)
+            for key, (index, value) in self._values.items()
             if value is not None
         }
 
@@ -226,8 +269,7 @@ def check_history(models: Mapping[Cluster, Model], done: Sequence[Done]) -> None
         if isinstance(operation.value, Found):
             _check_read(model, operation, operation.value)
         elif isinstance(operation.value, Written | Deleted | Swapped | Transacted | Renewed):
-            _check_write(model, operation, operation.value)
-            place = (operation.cluster, operation.value.revision)
+            place = (operation.cluster, _check_write(model, operation, operation.value))
             other = claimed.setdefault(place, operation)
             if other is not operation:
                 raise Violation(
@@ -241,6 +283,23 @@ def check_history(models: Mapping[Cluster, Model], done: Sequence[Done]) -> None
                 )
 
 
+def revisions_told(models: Mapping[Cluster, Model], done: Sequence[Done]) -> Iterator[Told]:
+    """The revisions in the answers, after `check_history`."""
+    for one in done:
+        if one.cluster is None:
+            continue
+        if isinstance(one.value, Found):
+            revision, is_change = one.value.applied_index, False
+        elif isinstance(one.value, Written | Deleted | Swapped | Transacted | Renewed):
+            model = models[one.cluster]
+            index = model.indexes[one.value.request_id]
+            revision, is_change = one.value.revision, model.latest_change(index) == index
+        else:
+            continue
+        times = (one.invoked_us, one.returned_us, one.committed_before)
+        yield Told(revision, is_change, one.cluster, *times, one)
+
+
 def _values_written(operation: Operation | Get | AskMachine) -> tuple[bytes, ...]:
     """The values that an operation may write. No other operation writes the same ones."""
     if isinstance(operation, Transaction):
@@ -250,14 +309,23 @@ def _values_written(operation: Operation | Get | AskMachine) -> tuple[bytes, ...
 
 def _check_write(
     model: Model, done: Done, value: Written | Deleted | Swapped | Transacted | Renewed
-) -> None:
-    if not done.committed_before < value.revision <= done.committed_after:
+) -> int:
+    """Returns the index of its entry."""
+    before, after = done.committed_before, done.committed_after
+    index = model.indexes.get(value.request_id, 0)
+    found = model.applied.get(index)
+    if found is None or found[0] != done.operation:
+        raise Violation("lost write", f"{done}: the log has {found} for this request")
+    if not before < index <= after:
         raise Violation(
             "real time", f"{done} was not committed between its invocation and its return"
         )
-    found = model.applied.get(value.revision)
-    if found is None or found[0] != done.operation:
-        raise Violation("lost write", f"{done}: the log has {found} at its revision")
+    # A late answer may name the entry of a write without a change, once later changes were made.
+    numbers = {index} if index < model.unified_at else set()
+    if after >= model.unified_at:
+        numbers |= {model.revision_of(min(index, model.latest_change(at))) for at in (index, after)}
+    if value.revision not in numbers:
+        raise Violation("lost write", f"{done}: its entry {index} has a revision of {numbers}")
     expected = Outcome.DONE
     if isinstance(value, Deleted) and not value.found:
         expected = Outcome.ABSENT
@@ -267,6 +335,7 @@ def _check_write(
         expected = Outcome.DIFFERENT
     if found[1] is not expected:
         raise Violation("result", f"{done}: the result in the log is {found[1].name}")
+    return index
 
 
 def _check_read(model: Model, done: Done, value: Found) -> None:
@@ -279,8 +348,9 @@ def _check_read(model: Model, done: Done, value: Found) -> None:
     window = changes[max(0, first - 1) : last]
     if first == 0:
         window = [(0, None), *window]
+    committed = (done.committed_before, done.committed_after)
     for index, held in window:
-        if held == content and (held is None or index == revision):
+        if held == content and (held is None or revision in model.numbers_of(index, *committed)):
             return
     raise Violation(
         "stale read",
@@ -292,18 +362,24 @@ def check_watch(model: Model, watched: Watched) -> None:
     """Raise Violation unless a watch began with the contents at one revision, and had every change
     after it exactly once and in order.
     """
-    if watched.begun_at < watched.committed_before:
+    for revision, committed in watched.positions:
+        if model.index_at(revision) > committed:
+            raise Violation(
+                "watch", f"{watched.watcher} has changes up to {revision}, which is not committed"
+            )
+    begun_at, before = model.index_at(watched.begun_at), watched.committed_before
+    if begun_at < (before if before < model.unified_at else model.latest_change(before)):
         raise Violation(
             "watch",
             f"{watched.watcher} began with the contents at {watched.begun_at}, although"
             f" {watched.committed_before} was committed before",
         )
-    made = model.changes_between(watched.prefix, 0, watched.begun_at)
+    made = model.changes_between(watched.prefix, 0, begun_at)
     contents = {key: (revision, value) for key, value, revision in made}
     expected = sorted(
         (key, value, revision) for key, (revision, value) in contents.items() if value is not None
     )
-    begun_with = [change[:3] for change in watched.contents]
+    begun_with = [_with_index(change, model) for change in watched.contents]
     if begun_with != expected:
         raise Violation(
             "watch",
@@ -313,6 +389,13 @@ def check_watch(model: Model, watched: Watched) -> None:
     check_changes(watched.watcher, wanted, watched.changes, model)
 
 
+def _with_index(change: Change | KeyChange, model: Model) -> tuple[bytes, bytes | None, int]:
+    """A change with its index in place of its revision. That is 0 if no entry has the revision."""
+    index = model.index_at(change.revision)
+    is_right = change.revision in model.numbers_of(index, 0, model.last_index)
+    return change.key, change.value, index if is_right else 0
+
+
 def check_changes(
     watcher: str,
     wanted: tuple[bytes, int, int],
@@ -320,10 +403,11 @@ def check_changes(
     model: Model,
 ) -> None:
     """Raise Violation unless these are the changes of a prefix between two revisions."""
-    following = model.changes_between(*wanted)
+    prefix, after, up_to = wanted
+    following = model.changes_between(prefix, model.index_at(after), model.index_at(up_to))
     # Changes that were made at once have no order.
     had = [
-        (change.key, change.value, change.revision)
+        _with_index(change, model)
         for _, together in groupby(changes, lambda change: change.revision)
         for change in sorted(together, key=lambda change: change.key)
     ]

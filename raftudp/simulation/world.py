@@ -23,12 +23,14 @@ from raftudp.consensus.vocabulary import Cluster, EntryKind
 from raftudp.disk.recovery import StoredInstance
 from raftudp.encoding.records import decode_command
 from raftudp.errors import MachineError
+from raftudp.feature_level import KEYSPACE, LEVEL_SUPPORTED
 from raftudp.limits import VOTERS_MAXIMUM
 from raftudp.marker.content import MarkerState
 from raftudp.simulation import old_version
 from raftudp.simulation.administrators import Administrators
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.linearizability import SearchResult, check
+from raftudp.simulation.checks.rising_revisions import Told, check_rising
 from raftudp.simulation.checks.steady_leader import SteadyLeader
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.clients import CallerEnvironment, Done, SimulatedCaller, SimulatedClient
@@ -71,7 +73,7 @@ from raftudp.simulation.transport import (
     packet_bytes,
 )
 from raftudp.simulation.watchers import Watcher
-from raftudp.simulation.witness import Model, check_history, check_watch
+from raftudp.simulation.witness import Model, check_history, check_watch, revisions_told
 from raftudp.store.keys.records import key_value_of
 from raftudp.timeline.page import Timeline
 from raftudp.wire.envelope import KeyRing
@@ -188,8 +190,13 @@ class World:
             machine=self._machine,
             disk_of=self._disk_of,
             runs_old_version=self._runs_old_version,
+            newest_level=lambda: self._newest_level,
             is_superseded=self._is_superseded,
         )
+        is_upgraded_late = "late-upgrade" in self.drawn_faults.faults
+        self._newest_level = KEYSPACE if is_upgraded_late else LEVEL_SUPPORTED
+        self._before_upgrade: list[Cluster] = []
+        """The epochs that version 0.5.0 began."""
         self._disks: dict[str, Disk | None] = {}
         self._callers: dict[str, SimulatedCaller] = {}
         self._clients: list[SimulatedClient] = []
@@ -231,6 +238,8 @@ class World:
             if any(fault in HARMLESS for fault in self.drawn_faults.faults):
                 self._run_steady_phase(nemesis_random)
             nemesis = self._start_nemesis(nemesis_random, FAULTS)
+            if self._newest_level < LEVEL_SUPPORTED:
+                self._plan_upgrade(Random(f"upgrade {self.seed}"))
             self.schedule.run_until(self.schedule.now_us + self.settings.seconds * MILLION)
             nemesis.stop()
             self._heal()
@@ -245,6 +254,25 @@ class World:
             self.administrators.end_all()
             for user in self._keyspace_users:
                 user.end()
+
+    def _plan_upgrade(self, random: Random) -> None:
+        """Upgrade all processes at one moment of the safety phase. Raise the level at a later one,
+        unless that phase is over.
+        """
+        end_us = self.settings.seconds * MILLION
+        upgrade_us = random.randrange(end_us)
+        self.schedule.after(upgrade_us, self._upgrade)
+        if (raise_us := upgrade_us + random.randrange(end_us // 2)) < end_us:
+            self.schedule.after(raise_us, self.administrators.raise_level)
+
+    def _upgrade(self) -> None:
+        self.administrators.end_all()  # their commands are of the old version too
+        self._before_upgrade = [epoch.cluster for epoch in self.checks.epoch_records]
+        if (marker := self.administrators.marker.content) is not None:
+            self._before_upgrade.append(marker.cluster)
+        self._newest_level = LEVEL_SUPPORTED
+        for process in self.pods.all_running():
+            process.upgrade()
 
     def _run_steady_phase(self, random: Random) -> None:
         """Cause only harmless faults. The leader must stay."""
@@ -438,11 +466,10 @@ class World:
         has_finished += [locker.has_finished for locker in self._lockers]
         has_finished += [user.has_finished for user in self._keyspace_users]
         has_finished += [crowd.has_finished for crowd in self.crowds]
-        if not all(has_finished) or not all(
-            watcher.has_all(newest.cluster, committed) for watcher in self._watchers
-        ):
+        if not all(has_finished) or {one.replica.last_applied for one in running} != {committed}:
             return False
-        if {process.replica.last_applied for process in running} != {committed}:
+        revision = running[0].state_machine.revision
+        if not all(watcher.has_all(newest.cluster, revision) for watcher in self._watchers):
             return False
         return all(
             members.is_filled_by(process.identity)
@@ -467,6 +494,8 @@ class World:
         for watched in [one for watcher in self._watchers for one in watcher.watched]:
             check_watch(models[watched.cluster], watched)
         self._observations.check({cluster: model.keyspace for cluster, model in models.items()})
+        told = [*revisions_told(models, done), *self._observations.told]
+        check_rising(told, lambda one, earlier: self._is_promised(one, earlier, models))
         for crowd in self.crowds:
             for cluster, check_answer in crowd.answer_checks:
                 check_answer(models[cluster])
@@ -482,6 +511,23 @@ class World:
             if {key: key_value_of(key, record) for key, record in records} != model.keyspace.keys:
                 raise Violation("store", f"{process.name} holds other versions or leases")
         return self._outcome(done, self._search(done))
+
+    def _is_promised(self, one: Told, earlier: Cluster, models: Mapping[Cluster, Model]) -> bool:
+        """Whether the revision of a call must follow those of the same or an earlier epoch. With
+        old versions, that needs the feature level.
+        """
+        unified_at, faults = models[one.cluster].unified_at, self.drawn_faults.faults
+        if one.cluster == earlier:
+            return one.committed_before >= unified_at
+        if "updates" not in faults and "late-upgrade" not in faults:
+            return True
+        if one.cluster.cluster_id != earlier.cluster_id:
+            return False  # an old version may have begun a cluster in between with revision 1
+        if "updates" not in faults and one.cluster not in self._before_upgrade:
+            return True
+        record = self.checks.epoch_record(one.cluster)
+        assert record is not None, "it has answered"
+        return any(unified_at < at for at, opened in record.openings if opened == one.cluster)
 
     def _check_machine(self, models: Mapping[Cluster, Model], done: Sequence[Done]) -> None:
         """Check what the user's own state machine answered in each epoch."""

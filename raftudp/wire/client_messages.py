@@ -723,6 +723,7 @@ class DiagnosisAnswer(NamedTuple):
     there is also `class:` with its name. Receivers ignore other names.
     `request_wait_us`: the longest wait of a request for its turn in the last 10 to 20 s.
     `dropped_ago_us`: since a request was dropped or refused for overload, for 10 s after that.
+    `levels`: see `diagnosis.level_figure`.
     """
 
 

@@ -7,12 +7,13 @@ from itertools import count
 from pathlib import Path
 
 from raftudp.administration.administrative_command import CommandSettings
-from raftudp.client.results import Reported
+from raftudp.client.results import Administered, Reported
 from raftudp.consensus.vocabulary import Cluster, Member, Membership
-from raftudp.errors import NoAnswer
+from raftudp.diagnosis.level_figure import level_figure
+from raftudp.errors import NoAnswer, NotDone
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.marker.file_marker import FileMarker
-from raftudp.wire.client_messages import LeaderHint, StatusAnswer
+from raftudp.wire.client_messages import DiagnosisAnswer, Figure, LeaderHint, StatusAnswer
 
 
 class Server:
@@ -22,6 +23,7 @@ class Server:
         self.name, self.address = name, address
         self.is_up = self.is_open = True
         self.durability = "memory"
+        self.is_outdated = False
         self.life = 0
         self.lose_memory()
 
@@ -45,6 +47,10 @@ class Server:
     def member(self) -> Member:
         return Member(self.name, self.address, self.instance_id)
 
+    def diagnosis(self) -> DiagnosisAnswer:
+        figures = {"pause_us": 0} | ({} if self.is_outdated else level_figure(0))
+        return DiagnosisAnswer(1, (), "", tuple(Figure(*one) for one in figures.items()))
+
     def status(self) -> StatusAnswer:
         term, index = self.log
         return StatusAnswer(
@@ -65,6 +71,9 @@ class FakeServers:
         """What is known of a server that is not up."""
         self.opened: list[Cluster] = []
         self.can_open = True
+        self.raised_at: list[MarkerState | None] = []
+        """What the marker file said when the feature level was raised."""
+        self.can_raise = True
         self.lines: list[str] = []
         self.now_s = 0.0
         self.on_pause: Callable[[], None] = lambda: None
@@ -84,6 +93,17 @@ class FakeServers:
     def wipe(self, *names: str) -> None:
         for name in names:
             self[name].lose_memory()
+
+    def ask_diagnosis(self, servers: Iterable[str], **_: float) -> dict[str, DiagnosisAnswer]:
+        asked = [self.by_address[address] for address in servers if address in self.by_address]
+        return {one.address: one.diagnosis() for one in asked if one.is_up}
+
+    def raise_feature_level(self, **_: float) -> Administered:
+        if not self.can_raise:
+            raise NotDone("no leader")
+        content = FileMarker(self.path).read()
+        self.raised_at.append(None if content is None else content.state)
+        return Administered("")
 
     def ask_status(self, servers: Sequence[str], **_: float) -> dict[str, Reported | NoAnswer]:
         asked = [self.by_address[address] for address in servers]

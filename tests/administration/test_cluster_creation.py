@@ -434,12 +434,25 @@ def test_init_opens_a_recovered_cluster(servers: Servers) -> None:
     assert servers.opened[-1] == later
 
 
+def test_a_new_cluster_of_old_servers_begins_in_the_first_epoch(
+    servers: Servers, lost: Cluster
+) -> None:
+    """Only then does an old leader give it the feature level of its own version."""
+    servers["ss-1"].is_outdated = True
+    assert (servers.replace_lost_cluster(lost.cluster_id).cluster.epoch, servers.raised_at) == (
+        1,
+        [],
+    )
+
+
 def test_after_a_total_loss_a_new_cluster_is_created(servers: Servers, lost: Cluster) -> None:
-    """The administrator must confirm it. It has another ID, and starts in its first epoch."""
+    """The administrator must confirm it. It has another ID. Its epoch and its feature level let
+    the revisions continue above those of the lost one.
+    """
     created = servers.replace_lost_cluster(lost.cluster_id)
     assert created.is_new
     assert created.cluster.cluster_id != lost.cluster_id
-    assert created.cluster.epoch == 1
+    assert (created.cluster.epoch, servers.raised_at) == (2, [MarkerState.CREATING])
     assert servers.state() is MarkerState.CREATED
     ((asked, *lines),) = servers.confirmed
     assert asked == lost.cluster_id

@@ -158,6 +158,25 @@ def test_the_surviving_server_continues_in_a_new_epoch(lost: Operator) -> None:
     assert content.membership == Membership((lost["ss-0"].member,))
 
 
+def test_the_feature_level_rises_before_the_cluster_can_be_opened(lost: Operator) -> None:
+    """Once the marker file says "recovered", `init` would open it too."""
+    lost.can_raise = False
+    with pytest.raises(RecoveryError, match="is not open to clients yet"):
+        lost.recover()
+    assert (lost.state(), lost.opened) == (MarkerState.RECOVERING, [])
+    lost.can_raise = True
+    assert lost.recover().notices == ()
+    assert lost.raised_at == [MarkerState.RECOVERING]
+
+
+def test_an_old_server_is_not_shut_out(lost: Operator) -> None:
+    """The level stays, and the administrator is told what that means."""
+    lost["ss-1"].is_outdated = True
+    (notice,) = lost.recover().notices
+    assert "revisions of lost ones, because ss-1 runs version 0.5.0 or older" in notice
+    assert lost.opened and not lost.raised_at
+
+
 def test_what_will_be_done_is_shown_before(lost: Operator) -> None:
     """Whose data is kept, which servers are empty, and what may be lost."""
     before = lost.marker.read()

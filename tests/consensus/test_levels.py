@@ -24,7 +24,7 @@ from raftudp.consensus.messages import (
 from raftudp.consensus.outputs import Outputs, Proposal, Refusal
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Entry, EntryKind, Role
-from raftudp.feature_level import LEASES, LEVEL_OF_NEW_CLUSTERS, MACHINES
+from raftudp.feature_level import KEYSPACE, LEASES, LEVEL_SUPPORTED, MACHINES
 from raftudp.machines.numbers import machine_number
 from raftudp.simulation.old_version import readable_messages
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, ScriptedCluster
@@ -266,16 +266,16 @@ def test_answers_to_a_snapshot_name_the_state_machine() -> None:
     assert (answered.success, answered.machine) == (True, machine)
 
 
-def new_cluster(*heard: str, level: int = LEVEL_OF_NEW_CLUSTERS) -> OneServer:
+def new_cluster(*heard: str, level: int = LEVEL_SUPPORTED) -> OneServer:
     """A cluster that opens when these members have answered, and support this level."""
-    one = OneServer(level=LEVEL_OF_NEW_CLUSTERS)
+    one = OneServer(level=LEVEL_SUPPORTED)
     one.win()
     one.replicate(heard, level=level)
     one.give(OpenRequested("open"))
     return one
 
 
-def beat(one: OneServer, *names: str, level: int = LEVEL_OF_NEW_CLUSTERS) -> None:
+def beat(one: OneServer, *names: str, level: int = LEVEL_SUPPORTED) -> None:
     """These members answer for a while."""
     for _ in range(20):
         one.replicate(names, level=level)
@@ -286,7 +286,7 @@ def test_a_new_cluster_opens_with_the_level() -> None:
     """So the first lock doesn't need all members."""
     one = new_cluster("b", "c")
     assert [entry.kind for entry in one.last.entries] == [EntryKind.OPEN, EntryKind.LEVEL]
-    assert one.state.log.level == LEVEL_OF_NEW_CLUSTERS
+    assert one.state.log.level == LEVEL_SUPPORTED
     beat(one, "b")
     assert_answer(one, LevelRequested("token", LEASES), None)
 
@@ -297,7 +297,7 @@ def test_a_new_cluster_does_not_wait_for_a_silent_member() -> None:
     beat(one, "b")
     assert one.state.is_open and not one.state.log.level
     beat(one, "b", "c")
-    assert one.state.log.level == LEVEL_OF_NEW_CLUSTERS
+    assert one.state.log.level == LEVEL_SUPPORTED
 
 
 def test_a_new_cluster_with_an_old_version_keeps_its_level() -> None:
@@ -307,6 +307,30 @@ def test_a_new_cluster_with_an_old_version_keeps_its_level() -> None:
     assert one.state.is_open and not one.state.log.level
     beat(one, "b", "c")
     assert not one.state.log.level
+
+
+def test_a_new_cluster_with_version_0_5_0_gets_what_that_version_gave_it() -> None:
+    """So its first lock does not need all members either, and it can go back."""
+    one = new_cluster("b", "c", level=KEYSPACE)
+    beat(one, "b", "c")
+    assert one.state.log.level == MACHINES
+
+
+@pytest.mark.parametrize(("level", "refusal"), [(None, None), (KEYSPACE, Refusal.NOT_SUPPORTED)])
+def test_a_recovery_does_not_wait_for_silent_members(
+    level: int | None, refusal: Refusal | None
+) -> None:
+    """It raises the level before the cluster is open. A member that is known to be old counts."""
+    one = OneServer(level=LEVEL_SUPPORTED)
+    one.win()
+    one.replicate(["b"], level=LEVEL_SUPPORTED)
+    assert_answer(one, LevelRequested("token", LEVEL_SUPPORTED), Refusal.NOT_OPEN)
+    one.state.cluster = CLUSTER._replace(epoch=2)
+    if level is not None:
+        next(p for who, p in one.state.progress.items() if who.name == "c").level = level
+    one.give(LevelRequested("token", LEVEL_SUPPORTED))
+    assert one.last.proposals[0].refusal is (refusal or Refusal.NOT_READY)
+    assert one.state.log.level == (0 if refusal else LEVEL_SUPPORTED)
 
 
 def test_only_the_leader_that_created_the_cluster_raises_the_level() -> None:
@@ -319,8 +343,8 @@ def test_only_the_leader_that_created_the_cluster_raises_the_level() -> None:
     assert one.state.is_open and not one.state.log.level
 
 
-def test_a_recovery_does_not_raise_the_level() -> None:
-    """The replicas that join the surviving one may run an old version."""
+def test_a_recovery_does_not_raise_the_level_by_itself() -> None:
+    """Replicas that join may run an old version. Only `recover` knows that, and asks for it."""
     one = new_cluster("b")
     beat(one, "b")
     one.give(RecoverRequested("recover", CLUSTER._replace(epoch=2, epoch_id=bytes(16))))

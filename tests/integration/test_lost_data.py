@@ -18,6 +18,7 @@ import pytest
 from raftudp import Client, ClientError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.client.results import Written
 from raftudp.store.keys.items import Item
+from raftudp.store.keys.revisions import STEP
 from raftudp.wire.client_messages import StatusAnswer
 from tests.integration.cluster_status import answers, wait_for, wait_for_voters
 from tests.integration.commands import at_a_terminal, raftudp, shell
@@ -130,11 +131,12 @@ def test_two_of_three_replicas_lose_their_data(whose: str, tmp_path: Path) -> No
         after = wait_for_voters(client, *cluster.names, not_as=gone)
         assert {one.cluster.epoch for one in after.values() if one.cluster} == {2}
         assert after[survivor].instance_id == before[survivor].instance_id
-        assert client.put("b", "2").revision > before[survivor].commit_index
+        assert client.put("b", "2").revision > before[survivor].commit_index + STEP
         assert [item.key for item in client.list()] == [b"a", b"b"]
         assert (client.epoch, epochs) == (2, [2])
         for name in cluster.names:
-            held_by(client, name, client.put("c", name).revision)
+            client.put("c", name)
+            held_by(client, name, max(r.answer.commit_index for r in client.status() if r.answer))
         assert raftudp(cluster, "recover", "--from", survivor, "--accept-data-loss").returncode == 0
 
 
@@ -225,10 +227,11 @@ def test_total_loss(tmp_path: Path) -> None:
             wait_for_voters(fresh, *cluster.names)
             assert fresh.list() == []
             fresh.put("b", "1")
-        client.put("b", "3")  # it was told of the loss, so it continues with the new cluster
+        # It was told of the loss, so it continues with the new cluster.
+        assert client.put("b", "3").revision > STEP
         assert client.cluster_id is not None
         assert client.cluster_id.hex() == cluster_id(cluster)
-        assert epochs == [1]
+        assert epochs == [2]
 
 
 def states(seen: dict[str, StatusAnswer]) -> dict[str, str]:

@@ -16,6 +16,7 @@ from raftudp.consensus.server import Server, ServerConfiguration
 from raftudp.consensus.trace import TraceEvent
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, Role, ServerId
 from raftudp.encoding.records import decode_command, encode_command
+from raftudp.feature_level import KEYSPACE, LEVEL_SUPPORTED
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.data_limit import UNLIMITED
 from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest, RequestReport
@@ -222,6 +223,18 @@ class InMemoryCluster:
                 if node.replica.next_deadline() <= self.now_us:
                     node.replica.handle([], [], self.now_us)
             self.deliver()
+
+    def run_version(self, level: int) -> InMemoryCluster:
+        """From now on the running replicas support only this feature level."""
+        for node in self.nodes.values():
+            state = node.replica._server._state
+            state.configuration = state.configuration._replace(level=level)
+        return self
+
+    def create_upgraded_cluster(self) -> InMemoryCluster:
+        """Version 0.5.0 creates the cluster, with feature level 3. Then all are upgraded."""
+        self.run_version(KEYSPACE).create_cluster().run_version(LEVEL_SUPPORTED).run(ELECTION_US)
+        return self
 
     def create_cluster(self, is_open: bool = True) -> InMemoryCluster:
         """Create the cluster, elect a leader, and open the cluster to clients."""

@@ -217,4 +217,4 @@ def test_a_range_has_the_keys_that_its_client_may_see(
     assert read(application, b"a", SECRET).page.keys == ()
     assert read(application, SECRET).reason is FORBIDDEN
     assert read(application, b"raftudp/system/", SECRET).reason is FORBIDDEN
-    assert SECRET in read(InMemoryClient(cluster), b"raftudp/").page.keys
+    assert SECRET in read(InMemoryClient(cluster), SECRET).page.keys

@@ -39,7 +39,9 @@ def feature_level(client: InMemoryClient, leader: Node) -> None:
 
 
 def receipt(client: InMemoryClient, operation: k.KeyspaceWrite) -> k.Receipt:
-    return decode_result(only(client.execute(operation), w.Called).data)[0]
+    """A command with a lease is also told the feature level, in a WriteAnswer."""
+    answers = [one for one in client.execute(operation) if not isinstance(one, w.WriteAnswer)]
+    return decode_result(only(answers, w.Called).data)[0]
 
 
 def events_of(machine: ReplicatedState, watch: w.EventsRequest) -> w.EventsAnswer:

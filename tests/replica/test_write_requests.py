@@ -35,7 +35,7 @@ def test_the_class_name_of_a_restore(running: str, restored: str, is_proposed: b
         [],
         Mock(),
         lock_queues=Mock(),
-        keyspace=Mock(),
+        keyspace=Mock(epoch=1),
         log_work=Mock(),
         turns=Mock(),
         budget=Mock(),

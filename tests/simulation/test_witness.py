@@ -10,6 +10,7 @@ import pytest
 from raftudp.client.results import Change, Written
 from raftudp.consensus.vocabulary import Entry, EntryKind
 from raftudp.encoding.records import encode_command
+from raftudp.limits import CLIENT_ID_BYTES_SHOWN
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import Done
 from raftudp.simulation.event_queue import EventQueue
@@ -20,6 +21,7 @@ from raftudp.simulation.witness import Model, check_history, check_watch
 from raftudp.store.commands import Command, OpenSession, Put
 
 CLIENT_ID = b"c" * 16
+REQUEST_ID = f"{CLIENT_ID[:CLIENT_ID_BYTES_SHOWN].hex()}-1"
 PUT = Put(b"k", b"v")
 
 
@@ -30,7 +32,7 @@ def model(opened_at: int = 1) -> Model:
 
 
 def written(client: str) -> Done:
-    return Done(client, PUT, "done", Written(2, "request"), 0, 1, 1, 2, CLUSTER)
+    return Done(client, PUT, "done", Written(2, REQUEST_ID), 0, 1, 1, 2, CLUSTER)
 
 
 def test_one_entry_is_the_result_of_one_write() -> None:

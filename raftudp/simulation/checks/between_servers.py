@@ -101,6 +101,10 @@ class Checks:
             raise Violation("identity", f"two instances have the ID of {identity}")
         self._instances[identity] = InstanceState(state, state.configuration.level)
 
+    def note_upgrade(self, identity: ServerId, level: int) -> None:
+        """A running instance supports this feature level from now on."""
+        self._instances[identity].level = level
+
     def check_recovered(
         self, identity: ServerId, kept: RecoveredState, pending: Sequence[Outputs]
     ) -> None:
@@ -441,13 +445,17 @@ class Checks:
 
     def _check_level(self, state: State, outputs: Outputs) -> None:
         """A leader raises the feature level only if every member has supported it. A member that
-        does not support it gets no data.
+        does not support it gets no data. A recovery does not wait for members that are not heard.
         """
+        is_recovering = not state.is_open and state.cluster is not None and state.cluster.epoch > 1
         for entry in outputs.entries:
             if entry.kind is not EntryKind.LEVEL:
                 continue
             assert isinstance(entry.data, int)
             for identity in state.membership.identities():
+                progress = state.progress.get(identity)
+                if is_recovering and progress is not None and progress.level is None:
+                    continue
                 if self._instances[identity].level < entry.data:
                     raise Violation(
                         "feature level", f"{identity} never supported level {entry.data} of the log"

@@ -82,8 +82,8 @@ class Recorded(NamedTuple):
     revision: int | None = None
     """The revision in the answer, if it had one.
 
-    For a read it is the log index of the write that it saw (0: absent), otherwise the index of the
-    operation itself. It is not exported.
+    For a read it is that of the write that it saw (0: absent). A change has its own. A command that
+    changes nothing may name the latest one of the store. It is not exported.
     """
 
 
@@ -237,7 +237,7 @@ def shown(content: Content) -> str:
 def revisions_violated(operations: Iterable[Recorded]) -> str | None:
     """The contradiction between the revisions of one key's operations, or None.
 
-    Each command has its own revision. The revision of a read is that of the write that it saw. An
+    Each change has its own revision. The revision of a read is that of the write that it saw. An
     operation that began after another one had ended has no lower revision. Operations without a
     revision are ignored.
     """
@@ -247,9 +247,11 @@ def revisions_violated(operations: Iterable[Recorded]) -> str | None:
 
 def _revision_shared(known: Iterable[Recorded]) -> str | None:
     first: dict[int | None, Recorded] = {}
-    for recorded in sorted(known, key=_is_read):
+    for recorded in sorted(known, key=lambda one: not _is_change(one)):
+        if _content(recorded) is NOTHING:
+            continue
         other = first.setdefault(recorded.revision, recorded)
-        if other is not recorded and not _is_read(recorded):
+        if other is not recorded and _is_change(recorded):
             return _pair("two operations have one revision", other, recorded)
         if _content(other) != _content(recorded):
             return _pair("one revision has two values", other, recorded)
@@ -267,13 +269,19 @@ def _revision_going_back(known: Sequence[Recorded]) -> str | None:
             if _content(earlier) is not NOTHING:
                 last_change = _later(last_change, earlier)
         bound = last_change if _is_read(recorded) else last
-        if bound is not None and _revision(recorded) < _revision(bound) + (not _is_read(recorded)):
+        if bound is not None and _revision(recorded) < _revision(bound) + _is_change(recorded):
             return _pair("the revision goes back", bound, recorded)
     return None
 
 
 def _is_read(recorded: Recorded) -> bool:
     return recorded.operation is OperationKind.READ
+
+
+def _is_change(recorded: Recorded) -> bool:
+    """Whether it is known to have changed the key."""
+    is_untold = recorded.operation is OperationKind.DELETE and recorded.result is None
+    return effect(recorded).becomes is not NOTHING and not is_untold
 
 
 def _revision(recorded: Recorded) -> int:

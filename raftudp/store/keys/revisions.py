@@ -105,8 +105,9 @@ class Revisions(NamedTuple):
         return cls(epoch, offset, floor, compacted, rest[0] if rest else 0, advances)
 
 
-def revision_at(time_of_day_us: int) -> int:
-    """A revision that no cluster has reached at this time, because logs grow more slowly."""
-    return min(
-        max(0, time_of_day_us - _CLOCK_START_US) // _US_PER_REVISION, REVISION_MINIMUM_MAXIMUM
-    )
+def revision_at(time_of_day_us: int, *, steps: int = 0) -> int:
+    """A revision that no cluster has reached at this time, because logs grow more slowly. It is
+    raised by `steps` times `STEP`.
+    """
+    of_clock = max(0, time_of_day_us - _CLOCK_START_US) // _US_PER_REVISION
+    return min(of_clock + steps * STEP, REVISION_MINIMUM_MAXIMUM)

@@ -1,0 +1,24 @@
+"""The feature level of a cluster, from the answers of its servers."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from raftudp.client.results import FeatureLevel, ServerReport
+from raftudp.diagnosis.level_figure import log_level, outdated
+from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.wire.client_messages import DiagnosisAnswer
+
+
+def feature_level_of(
+    reports: Sequence[ServerReport], diagnoses: Mapping[str, DiagnosisAnswer]
+) -> FeatureLevel:
+    """`diagnoses` are by `HOST:PORT`."""
+    names = {report.server: report.name or report.server for report in reports}
+    levels = [log_level(diagnoses[r.server]) for r in reports if r.server in diagnoses]
+    return FeatureLevel(
+        max((level for level in levels if level is not None), default=None),
+        LEVEL_SUPPORTED,
+        tuple(sorted(names[server] for server in outdated(diagnoses))),
+        tuple(sorted(name for server, name in names.items() if server not in diagnoses)),
+    )

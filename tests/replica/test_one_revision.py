@@ -1,0 +1,203 @@
+"""All requests name the same revisions, which never fall and never repeat."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftudp.encoding.changes import decode_changes
+from raftudp.feature_level import KEYSPACE, MACHINES, ONE_REVISION
+from raftudp.store.commands import Delete, Outcome, Put, PutLeased, RenewLease, Transaction
+from raftudp.store.keys import commands as k
+from raftudp.store.keys.revisions import STEP
+from raftudp.wire import client_messages as w
+from tests.replica.in_memory_cluster import (
+    ELECTION_US,
+    InMemoryClient,
+    InMemoryCluster,
+    Node,
+    only,
+)
+
+HIGH = 10**12
+
+
+def upgraded(level: int) -> InMemoryClient:
+    """A client of an upgraded cluster with this feature level."""
+    client = InMemoryCluster(3).create_upgraded_cluster().connect()
+    raise_level(client, level)
+    assert client.replicas.leader().replica._state_machine.level == level
+    return client
+
+
+def raise_level(client: InMemoryClient, level: int) -> None:
+    client.command(client.replicas.leader(), w.RaiseLevel(level))
+    client.replicas.run(ELECTION_US)
+
+
+def get(client: InMemoryClient, key: bytes) -> tuple[int, int]:
+    """The revision of a key, and the current one."""
+    read = w.Read(False, (w.GetRequest(client.request(), key),))
+    answer = client.ask(client.replicas.leader(), read, w.ReadAnswer)
+    return answer.results[0].revision, answer.applied_index
+
+
+def watch(client: InMemoryClient, node: Node, after: int) -> tuple[list[tuple[bytes, int]], int]:
+    """The keys and revisions of all changes, and the next position."""
+    answer = client.ask(node, w.WatchRequest(client.request(), b"", after, 0), w.WatchAnswer)
+    assert answer.begins_after <= after
+    changes = decode_changes(answer.changes, after, answer.revision) if answer.changes else ()
+    return [(change.key, change.revision) for change in changes], answer.revision
+
+
+def lose_writes(client: InMemoryClient) -> tuple[Node, list[int]]:
+    """A follower misses 30 writes of the key `a`. Returns it, and their revisions."""
+    cluster = client.replicas
+    survivor = cluster.follower()
+    cluster.cut_off = {survivor.name}
+    lost = [client.result(Put(b"a", b"lost")).revision for _ in range(30)]
+    cluster.cut_off = set(cluster.nodes) - {survivor.name}
+    return survivor, lost
+
+
+def recover(client: InMemoryClient, survivor: Node, *, raises_level: bool = True) -> None:
+    """The steps of `raftudp recover`. Version 0.5.0 does not raise the level."""
+    assert client.cluster is not None
+    client.cluster = client.cluster._replace(epoch=client.cluster.epoch + 1)
+    client.command(survivor, w.RecoverEpoch(client.cluster))
+    client.replicas.run(ELECTION_US)
+    if raises_level:
+        raise_level(client, ONE_REVISION)
+    client.command(survivor, w.OpenCluster(client.cluster))
+
+
+def test_a_new_cluster_has_the_newest_level(cluster: InMemoryCluster) -> None:
+    """No first use waits for a member that is missing."""
+    assert {node.replica._state_machine.level for node in cluster.nodes.values()} == {ONE_REVISION}
+
+
+def test_all_answers_name_the_revision_of_etcd(client: InMemoryClient, leader: Node) -> None:
+    """Also those of commands without a change, and repeated ones from before an advance."""
+    first = client.write(leader, {90: Put(b"a", b"1")})
+    before = client.ask(leader, first, w.WriteAnswer).results[0].revision
+    client.execute(k.AdvanceRevision(HIGH))
+    assert client.result(Put(b"b", b"2")).revision == HIGH + 1
+    assert client.result(k.PlainPut(b"c", b"3")).revision == HIGH + 2
+    assert client.result(Delete(b"absent"))[1:] == (Outcome.ABSENT, HIGH + 2)
+    assert client.result(Transaction(((b"b", 1),), (), ()))[1:] == (Outcome.DIFFERENT, HIGH + 2)
+    assert only(client.execute(k.DeletePrefix(b"absent")), w.Called).revision == HIGH + 2
+    assert (get(client, b"a"), get(client, b"b")) == ((before, HIGH + 2), (HIGH + 1, HIGH + 2))
+    listed = client.ask(leader, w.List(client.request(), False, b"", None, 9), w.ListAnswer)
+    assert listed.applied_index == HIGH + 2
+    assert [item.revision for item in listed.items] == [before, HIGH + 1, HIGH + 2]
+    assert client.ask(leader, first, w.WriteAnswer).results[0].revision == before
+    leased = client.result(PutLeased(b"b", b"4", 9_000, HIGH + 1, None))
+    assert client.result(RenewLease(b"b", leased.revision, 9_000))[1:] == leased[1:]
+    assert leased.outcome is Outcome.DONE
+
+
+def test_clients_that_wait_for_a_lock_get_rising_places(client: InMemoryClient) -> None:
+    """The queue is in the order of these revisions, so each failed attempt has its own."""
+    places = [client.result(PutLeased(b"lock", b"", 9_000, 0, 1)).revision for _ in range(4)]
+    assert places == sorted(set(places)) and get(client, b"lock") == (places[0], places[-1])
+
+
+def test_a_watch_continues_across_an_advance(client: InMemoryClient, leader: Node) -> None:
+    """As in `restore --replace`. A replica that lacks the advance answers once it has it."""
+    cluster, follower = client.replicas, client.replicas.follower()
+    start = get(client, b"")[1]
+    first = client.result(Put(b"a", b"")).revision
+    deleted = client.result(Delete(b"a")).revision
+    cluster.cut_off = {follower.name}
+    client.execute(k.AdvanceRevision(HIGH), Put(b"b", b""))
+    changes = [(b"a", first), (b"a", deleted), (b"b", HIGH + 1)]
+    assert watch(client, leader, start) == (changes, HIGH + 1)
+    assert watch(client, leader, deleted) == (changes[2:], HIGH + 1)
+    assert not client.send(follower, w.WatchRequest(client.request(), b"", HIGH + 1, 5_000))
+    client.execute(Put(b"c", b""))
+    cluster.cut_off = set()
+    cluster.run(ELECTION_US)
+    answer = only(client.take(follower), w.WatchAnswer)
+    (change,) = decode_changes(answer.changes, HIGH + 1, answer.revision)
+    assert (change.key, change.revision) == (b"c", HIGH + 2)
+
+
+def test_numbers_from_before_the_level_keep_working() -> None:
+    """Clients of a cluster that 0.5.0 has restored hold log indexes in expectations and watches."""
+    client = upgraded(KEYSPACE)
+    leader = client.replicas.leader()
+    client.execute(k.AdvanceRevision(HIGH))
+    held = client.result(Put(b"a", b"")).revision
+    other = client.result(Put(b"b", b"")).revision
+    client.result(Delete(b"absent"))
+    position = get(client, b"a")[1]
+    assert held < other < position < STEP
+    raise_level(client, ONE_REVISION)
+    assert get(client, b"a")[0] == HIGH + 1
+    written = client.result(Transaction(((b"a", held), (b"b", HIGH + 2)), ((b"a", b""),), ()))
+    assert written.outcome is Outcome.DONE
+    assert watch(client, leader, held)[0] == [(b"b", HIGH + 2), (b"a", written.revision)]
+    assert watch(client, leader, position) == ([(b"a", written.revision)], written.revision)
+    index = leader.replica.last_applied
+    assert client.result(Transaction(((b"a", index),), (), ())).outcome is Outcome.DIFFERENT
+
+
+@pytest.mark.parametrize("level", [MACHINES, KEYSPACE, ONE_REVISION])
+def test_the_revision_of_a_lost_write_matches_no_later_one(level: int) -> None:
+    """Otherwise a transaction would overwrite a value that it has never seen."""
+    client = upgraded(level)
+    survivor, lost = lose_writes(client)
+    recover(client, survivor)
+    client.open_session(survivor)
+    for _ in lost:
+        assert client.result(Put(b"a", b"unseen")).revision > lost[-1]
+    for _ in range(3):
+        client.result(Put(b"a", b"unseen"))
+        outcomes = {client.result(Transaction(((b"a", one),), (), ())).outcome for one in lost}
+        assert outcomes == {Outcome.DIFFERENT}
+
+
+@pytest.mark.parametrize("kind", ["put", "get", "list"])
+def test_the_first_request_after_a_recovery_waits_for_the_advance(kind: str) -> None:
+    """It arrives before the leader has appended it."""
+    client = upgraded(MACHINES)
+    survivor, lost = lose_writes(client)
+    recover(client, survivor)
+    survivor.replica.service._keyspace.is_advance_wanted = False
+    requests: dict[str, w.Request] = {
+        "put": client.write(survivor, {99: Put(b"a", b"")}),
+        "get": w.Read(False, (w.GetRequest(1, b"a"),)),
+        "list": w.List(1, False, b"", None, 9),
+    }
+    (refused,) = client.send(survivor, requests[kind])
+    assert isinstance(refused, w.WriteRefused | w.RequestRefused)
+    assert refused.reason is w.RefusalReason.NOT_READY
+    client.send(survivor, w.Hello(2))
+    assert get(client, b"a")[1] > lost[-1]
+
+
+def test_revisions_rise_through_a_second_recovery(client: InMemoryClient) -> None:
+    """Its survivor has missed the advance of the first one. The clock does not help here."""
+    cluster = client.replicas
+    second = cluster.follower()
+    first = next(n for n in cluster.nodes.values() if n not in (second, cluster.leader()))
+    cluster.cut_off = set(cluster.nodes) - {first.name}
+    recover(client, first)
+    client.open_session(first)
+    lost = client.result(Put(b"a", b"")).revision
+    cluster.cut_off = set(cluster.nodes) - {second.name}
+    recover(client, second)
+    client.open_session(second)
+    assert client.result(Put(b"a", b"")).revision > lost > STEP
+
+
+def test_an_upgrade_after_a_recovery_raises_no_level() -> None:
+    """The cluster can go back. Its revisions advance when it gets the level."""
+    client = upgraded(MACHINES)
+    survivor, lost = lose_writes(client)
+    recover(client, survivor, raises_level=False)
+    client.open_session(survivor)
+    assert client.result(Put(b"a", b"")).revision in lost
+    assert get(client, b"a")[0] in lost and survivor.replica._state_machine.level == MACHINES
+    raise_level(client, ONE_REVISION)
+    assert only(client.execute(Put(b"a", b"")), w.WriteRefused).reason is w.RefusalReason.NOT_READY
+    assert client.result(Put(b"a", b"")).revision > STEP
