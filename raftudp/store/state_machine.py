@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from itertools import chain
 from typing import Any, Final, assert_never
 
@@ -27,32 +27,27 @@ from raftudp.limits import (
     SNAPSHOT_SLICE_BYTES,
     SNAPSHOT_SLICE_RESULTS,
 )
+from raftudp.store import released
 from raftudp.store.commands import (
     Call,
     CallAnswer,
     CallStatus,
     Command,
     CommandKey,
-    CompareAndSet,
     CompareMachines,
-    Delete,
-    ExpireLease,
     OpenSession,
     Operation,
     Outcome,
     Put,
-    PutLeased,
-    RenewLease,
     RestoreMachine,
     Result,
-    Transaction,
     UseMachine,
     command_bytes_maximum,
     decoding_work,
     exceeds_old_limits,
     level_of,
 )
-from raftudp.store.keys.commands import AdvanceEpoch, ExpireSharedLease, is_keyspace_operation
+from raftudp.store.keys.commands import is_keyspace_operation
 from raftudp.store.keys.executor import KeyspaceExecutor
 from raftudp.store.keys.history import ChangeHistory, HistoryLimits
 from raftudp.store.keys.items import Item
@@ -61,6 +56,7 @@ from raftudp.store.keys.leases import Leases
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
 from raftudp.store.machines.own_machine import OwnMachine
 from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner
+from raftudp.store.released import is_released
 from raftudp.store.sessions import Sessions
 from raftudp.store.slices import (
     CallResultsSlice,
@@ -74,6 +70,7 @@ from raftudp.store.slices import (
 from raftudp.store.state_digest import StateDigest
 from raftudp.store.work import CHANGE_WORK, Steps, finish, work_of
 
+_FOR_MACHINES: Final = (Call, RestoreMachine)
 APPLIER: Final = None if native.PutApplier is None else native.PutApplier()
 """Applies ordinary puts. None if the native module is not active."""
 assert not int(Outcome.DONE), "so the native module stores a result as its shifted revision"
@@ -182,13 +179,14 @@ class ReplicatedState:
             self._drop_parts()
         else:
             whole = data
-        command = None
-        with suppress(DecodeError):
+        try:
             command = None if whole is None else self._decode(whole)
+        except DecodeError:
+            command = None
         size_bytes = len(whole or b"")
         if command and self._level < ONE_REVISION and exceeds_old_limits(command[4], size_bytes):
             command = None  # as in versions that can't decode it
-        if command and 0 < self._skipped < index and isinstance(command[4], Call | RestoreMachine):
+        if command and 0 < self._skipped < index and type(command[4]) in _FOR_MACHINES:
             self._sessions.admit(command, index)  # later writes of keys depend on the session
             command = None
         result = new_tuple(Result, (Outcome.INVALID, index))
@@ -280,41 +278,16 @@ class ReplicatedState:
         """By how much `memory_bytes` would grow if the operation was applied now. Negative if it
         would shrink.
         """
-        if is_keyspace_operation(operation):
-            return self.keyspace.growth_of(operation)
-        match operation:
-            case Put(key, value):
-                return self._store.growth_of_put(key, value)
-            case Delete(key) | ExpireLease(key):
-                return -self._store.memory_of(key)
-            case CompareAndSet(key, before, value):
-                is_met = self._store.has_value(key, before)
-                return self._store.growth_of_put(key, value) if is_met else 0
-            case Transaction(expected, puts, deletes):
-                if not all(self._is_met(key, content) for key, content in expected):
-                    return 0
-                added = sum(self._store.growth_of_put(key, value) for key, value in puts)
-                return added - sum(map(self._store.memory_of, deletes))
-            case PutLeased(key, value, _, condition):
-                is_met = condition is None or self._is_met(key, condition)
-                return self._store.growth_of_put(key, value) if is_met else 0
-            case (
-                OpenSession()
-                | RenewLease()
-                | Call()
-                | RestoreMachine()
-                | UseMachine()
-                | CompareMachines()
-            ):
-                return 0  # the data of a user's own state machine is not limited
-            case _:
-                assert_never(operation)
+        if is_released(operation):
+            return released.growth_of(self.keyspace, operation)
+        # The data of a user's own state machine is not limited.
+        return self.keyspace.growth_of(operation) if is_keyspace_operation(operation) else 0
 
     def work_of(self, operation: Operation) -> int:
         """An estimate of the work to apply the operation now, without its bytes."""
-        if is_keyspace_operation(operation):
-            return self.keyspace.work_of(operation)
-        return CHANGE_WORK * (sum(map(len, operation)) if type(operation) is Transaction else 1)
+        if is_released(operation):
+            return released.work_of(operation)
+        return self.keyspace.work_of(operation) if is_keyspace_operation(operation) else CHANGE_WORK
 
     @property
     def store(self) -> KeyValueStore:
@@ -473,42 +446,40 @@ class ReplicatedState:
         self._parts_term = 0
 
     def _apply(self, command: Command, index: int) -> Steps[Result]:
-        operation = command.operation
+        _, _, sequence, _, operation = command
         if type(operation) is not Put:  # the most frequent operation needs no other check
-            result = self._apply_without_session(command, index)
+            result = self._apply_at_once(command, index)
             if result is not None:
                 return result
-            if isinstance(operation, ExpireSharedLease | AdvanceEpoch):
-                yield from self.keyspace.execute(operation, index)
-                return Result(Outcome.DONE, index)
-        session = self._sessions.admit(command, index)
+        # What a leader appends by itself is in no session.
+        session = self._sessions.admit(command, index) if sequence else None
         if isinstance(session, Result):
             return session
-        if is_keyspace_operation(operation):
+        if is_released(operation):
+            outcome = yield from released.execute(self.keyspace, operation, index)
+        elif is_keyspace_operation(operation):
             yield from self.keyspace.execute(operation, index)
             outcome = Outcome.DONE  # the receipt has its outcome
-        elif type(operation) is Transaction:
-            outcome = yield from self._transact(operation, index)
         else:
-            outcome = self._execute(operation, index)
-        self._sessions.record(session, command.sequence, outcome, index)
+            assert isinstance(operation, Call | RestoreMachine), "all others are applied at once"
+            outcome = self._call(operation, index)
+        if session is not None:
+            self._sessions.record(session, sequence, outcome, index)
         return new_tuple(Result, (outcome, index))
 
-    def _apply_without_session(self, command: Command, index: int) -> Result | None:
-        """Apply a command that needs no session, or that can't be executed. Returns None for all
-        others.
+    def _apply_at_once(self, command: Command, index: int) -> Result | None:
+        """Apply a command that opens a session, is about the user's state machine as a whole, or
+        can't be executed. Returns None for all others.
         """
         operation = command.operation
-        if isinstance(operation, OpenSession):
+        if type(operation) is OpenSession:
             return self._sessions.open(command.client_id, index)
         if self._level < level_of(operation):
             return Result(Outcome.INVALID, index)  # as in versions that don't know the operation
-        if isinstance(operation, ExpireLease):
-            return Result(self._expire(operation, index), index)
-        if isinstance(operation, UseMachine | CompareMachines):
+        if type(operation) is UseMachine or type(operation) is CompareMachines:
             self._apply_for_machine(operation, index)
             return Result(Outcome.INVALID, index)  # no client waits for a result
-        if isinstance(operation, Call | RestoreMachine) and self.own_machine.in_use is None:
+        if self.own_machine.in_use is None and type(operation) in _FOR_MACHINES:
             return Result(Outcome.INVALID, index)
         return None
 
@@ -530,73 +501,6 @@ class ReplicatedState:
             status, data = machine.restore(operation)
         self._sessions.keep_call_result(index, bytes((status,)) + data)
         return Outcome.ANSWERED
-
-    def _expire(self, operation: ExpireLease, index: int) -> Outcome:
-        """Delete a key, unless it was written or renewed since the leader decided this."""
-        lease = self.leases.get(operation.key)
-        if lease is None or lease.renewed_at != operation.renewed_at:
-            return Outcome.DIFFERENT
-        self._store.delete(operation.key, index)
-        return Outcome.DONE
-
-    def _execute(self, operation: Operation, index: int) -> Outcome:
-        store = self._store
-        match operation:
-            case Put():
-                store.put(operation.key, operation.value, index)
-            case _ if is_keyspace_operation(operation) or isinstance(operation, Transaction):
-                raise AssertionError("these take several steps")
-            case Delete():
-                if not store.delete(operation.key, index):
-                    return Outcome.ABSENT
-            case CompareAndSet():
-                if not store.has_value(operation.key, operation.expected):
-                    return Outcome.DIFFERENT
-                store.put(operation.key, operation.value, index)
-            case Call() | RestoreMachine():
-                return self._call(operation, index)
-            case PutLeased():
-                return self._put_leased(operation, index)
-            case RenewLease(key, content, ttl_ms):
-                if self.leases.get(key) is None or not self._is_met(key, content):
-                    return Outcome.DIFFERENT
-                self.leases.begin(key, index, ttl_ms)
-            case OpenSession() | ExpireLease() | UseMachine() | CompareMachines():
-                raise AssertionError("these need no session")
-            case _:
-                assert_never(operation)
-        return Outcome.DONE
-
-    def _transact(self, transaction: Transaction, index: int) -> Steps[Outcome]:
-        for key, content in transaction.expected:
-            if not self._is_met(key, content):
-                return Outcome.DIFFERENT
-            yield 1
-        for key, value in transaction.puts:
-            self._store.put(key, value, index)
-            yield CHANGE_WORK
-        for key in transaction.deletes:
-            self._store.delete(key, index)
-            yield CHANGE_WORK
-        return Outcome.DONE
-
-    def _put_leased(self, operation: PutLeased, index: int) -> Outcome:
-        key, value, ttl_ms, expected, token_minimum = operation
-        if expected is not None and not self._is_met(key, expected):
-            if token_minimum is not None and self._level >= ONE_REVISION:
-                self._store.changed_at = index  # this revision is its place in the lock's queue
-            return Outcome.DIFFERENT
-        if token_minimum is not None:
-            value = b"%d %b" % (self.leases.next_token(token_minimum), value)
-        self._store.put(key, value, index)
-        self.leases.begin(key, index, ttl_ms)
-        return Outcome.DONE
-
-    def _is_met(self, key: bytes, expected: bytes | int) -> bool:
-        """Whether a key has the expected value or revision."""
-        if not isinstance(expected, int):
-            return self._store.has_value(key, expected)
-        return self._store.revisions.is_of(expected, self._store.records.get(key))
 
 
 def _call_results_slices(results: dict[int, bytes]) -> Iterator[CallResultsSlice]:

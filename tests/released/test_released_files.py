@@ -1,15 +1,19 @@
 """What the released version wrote is read by this one, and means the same.
 
-`create.py` wrote the files. They are never changed to suit the code: clusters that are updated hold
-such data, and replicas and clients of both versions exchange such messages meanwhile.
+`create.py` and `create_logs.py` wrote the files. They are never changed to suit the code: clusters
+that are updated hold such data, and replicas and clients of both versions exchange such messages
+meanwhile.
 """
 
 from __future__ import annotations
 
 import json
+import lzma
 import tarfile
 from pathlib import Path
 from typing import Any
+
+import pytest
 
 from raftudp.administration import backup_file
 from raftudp.consensus.vocabulary import EntryKind, Membership
@@ -32,6 +36,7 @@ from raftudp.wire.codec import (
 from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, Kind
 from raftudp.wire.keys import KeyRing
 from tests.released.content import CLUSTER, plain
+from tests.released.replay import apply
 
 FILES = Path(__file__).parent / "files"
 MESSAGES: list[dict[str, Any]] = json.loads((FILES / "messages.json").read_text())
@@ -119,3 +124,12 @@ def test_data_directory(tmp_path: Path) -> None:
     assert isinstance(memberships[-1], Membership)
     assert memberships[-1].is_filled_by(identity)
     assert [*store.store.items()] == [*ITEMS]
+
+
+@pytest.mark.parametrize("is_native", [False, True])
+def test_logs(is_native: bool) -> None:
+    """Commands of all kinds at the levels 0 to 5 have the results and digests of version 0.5.0."""
+    for log in json.loads(lzma.decompress((FILES / "logs.json.xz").read_bytes())):
+        machine = ReplicatedState(decode_command)
+        for entry, expected in log:
+            assert apply(machine, entry, is_native=is_native) == expected, entry

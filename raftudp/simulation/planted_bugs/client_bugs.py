@@ -17,7 +17,7 @@ from raftudp.replica.write_requests import PROPOSAL
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, do_nothing, replaces
 from raftudp.simulation.process import WatchedStateMachine
 from raftudp.simulation.schedules import world_schedules
-from raftudp.store import state_machine
+from raftudp.store import released, state_machine
 from raftudp.store.commands import (
     Command,
     CompareAndSet,
@@ -28,6 +28,8 @@ from raftudp.store.commands import (
     Result,
     Transaction,
 )
+from raftudp.store.keys.executor import KeyspaceExecutor
+from raftudp.store.released import Released
 from raftudp.store.sessions import Sessions, StoredSession
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps
@@ -36,8 +38,8 @@ _refuse_pending_requests = Server._refuse_pending_requests
 _handle_core_answers = ClientService.handle_core_answers
 _admit = Sessions.admit
 _result_of = Sessions.result_of
-_execute = ReplicatedState._execute
-_transact = ReplicatedState._transact
+_apply = ReplicatedState._apply
+_execute = released.execute
 
 
 @bug(
@@ -55,13 +57,13 @@ def _admit_again(self: Sessions, command: Command, index: int) -> StoredSession 
 
 
 @bug("transaction-in-part", ["store", "stale read", "result"])
-@replaces(ReplicatedState, "_transact")
-def _execute_in_part(self: ReplicatedState, transaction: Transaction, index: int) -> Steps[Outcome]:
+@replaces(released, "execute")
+def _execute_in_part(executor: KeyspaceExecutor, operation: Released, index: int) -> Steps[Outcome]:
     """A transaction whose expectations are not met changes a key."""
-    outcome = yield from _transact(self, transaction, index)
-    if outcome is Outcome.DIFFERENT:
-        for key, value in transaction.puts[:1]:
-            self._store.put(key, value, index)
+    outcome = yield from _execute(executor, operation, index)
+    if isinstance(operation, Transaction) and outcome is Outcome.DIFFERENT:
+        for key, value in operation.puts[:1]:
+            executor.store.put(key, value, index)
     return outcome
 
 
@@ -155,23 +157,21 @@ def _forget_earlier_attempts(self: PendingAction, refusal: _FinalRefusal) -> Non
 
 
 @bug("compare-and-set-without-compare", ["result", "store"])
-@replaces(ReplicatedState, "_execute")
+@replaces(released, "execute")
 def _execute_unconditionally(
-    self: ReplicatedState, operation: Put | Delete | CompareAndSet, index: int
-) -> Outcome:
+    executor: KeyspaceExecutor, operation: Released, index: int
+) -> Steps[Outcome]:
     """A compare-and-set does not compare."""
     if isinstance(operation, CompareAndSet):
         operation = Put(operation.key, operation.value)
-    return _execute(self, operation, index)
+    return _execute(executor, operation, index)
 
 
 @bug("replica-differs", ["equal states"])
-@replaces(ReplicatedState, "_execute")
-def _execute_here(
-    self: ReplicatedState, operation: Put | Delete | CompareAndSet, index: int
-) -> Outcome:
+@replaces(ReplicatedState, "_apply")
+def _apply_here(self: ReplicatedState, command: Command, index: int) -> Steps[Result]:
     """One replica executes a command differently from the others."""
     assert isinstance(self, WatchedStateMachine)
-    if isinstance(operation, Delete) and self.identity.name == "ss-0":
-        return Outcome.DONE
-    return _execute(self, operation, index)
+    if isinstance(command.operation, Delete) and self.identity.name == "ss-0":
+        command = command._replace(operation=Transaction((), (), ()))
+    return _apply(self, command, index)

@@ -13,8 +13,11 @@ from raftudp.replica.read_requests import Reads
 from raftudp.replica.received import Origin
 from raftudp.replica.write_requests import WriteRequests
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, replaces
-from raftudp.store.commands import ExpireLease, Operation, Outcome
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.store import released
+from raftudp.store.commands import Delete, ExpireLease, Operation, Outcome
+from raftudp.store.keys.executor import KeyspaceExecutor
+from raftudp.store.released import Released
+from raftudp.store.work import Steps
 from raftudp.wire.client_messages import LeaseRequest, LeasesRequest, LifetimeRequest
 
 _begin = LeaseExpiry._begin
@@ -22,14 +25,16 @@ _receive = LockProgress.receive
 _receive_lifetime = Reads.receive_lifetime
 _renew = SharedLeaseExpiry._renew
 _load = LeaseExpiry._load
+_execute = released.execute
 _stop = LeaseExpiry.stop
 
 RENEWING: Final = SHORT._replace(seconds=10, rate=5, faults=(), uses_keyspace=True)
 
 
-def _expire_anyway(self: ReplicatedState, operation: ExpireLease, index: int) -> Outcome:
-    self._store.delete(operation.key, index)
-    return Outcome.DONE
+def _expire_anyway(executor: KeyspaceExecutor, operation: Released, index: int) -> Steps[Outcome]:
+    if isinstance(operation, ExpireLease):
+        operation = Delete(operation.key)
+    return _execute(executor, operation, index)
 
 
 @bug(
@@ -37,7 +42,7 @@ def _expire_anyway(self: ReplicatedState, operation: ExpireLease, index: int) ->
     ["lock"],
     settings=SHORT._replace(seconds=10, faults=("transfers",)),
 )
-@also(Patch(ReplicatedState, "_expire", _expire_anyway))
+@also(Patch(released, "execute", _expire_anyway))
 @replaces(LeaseExpiry, "_begin")
 def _begin_once(self: LeaseExpiry, key: bytes, now_us: int) -> None:
     """The leader measures the time to live from the first write, and not from the renewals."""

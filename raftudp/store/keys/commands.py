@@ -246,9 +246,8 @@ class RestoreKey(NamedTuple):
     """The key's own time to live, from the feature level `ONE_REVISION` on; 0 if it has none."""
 
 
-KeyspaceWrite: TypeAlias = (
+_OfClients: TypeAlias = (
     Txn
-    | PlainPut
     | DeletePrefix
     | GrantLease
     | KeepLease
@@ -257,8 +256,10 @@ KeyspaceWrite: TypeAlias = (
     | AdvanceRevision
     | RestoreKey
 )
+KeyspaceWrite: TypeAlias = _OfClients | PlainPut
 """What clients send."""
-KeyspaceOperation: TypeAlias = KeyspaceWrite | ExpireSharedLease | AdvanceEpoch
+WithReceipt: TypeAlias = _OfClients | ExpireSharedLease | AdvanceEpoch
+KeyspaceOperation: TypeAlias = WithReceipt | PlainPut
 KEYSPACE_OPERATIONS: Final = frozenset(get_args(KeyspaceOperation))
 
 

@@ -1,4 +1,6 @@
-"""Executes the commands of `keyspace_commands`.
+"""The executor: it makes every change of keys, except the puts of the native module.
+
+It executes the commands of `keys.commands`. `store.released` translates the older ones for it.
 
 A command depends only on the replicated state. Its reads are not executed here: the receipt says at
 which place in the history each one belongs, and only the replica that answers the client reads.
@@ -7,8 +9,9 @@ which place in the history each one belongs, and only the replica that answers t
 from __future__ import annotations
 
 import operator
-from collections.abc import Iterator
-from typing import Any, Final, assert_never
+from collections.abc import Iterator, Sequence
+from itertools import starmap
+from typing import Any, Final, NamedTuple, assert_never
 
 from raftudp.limits import (
     COMPARED_KEY_BYTES,
@@ -31,8 +34,6 @@ from raftudp.store.keys.commands import (
     Failure,
     GrantLease,
     KeepLease,
-    KeyspaceOperation,
-    PlainPut,
     Prefixes,
     PutKey,
     Receipt,
@@ -42,6 +43,7 @@ from raftudp.store.keys.commands import (
     Step,
     Target,
     Txn,
+    WithReceipt,
 )
 from raftudp.store.keys.intervals import Interval
 from raftudp.store.keys.key_value_store import KeyValueStore
@@ -64,6 +66,16 @@ FORESEEN_PARTS_MAXIMUM: Final = 512
 """For the data limit, the leader makes the comparisons of a transaction up to this size."""
 
 
+class Changes(NamedTuple):
+    """Changes of single keys that can't fail. No key is written or deleted twice."""
+
+    puts: Sequence[tuple[bytes, bytes]] = ()
+    """Keys and values. The keys lose their lease and their time to live."""
+    deletes: Sequence[bytes] = ()
+    times_to_live: Sequence[tuple[bytes, int]] = ()
+    """Keys whose own time to live begins after that, with its milliseconds."""
+
+
 class _Comparisons:
     """The comparisons of one transaction. All of them see the keys at one place."""
 
@@ -74,26 +86,24 @@ class _Comparisons:
         self._succeeded: list[bool] = []
 
     @classmethod
-    def choose(
-        cls, store: KeyValueStore, branches: Txn
-    ) -> Steps[tuple[list[Step], tuple[bool, ...]]]:
+    def choose(cls, store: KeyValueStore, txn: Txn) -> Steps[tuple[list[Step], tuple[bool, ...]]]:
         """The steps to execute, and the outcome of each transaction on the way. The only step is a
         refusal if the comparisons must look at too many keys.
         """
         comparisons = cls(store, Place(store.changed_at))
-        steps = yield from comparisons._steps_of(branches)
+        steps = yield from comparisons._steps_of(txn)
         if comparisons._compared > COMPARED_KEYS_MAXIMUM:
             return [Refuse(Failure.TOO_LARGE)], ()
         return steps, tuple(comparisons._succeeded)
 
-    def _steps_of(self, branches: Txn) -> Steps[list[Step]]:
+    def _steps_of(self, txn: Txn) -> Steps[list[Step]]:
         succeeds = True
-        for compare in branches.compares:
+        for compare in txn.compares:
             if not (succeeds := (yield from self.holds(compare))):
                 break
         self._succeeded.append(succeeds)
         steps: list[Step] = []
-        for step in branches.success if succeeds else branches.failure:
+        for step in txn.success if succeeds else txn.failure:
             if isinstance(step, Txn):
                 steps += yield from self._steps_of(step)
             else:
@@ -123,7 +133,7 @@ class _Comparisons:
         return not is_empty or (target is not Target.VALUE and relates(0, operand))
 
 
-def _restricted_leases(operation: KeyspaceOperation) -> list[tuple[int, Prefixes]]:
+def _restricted_leases(operation: WithReceipt) -> list[tuple[int, Prefixes]]:
     """The leases whose keys a command must check, each with the prefixes."""
     if (type(operation) is Txn or type(operation) is RevokeLease) and operation.within is not None:
         return [
@@ -146,11 +156,8 @@ class KeyspaceExecutor:
         self._older_receipts: dict[int, Receipt] = {}
         self._numbers_kept = 0
 
-    def execute(self, operation: KeyspaceOperation, index: int) -> Steps[None]:
+    def execute(self, operation: WithReceipt, index: int) -> Steps[None]:
         """Execute the command at this log index. Nothing else may change the store meanwhile."""
-        if isinstance(operation, PlainPut):
-            self.store.put(operation.key, operation.value, index)
-            return
         if not (yield from self._is_permitted(operation)):
             receipt = Receipt(Failure.LEASE_FORBIDDEN, self.store.revision, self.store.revision)
         elif isinstance(operation, Txn):
@@ -164,7 +171,7 @@ class KeyspaceExecutor:
         self._receipts[index] = receipt
         self._numbers_kept += 1 + len(receipt.succeeded) + len(receipt.numbers)
 
-    def _is_permitted(self, operation: KeyspaceOperation) -> Steps[bool]:
+    def _is_permitted(self, operation: WithReceipt) -> Steps[bool]:
         """Whether the leases of a command have only keys that its sender may write."""
         for lease, prefixes in _restricted_leases(operation):
             if not (yield from self.store.shared_leases.is_within(lease, prefixes)):
@@ -176,92 +183,121 @@ class KeyspaceExecutor:
         receipt = self._receipts.get(index) or self._older_receipts.get(index)
         return receipt or Receipt(Failure.FORGOTTEN, 0, 0)
 
-    def growth_of(self, operation: KeyspaceOperation) -> int:
+    def growth_of(self, operation: WithReceipt) -> int:
         """At most how much memory the operation would add if it was executed now."""
         match operation:
-            case PlainPut(key, value) | RestoreKey(key=key, value=value):
+            case RestoreKey(key=key, value=value):
                 return self.store.growth_of_put(key, value)
             case Txn():
-                return self._growth_of_branches(operation, operation.size <= FORESEEN_PARTS_MAXIMUM)
+                return self._growth_of_txn(operation, operation.size <= FORESEEN_PARTS_MAXIMUM)
             case GrantLease():
                 return KEY_MEMORY_BYTES
             case _:
                 return 0
 
-    def work_of(self, operation: KeyspaceOperation) -> int:
+    def work_of(self, operation: WithReceipt) -> int:
         """An estimate of the work if the operation was executed now, without its bytes."""
         finds = sum([1 + len(prefixes) for _, prefixes in _restricted_leases(operation)])
         return FIND_WORK * finds + self._work_of_changes(operation)
 
-    def _work_of_changes(self, operation: KeyspaceOperation) -> int:
+    def _work_of_changes(self, operation: WithReceipt) -> int:
         match operation:
             case Txn():
-                return self._work_of_branches(operation)
+                return self._work_of_txn(operation)
             case DeletePrefix():
-                return self._work_of_erase(deletable_intervals(operation.prefix))
+                return self._work_of_deletion(deletable_intervals(operation.prefix))
             case RevokeLease(lease) | ExpireSharedLease(lease):
                 return 2 * SEEK_WORK + LEASED_KEY_WORK * self.store.shared_leases.count_keys(lease)
             case _:
                 return CHANGE_WORK
 
-    def _work_of_branches(self, branches: Txn) -> int:
+    def _work_of_txn(self, txn: Txn) -> int:
         work, records = 0, self.store.records
-        for element in (*branches.compares, *branches.success, *branches.failure):
+        for element in (*txn.compares, *txn.success, *txn.failure):
             if isinstance(element, Txn):
-                work += self._work_of_branches(element)
+                work += self._work_of_txn(element)
             elif isinstance(element, Compare) and element.end:
                 intervals = USER_KEYS.of_range(element.key, element.end)
                 count = sum(records.count_roughly(*interval) for interval in intervals)
                 work += min(count, COMPARED_KEYS_MAXIMUM)
             elif isinstance(element, DeleteRange) and element.end:
-                work += self._work_of_erase(USER_KEYS.of_range(*element))
+                work += self._work_of_deletion(USER_KEYS.of_range(*element))
             if (work := work + CHANGE_WORK) > COMPARED_KEYS_MAXIMUM:
                 break  # that is long enough for all decisions
         return work
 
-    def _work_of_erase(self, intervals: list[Interval]) -> int:
+    def _work_of_deletion(self, intervals: list[Interval]) -> int:
         count = sum(self.store.records.count_roughly(*interval) for interval in intervals)
         return CUT_WORK + CHANGE_WORK * min(count, SINGLY_DELETED_KEYS_MAXIMUM)
 
-    def _growth_of_branches(self, branches: Txn, may_compare: bool) -> int:
+    def _growth_of_txn(self, txn: Txn, may_compare: bool) -> int:
         """Comparisons of ranges take too long here, and so do those of a very large transaction.
         Either branch may follow them.
         """
-        single = [each for each in branches.compares if may_compare and not each.end]
+        single = [each for each in txn.compares if may_compare and not each.end]
         place = Place(self.store.changed_at)
         if not all(finish(_Comparisons(self.store, place).holds(each)) for each in single):
-            possible = [branches.failure]
-        elif len(single) == len(branches.compares):
-            possible = [branches.success]
+            possible = [txn.failure]
+        elif len(single) == len(txn.compares):
+            possible = [txn.success]
         else:
-            possible = [branches.success, branches.failure]
+            possible = [txn.success, txn.failure]
         return max(
             sum([self._growth_of_step(one, may_compare) for one in steps]) for steps in possible
         )
 
     def _growth_of_step(self, step: Step | Txn, may_compare: bool) -> int:
         if isinstance(step, Txn):
-            return self._growth_of_branches(step, may_compare)
+            return self._growth_of_txn(step, may_compare)
         if isinstance(step, PutKey) and not step.keeps_value:
             return self.store.growth_of_put(step.key, step.value)
         return 0
 
+    # ---- changes of single keys
+
+    def change(self, changes: Changes, index: int) -> None:
+        """Make a few changes at this log index."""
+        store = self.store
+        puts, deletes, times_to_live = changes
+        for key, value in puts:
+            store.put(key, value, index)
+        for key in deletes:
+            store.delete(key, index)
+        for key, ttl_ms in times_to_live:
+            store.leases.begin(key, index, ttl_ms)
+
+    def change_in_steps(self, changes: Changes, index: int) -> Steps[None]:
+        """The same for any number of puts and deletes."""
+        assert not changes.times_to_live, "no command has many"
+        put, delete = self.store.put, self.store.delete
+        for key, value in changes.puts:
+            put(key, value, index)
+            yield CHANGE_WORK
+        for key in changes.deletes:
+            delete(key, index)
+            yield CHANGE_WORK
+
+    def growth_of_changes(self, changes: Changes) -> int:
+        """How much memory they would add now. Negative if they would free some."""
+        added = sum(starmap(self.store.growth_of_put, changes.puts))
+        return added - sum(map(self.store.memory_of, changes.deletes))
+
     # ---- transactions
 
-    def read_only(self, branches: Txn) -> Steps[Receipt]:
+    def read_only(self, txn: Txn) -> Steps[Receipt]:
         """The receipt of a transaction that only reads, at the revision of its first step. Raises
         ChangesMissing.
         """
         revision = self.store.revision
-        steps, succeeded = yield from _Comparisons.choose(self.store, branches)
+        steps, succeeded = yield from _Comparisons.choose(self.store, txn)
         if failure := next(self._failures(steps), Failure.NONE):
             return Receipt(failure, revision, revision)
         return Receipt(failure, revision, revision, succeeded, *[(0,) * len(steps)] * 2)
 
-    def _transact(self, branches: Txn, index: int) -> Steps[Receipt]:
+    def _transact(self, txn: Txn, index: int) -> Steps[Receipt]:
         """Execute a transaction completely, or not at all."""
         store, before = self.store, self.store.revision
-        steps, succeeded = yield from _Comparisons.choose(store, branches)
+        steps, succeeded = yield from _Comparisons.choose(store, txn)
         failure = next(self._failures(steps), Failure.NONE)
         if failure:
             return Receipt(failure, before, before)
@@ -269,9 +305,9 @@ class KeyspaceExecutor:
         for step in steps:
             deleted = 0
             if isinstance(step, PutKey):
-                yield self._assign(step, index)
+                yield self._put(step, index)
             elif isinstance(step, DeleteRange):
-                deleted = yield from self._erase(USER_KEYS.of_range(*step), index)
+                deleted = yield from self._delete_intervals(USER_KEYS.of_range(*step), index)
             numbers.append(deleted)
             changes.append(store.history.changes.end - first)
         return Receipt(failure, before, store.revision, succeeded, tuple(changes), tuple(numbers))
@@ -301,7 +337,7 @@ class KeyspaceExecutor:
                 written[step.key] = step.value
         return size_bytes
 
-    def _assign(self, step: PutKey, index: int) -> int:
+    def _put(self, step: PutKey, index: int) -> int:
         """Returns the work."""
         store = self.store
         key, value, lease, keeps_value, keeps_lease = step
@@ -315,7 +351,7 @@ class KeyspaceExecutor:
             store.leases.begin(key, index, own_lease.ttl_ms)
         return work_of(CHANGE_WORK, len(value))
 
-    def _erase(self, intervals: list[Interval], index: int) -> Steps[int]:
+    def _delete_intervals(self, intervals: list[Interval], index: int) -> Steps[int]:
         """Returns the number of deleted keys."""
         deleted, changes = 0, self.store.history.changes
         for start, end in intervals:
@@ -326,14 +362,14 @@ class KeyspaceExecutor:
 
     # ---- all other commands
 
-    def _execute_other(
-        self, operation: KeyspaceOperation, index: int
-    ) -> Steps[tuple[Failure, int]]:
+    def _execute_other(self, operation: WithReceipt, index: int) -> Steps[tuple[Failure, int]]:
         """Returns the failure and the number for the receipt."""
         store = self.store
         match operation:
             case DeletePrefix(prefix):
-                return Failure.NONE, (yield from self._erase(deletable_intervals(prefix), index))
+                return Failure.NONE, (
+                    yield from self._delete_intervals(deletable_intervals(prefix), index)
+                )
             case GrantLease(lease, ttl_ms):
                 if store.shared_leases.get(lease) is not None:
                     return Failure.LEASE_EXISTS, 0
@@ -349,8 +385,8 @@ class KeyspaceExecutor:
                     store.advance_revision(index, minimum, epoch)
             case RestoreKey():
                 return self._restore(operation, index), 0
-            case Txn() | PlainPut():
-                raise AssertionError("`execute` handles these")
+            case Txn():
+                raise AssertionError("`execute` handles it")
             case _:
                 assert_never(operation)
         return Failure.NONE, 0
@@ -368,8 +404,7 @@ class KeyspaceExecutor:
             first: bytes | None = b""
             while first is not None:
                 keys, first = leases.keys_of(operation.lease, first, DELETED_PER_STEP)
-                for key in keys:
-                    self.store.delete(key, index)
+                self.change(Changes(deletes=keys), index)
                 yield 2 * SEEK_WORK + LEASED_KEY_WORK * len(keys)
             leases.times.end(name)
         return Failure.NONE, lease.ttl_ms

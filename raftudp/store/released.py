@@ -1,0 +1,152 @@
+"""The key commands of earlier releases, translated into changes for the executor.
+
+They differ from a `Txn` in three ways, which logs and clients depend on:
+
+- They reach all keys, also those of raftudp itself.
+- They have no receipt. Their outcome is kept in the session, and so it is in snapshots.
+- An expected revision may be a log index: see `Revisions.is_of`.
+
+Clients still send them, because they are short and every version understands them. The native
+module does the same as this one for a Put and a PlainPut.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from raftudp.common.quick import new_tuple
+from raftudp.store.commands import (
+    CompareAndSet,
+    Delete,
+    ExpireLease,
+    Outcome,
+    Put,
+    PutLeased,
+    RenewLease,
+    Transaction,
+)
+from raftudp.store.keys.commands import PlainPut
+from raftudp.store.keys.executor import Changes, KeyspaceExecutor
+from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.work import CHANGE_WORK, Steps
+
+if TYPE_CHECKING:
+    from typing_extensions import TypeIs
+
+Released: TypeAlias = (
+    Put | PlainPut | Delete | CompareAndSet | Transaction | PutLeased | RenewLease | ExpireLease
+)
+_Translation: TypeAlias = Changes | Outcome
+"""What a command would change now, or why it would change nothing."""
+
+_DONE: Final = Outcome.DONE
+_DIFFERENT: Final = Outcome.DIFFERENT
+
+
+def is_released(operation: object) -> TypeIs[Released]:
+    """Whether this module translates the operation."""
+    return type(operation) in _TRANSLATORS
+
+
+def execute(executor: KeyspaceExecutor, operation: Released, index: int) -> Steps[Outcome]:
+    """Execute the command at this log index."""
+    changes = _TRANSLATORS[type(operation)](executor.store, operation)
+    if type(operation) is Transaction and operation.expected:
+        yield len(operation.expected)
+    elif type(operation) is PutLeased and operation.token_minimum is not None:
+        changes = _with_token(executor.store, changes, operation.token_minimum, index)
+    if not isinstance(changes, Changes):
+        return changes
+    if type(operation) is Transaction:
+        yield from executor.change_in_steps(changes, index)
+    else:
+        executor.change(changes, index)
+    return _DONE
+
+
+def growth_of(executor: KeyspaceExecutor, operation: Released) -> int:
+    """How much memory the operation would add now. Negative if it would free some."""
+    changes = _TRANSLATORS[type(operation)](executor.store, operation)
+    return executor.growth_of_changes(changes) if isinstance(changes, Changes) else 0
+
+
+def work_of(operation: Released) -> int:
+    """An estimate of the work to execute the operation, without its bytes."""
+    return CHANGE_WORK * (sum(map(len, operation)) if type(operation) is Transaction else 1)
+
+
+def _put(_: KeyValueStore, put: Put | PlainPut) -> _Translation:
+    return new_tuple(Changes, ((put,), (), ()))
+
+
+def _delete(store: KeyValueStore, delete: Delete) -> _Translation:
+    is_absent = store.records.get(delete.key) is None
+    return Outcome.ABSENT if is_absent else new_tuple(Changes, ((), (delete.key,), ()))
+
+
+def _compare_and_set(store: KeyValueStore, operation: CompareAndSet) -> _Translation:
+    key, expected, value = operation
+    if not store.has_value(key, expected):
+        return _DIFFERENT
+    return new_tuple(Changes, (((key, value),), (), ()))
+
+
+def _transaction(store: KeyValueStore, transaction: Transaction) -> _Translation:
+    expected, puts, deletes = transaction
+    for key, content in expected:
+        if not _is_met(store, key, content):
+            return _DIFFERENT
+    return new_tuple(Changes, (puts, deletes, ()))
+
+
+def _put_leased(store: KeyValueStore, operation: PutLeased) -> _Translation:
+    key, value, ttl_ms, expected, _ = operation
+    if expected is not None and not _is_met(store, key, expected):
+        return _DIFFERENT
+    return new_tuple(Changes, (((key, value),), (), ((key, ttl_ms),)))
+
+
+def _with_token(store: KeyValueStore, put: _Translation, minimum: int, index: int) -> _Translation:
+    """An attempt to take a lock. The value begins with a new fencing token."""
+    if not isinstance(put, Changes):
+        if store.revisions.since:
+            store.changed_at = index  # this revision is its place in the lock's queue
+        return put
+    ((key, value),), _, times_to_live = put
+    value = b"%d %b" % (store.leases.next_token(minimum), value)
+    return new_tuple(Changes, (((key, value),), (), times_to_live))
+
+
+def _renew(store: KeyValueStore, renewal: RenewLease) -> _Translation:
+    key, expected, ttl_ms = renewal
+    if store.leases.get(key) is None or not _is_met(store, key, expected):
+        return _DIFFERENT
+    return new_tuple(Changes, ((), (), ((key, ttl_ms),)))
+
+
+def _expire(store: KeyValueStore, expiry: ExpireLease) -> _Translation:
+    """The key stays if it was written or renewed since the leader decided this."""
+    lease = store.leases.get(expiry.key)
+    if lease is None or lease.renewed_at != expiry.renewed_at:
+        return _DIFFERENT
+    return new_tuple(Changes, ((), (expiry.key,), ()))
+
+
+def _is_met(store: KeyValueStore, key: bytes, expected: bytes | int) -> bool:
+    """Whether a key has the expected value or revision."""
+    if isinstance(expected, int):
+        return store.revisions.is_of(expected, store.records.get(key))
+    return store.has_value(key, expected)
+
+
+_TRANSLATORS: Final[dict[type, Callable[[KeyValueStore, Any], _Translation]]] = {
+    Put: _put,
+    PlainPut: _put,
+    Delete: _delete,
+    CompareAndSet: _compare_and_set,
+    Transaction: _transaction,
+    PutLeased: _put_leased,
+    RenewLease: _renew,
+    ExpireLease: _expire,
+}
