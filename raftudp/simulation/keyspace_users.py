@@ -222,7 +222,7 @@ class KeyspaceUser(SimulatedCaller):
         index = self._index
 
     def _draw_prefixes(self) -> tuple[bytes, ...] | None:
-        return self._random.choice((None, None, (b"e", b"g"), (b"e1", b"e2", b"g")))
+        return self._random.choice((None, None, (b"e", b"g"), (b"e",), (b"e0", b"e1", b"g")))
 
     def _draw_txn(self, unused_keys: list[bytes], *, is_nested: bool) -> api.Txn:
         random = self._random

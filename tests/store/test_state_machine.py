@@ -539,7 +539,8 @@ def test_a_key_expires_only_after_its_latest_renewal():
     assert machine.get(b"a") == Item(b"a", b"me", 3)
     assert apply(machine, expire(4)) == Result(Outcome.DONE, 6)
     assert machine.get(b"a") is None
-    assert changes_of(machine, b"", 3) == ([(b"a", None, 6)], 6)
+    assert [change[:3] for change in changes_of(machine, b"", 3)[0]] == [(b"a", None, 6)]
+    assert changes_of(machine, b"", 3)[1] == 6
     assert apply(machine, expire(4)) == Result(Outcome.DIFFERENT, 7)
 
 

@@ -8,11 +8,14 @@ from raftudp.replica.keyspace_requests import KeyspaceRequests
 from raftudp.replica.lease_expiry import SharedLeaseExpiry
 from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
 from raftudp.store.keys.changes import Place
+from raftudp.store.keys.commands import Prefixes
 from raftudp.store.keys.history import ChangeHistory
 from raftudp.store.keys.intervals import ABOVE_ALL_KEYS
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.leases import Lease
+from raftudp.store.keys.shared_leases import SharedLeases
 from raftudp.store.keys.slices import RecordsSlice
+from raftudp.store.work import Steps
 
 QUIET: Final = SHORT._replace(faults=(), uses_keyspace=True)
 _load = KeyValueStore.load
@@ -57,6 +60,14 @@ def _load_without_index(self: KeyValueStore, loaded: RecordsSlice) -> None:
     """A replica that loaded a snapshot does not know which keys a lease has, and keeps them."""
     _load(self, loaded)
     self.shared_leases.index.cut(b"", ABOVE_ALL_KEYS)
+
+
+@bug("lease-rights-of-first-key", ["keyspace", "store", "result", "watch"], settings=QUIET)
+@replaces(SharedLeases, "is_within")
+def _check_first_key(self: SharedLeases, lease: int, prefixes: Prefixes) -> Steps[bool]:
+    """A command looks only at the first key of a lease."""
+    yield 1
+    return all(key.startswith(prefixes) for key in self.keys_of(lease, b"", 1)[0])
 
 
 @bug("shared-lease-ends-early", ["lease"], settings=QUIET._replace(seconds=10))

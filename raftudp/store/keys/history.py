@@ -2,7 +2,7 @@
 
 It is not part of the replicated state: each replica keeps what it has applied itself, up to a
 limit. After a snapshot was loaded, the history starts at the snapshot's index. Revisions are log
-indexes here. See raftudp/store/README.md#the-history.
+indexes here. See raftudp/store/keys/README.md#the-history.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ Log indexes can fall: a recovery may lose the latest entries, and a new cluster 
 such an event the offset is raised, so that revisions don't fall.
 
 Below the feature level `ONE_REVISION` only etcd's API has the offset, and all other requests name
-log indexes. See raftudp/store/README.md#revisions.
+log indexes. See raftudp/store/keys/README.md#revisions.
 """
 
 from __future__ import annotations
