@@ -10,29 +10,32 @@ from __future__ import annotations
 import codecs
 import json
 import zlib
-from collections.abc import Container, Iterator
+from bisect import bisect_right
+from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
-from itertools import starmap
+from types import MappingProxyType
 from typing import BinaryIO, Final, NamedTuple
 
 from raftudp.administration.backup_places import BackupSource, Destination
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.snapshots import SnapshotDecoder
 from raftudp.errors import BackupError, DecodeError
-from raftudp.feature_level import KEYSPACE
-from raftudp.limits import KIB
+from raftudp.feature_level import KEYSPACE, ONE_REVISION
+from raftudp.limits import KEY_BYTES_OLD, KIB, RESERVED_PREFIX, VALUE_BYTES_OLD
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.leases import lease_from
-from raftudp.store.keys.records import KeyValue, head_bytes, index_of, key_value_of
+from raftudp.store.keys.records import KeyValue, head_bytes, key_value_of
 from raftudp.store.keys.shared_leases import lease_id
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
 from raftudp.store.slices import MachineSlice, RevisionsSlice, SharedLeasesSlice, Slice
 from raftudp.version import __version__
 
-FORMAT: Final = 2
-"""The highest one that this version reads. It writes it only from the feature level `KEYSPACE` on,
-so that older versions can restore all other backups, and say clearly why they can't restore these.
+_FORMAT_LEVELS: Final = (0, KEYSPACE, ONE_REVISION)
+"""The feature levels at which the formats 1, 2 and 3 begin. So older versions can restore a backup
+while its cluster could still go back to them, and else say clearly why they can't.
 """
+FORMAT: Final = len(_FORMAT_LEVELS)
+"""The highest one that this version reads."""
 _NAME: Final = "raftudp_backup"
 FIRST_BYTES: Final = f'{{"{_NAME}":'.encode()
 """Every backup begins with these."""
@@ -57,19 +60,40 @@ class BackupFacts(NamedTuple):
     """Of the file."""
     machine: str = ""
     """The user's own state machine whose data it has besides the keys."""
-    leased: frozenset[bytes] = frozenset()
-    """The keys with a time to live. They are not restored."""
+    level: int = 0
+    """The feature level of the cluster."""
+    revision: int = 0
+    """The cluster's current revision. Below the feature level `KEYSPACE` it is `index`."""
+    ttls_ms: Mapping[bytes, int] = MappingProxyType({})
+    """The keys that have a time to live of their own."""
+    leases: Mapping[int, int] = MappingProxyType({})
+    """The time to live of each lease in milliseconds, by its ID."""
     latest_token: int = 0
     """The latest fencing token; 0 if there is none."""
-    revision: int = 0
-    """The revision that etcd's clients saw; 0 below the feature level `KEYSPACE`."""
-    shared_leases: tuple[tuple[int, int], ...] = ()
-    """The ID of each, and its time to live in milliseconds."""
+    has_large_keys: bool = False
+    """Whether a key or value exceeds the limits of version 0.5.0."""
+
+    def is_dropped(self, key: bytes) -> bool:
+        """Whether a key is a lock, or another record of a running process. It is not restored."""
+        return key in self.ttls_ms and key.startswith(RESERVED_PREFIX)
 
     @property
     def size_text(self) -> str:
         """For messages, such as "3 keys, 120 bytes"."""
         return f"{self.keys} key{'' if self.keys == 1 else 's'}, {self.size_bytes} bytes"
+
+
+class SavedKey(NamedTuple):
+    """A key of a backup."""
+
+    item: KeyValue
+    ttl_ms: int = 0
+    """Its own time to live; 0 if it has none."""
+
+    @property
+    def expires(self) -> bool:
+        """Whether it has a lease or a time to live."""
+        return bool(self.item.lease or self.ttl_ms)
 
 
 class BackupWriter:
@@ -93,7 +117,7 @@ class BackupWriter:
 
     def _write_line(self, level: int) -> None:
         facts: dict[str, object] = {
-            _NAME: FORMAT if level >= KEYSPACE else 1,
+            _NAME: bisect_right(_FORMAT_LEVELS, level),
             "made_at": self._made_at,
             "made_by": __version__,
         }
@@ -137,20 +161,23 @@ class _Contents:
         self.decoder = SnapshotDecoder()
         self._keys = self._latest_token = 0
         self._machine = ""
-        self._leased: list[bytes] = []
         self._revision = 0
-        self._shared_leases: list[tuple[int, int]] = []
+        self._ttls_ms: dict[bytes, int] = {}
+        self._leases: dict[int, int] = {}
+        self._has_large_keys = False
 
     def add(self, taken: Slice) -> None:
         """Add the next slice."""
         if isinstance(taken, RecordsSlice):
             self._keys += len(taken.keys)
+            self._has_large_keys |= _has_large_keys(taken)
         elif isinstance(taken, LeasesSlice):
-            self._leased += taken.keys
+            for key, record in zip(taken.keys, taken.records, strict=True):
+                self._ttls_ms[key] = lease_from(record).ttl_ms
             self._latest_token = taken.latest_token
         elif isinstance(taken, SharedLeasesSlice):
             for name, record in zip(*taken, strict=True):
-                self._shared_leases.append((lease_id(name), lease_from(record).ttl_ms))
+                self._leases[lease_id(name)] = lease_from(record).ttl_ms
         elif isinstance(taken, RevisionsSlice):
             self._revision = taken.changed_at + taken.revisions.offset
         elif isinstance(taken, MachineSlice):
@@ -174,11 +201,20 @@ class _Contents:
             self._keys,
             size_bytes,
             self._machine,
-            frozenset(self._leased),
+            head.level,
+            self._revision if head.level >= KEYSPACE else head.index,
+            self._ttls_ms,
+            self._leases,
             self._latest_token,
-            self._revision,
-            tuple(self._shared_leases),
+            self._has_large_keys,
         )
+
+
+def _has_large_keys(taken: RecordsSlice) -> bool:
+    return max(map(len, taken.keys), default=0) > KEY_BYTES_OLD or (
+        max(map(len, taken.records), default=0) > VALUE_BYTES_OLD
+        and any(len(record) - head_bytes(record) > VALUE_BYTES_OLD for record in taken.records)
+    )
 
 
 def verify(path: BackupSource) -> BackupFacts:
@@ -196,25 +232,23 @@ def verify(path: BackupSource) -> BackupFacts:
         ) from None
 
 
-def items(path: BackupSource, leased: Container[bytes] = ()) -> Iterator[Item]:
-    """The keys of a verified backup, in order, without those in `leased`. Raises BackupError if it
-    has changed since.
-    """
-    for key, record in _records(path, leased):
-        yield Item(key, record[head_bytes(record) :], index_of(record))
+def items(path: BackupSource) -> Iterator[Item]:
+    """All keys of a verified backup, in order. Raises BackupError if it has changed since."""
+    for key, value, created, modified, version, lease in _key_values(path):
+        yield Item(key, value, modified).with_numbers((created, version, lease))
 
 
-def restored_keys(path: BackupSource, facts: BackupFacts) -> Iterator[Item | KeyValue]:
-    """The keys that a restore writes. With their numbers, if the backup has any."""
-    if facts.revision:
-        return starmap(key_value_of, _records(path, facts.leased))
-    return items(path, facts.leased)
+def restored_keys(path: BackupSource, facts: BackupFacts) -> Iterator[SavedKey]:
+    """The keys that a restore writes, in order. Raises BackupError if the file has changed."""
+    for item in _key_values(path):
+        if not facts.is_dropped(item.key):
+            yield SavedKey(item, facts.ttls_ms.get(item.key, 0))
 
 
-def _records(path: BackupSource, leased: Container[bytes]) -> Iterator[tuple[bytes, bytes]]:
+def _key_values(path: BackupSource) -> Iterator[KeyValue]:
     for taken in _read_again(path):
         if isinstance(taken, RecordsSlice):
-            yield from (pair for pair in zip(*taken, strict=True) if pair[0] not in leased)
+            yield from map(key_value_of, *taken)
 
 
 def machine(path: BackupSource) -> MachineSlice | None:

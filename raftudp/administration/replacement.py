@@ -13,7 +13,7 @@ another name: the first saved state stays.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from hashlib import sha256
 from pathlib import Path
@@ -22,37 +22,21 @@ from typing import Final, NamedTuple, Protocol
 from raftudp.administration import backup_file
 from raftudp.administration.administrative_command import CommandSettings, Confirm
 from raftudp.administration.backup import BlockSource, back_up
-from raftudp.administration.backup_file import BackupFacts
+from raftudp.administration.backup_file import BackupFacts, SavedKey
 from raftudp.administration.backup_places import BackupSource, InMemory, StandardOutput
+from raftudp.administration.loading import Loader, Pair, change_of, differs
 from raftudp.client.requests import ConditionalChange
-from raftudp.client.results import Found
 from raftudp.diagnosis.advice import SAVED_OTHER_CLUSTER
 from raftudp.errors import BackupError, ClientError, NotDone
-from raftudp.store.keys.items import Item
-from raftudp.store.keys.records import KeyValue
-from raftudp.store.keys.revisions import STEP
 from raftudp.store.slices import MachineSlice
 
-TELL_CHANGES: Final = 20_000
-"""Changes between two lines of progress."""
 EXAMPLES: Final = 5
 """Keys that are shown for each kind of change."""
 EXAMPLE_CHARACTERS: Final = 60
 
 
 class ReplacementTarget(BlockSource, Protocol):
-    """The requests of a replacement; `Client` implements them."""
-
-    def change_all(
-        self, changes: Iterable[ConditionalChange], *, timeout: float
-    ) -> Iterator[tuple[ConditionalChange, Found | None]]:
-        """Make changes; returns each with None, or with what another client wrote."""
-
-    def advance_revision(self, minimum: int, *, timeout: float) -> None:
-        """Show etcd's clients only revisions above this one from now on."""
-
-    def grant_leases(self, ttls_ms: Mapping[int, int], *, timeout: float) -> None:
-        """Create shared leases with these IDs, unless they exist."""
+    """The requests of a replacement, besides those of its `Loader`; `Client` implements them."""
 
     def restore_machine(self, saved: MachineSlice, expected: bytes, *, timeout: float) -> bool:
         """Replace the state of the user's own state machine if the present one has this SHA-256 (or
@@ -104,8 +88,7 @@ def new_name(file: Path, now: datetime | None = None) -> Path:
 
 def replace(
     backup: BackupSource,
-    facts: BackupFacts,
-    cluster_id: bytes,
+    loader: Loader,
     target: ReplacementTarget,
     settings: CommandSettings,
     *,
@@ -115,22 +98,26 @@ def replace(
     """Give the cluster exactly the keys and values of a verified backup, and the user's own state
     machine the state `machine`. Raises BackupError. If `confirm` raises, nothing was changed.
     """
-    timeout, progress = settings.timeout_s, settings.progress
-    progress("saving the present data first; nothing is changed before that")
+    facts, cluster_id = loader.facts, loader.cluster_id
+    settings.progress("saving the present data first; nothing is changed before that")
     saved, saved_facts = _save(target, replacement.save_to, settings)
+
+    def all_pairs() -> Iterator[Pair]:
+        present = backup_file.restored_keys(saved, saved_facts)
+        return pairs(present, backup_file.restored_keys(backup, facts))
+
     is_wanted = False
     try:
         if (theirs := saved_facts.cluster.cluster_id) != cluster_id:
             found = SAVED_OTHER_CLUSTER.found(cluster_id=theirs, ours=cluster_id.hex())
             raise BackupError(str(found))
-        present = backup_file.restored_keys(saved, saved_facts)
-        kinds = count_changes(changes(present, backup_file.restored_keys(backup, facts)))
+        kinds = count_changes(change_of(*pair) for pair in all_pairs() if differs(*pair))
         count = sum(kind.keys for kind in kinds)
         machine_now = None if machine is None else backup_file.machine(saved)
         replaces_machine = machine is not None and machine_now != machine
         if not count and not replaces_machine:
-            progress(f"the cluster already has exactly the data of {backup}")
-            list(restore_keys((), facts, cluster_id, target, timeout))
+            settings.progress(f"the cluster already has exactly the data of {backup}")
+            list(loader.write(all_pairs))  # what others have written since then may stay
             return
         replacement.confirm(
             cluster_id,
@@ -141,6 +128,7 @@ def replace(
                 f"The present data is saved first: {replacement.save_to}",
             ],
         )
+        loader.raise_revisions()
         is_wanted = True
     finally:
         if not is_wanted and isinstance(saved, Path):
@@ -148,13 +136,12 @@ def replace(
     if isinstance(replacement.save_to, StandardOutput):
         _copy(saved, replacement.save_to)
     if machine is not None and replaces_machine:
-        _replace_machine(machine, machine_now, target, timeout)
-    present = backup_file.restored_keys(saved, saved_facts)
-    all_changes = changes(present, backup_file.restored_keys(backup, facts))
-    made = restore_keys(all_changes, facts, cluster_id, target, timeout)
+        _replace_machine(machine, machine_now, target, settings.timeout_s)
     saved_text = f"The earlier data is saved in {replacement.save_to}."
+    others = _Changes("leave")
     try:
-        others = _follow(made, count, progress)
+        for key in loader.write(all_pairs):
+            others.add(key)
     except BackupError:
         raise
     except ClientError as error:
@@ -164,38 +151,10 @@ def replace(
         ) from None
     if others.keys:
         raise BackupError(
-            f"{others.keys} of {count} keys were not restored, because other clients changed them"
-            f" at the same time: {others.examples}. {saved_text} Stop these clients, and run the"
-            " same command again. It shows what still differs."
+            f"{others.keys} of {max(count, others.keys)} keys were not restored, because other"
+            f" clients changed them at the same time: {others.examples}. {saved_text} Stop these"
+            " clients, and run the same command again. It shows what still differs."
         )
-
-
-def restore_keys(
-    all_changes: Iterable[ConditionalChange],
-    facts: BackupFacts,
-    cluster_id: bytes,
-    target: ReplacementTarget,
-    timeout_s: float,
-) -> Iterator[tuple[ConditionalChange, Found | None]]:
-    """As `change_all`. It also restores the shared leases, and lets the revisions of another
-    cluster continue above those of the backup.
-    """
-    if facts.revision and facts.cluster.cluster_id != cluster_id:
-        target.advance_revision(facts.revision + STEP, timeout=timeout_s)
-
-    def with_leases_last() -> Iterator[ConditionalChange]:
-        """A short lease would expire while the other keys are written."""
-        leased = []
-        for change in all_changes:
-            if change.restored is not None and change.restored.lease:
-                leased.append(change)
-            else:
-                yield change
-        if facts.shared_leases:
-            target.grant_leases(dict(facts.shared_leases), timeout=timeout_s)
-        yield from leased
-
-    yield from target.change_all(with_leases_last(), timeout=timeout_s)
 
 
 def _replace_machine(
@@ -215,31 +174,19 @@ def _replace_machine(
     )
 
 
-def changes(
-    present: Iterator[Item | KeyValue], wanted: Iterator[Item | KeyValue]
-) -> Iterator[ConditionalChange]:
-    """The changes from the present to the wanted keys and values; both are sorted by key."""
+def pairs(present: Iterator[SavedKey], wanted: Iterator[SavedKey]) -> Iterator[Pair]:
+    """Each key of the two, which are sorted by key."""
     old, new = next(present, None), next(wanted, None)
     while old is not None or new is not None:
-        if new is None or (old is not None and old.key < new.key):
-            assert old is not None
-            yield ConditionalChange(old.key, old.value, None)
+        if new is None or (old is not None and old.item.key < new.item.key):
+            yield old, None
             old = next(present, None)
-        elif old is None or new.key < old.key:
-            yield _change_to(new, None)
+        elif old is None or new.item.key < old.item.key:
+            yield None, new
             new = next(wanted, None)
         else:
-            if old.value != new.value or _lease_of(old) != _lease_of(new):
-                yield _change_to(new, old.value)
+            yield old, new
             old, new = next(present, None), next(wanted, None)
-
-
-def _change_to(new: Item | KeyValue, before: bytes | None) -> ConditionalChange:
-    return ConditionalChange(new.key, before, new.value, new if isinstance(new, KeyValue) else None)
-
-
-def _lease_of(item: Item | KeyValue) -> int:
-    return item.lease if isinstance(item, KeyValue) else 0
 
 
 def _save(
@@ -276,21 +223,6 @@ def count_changes(all_changes: Iterable[ConditionalChange]) -> list[_Changes]:
         kind = added if change.before is None else deleted if change.after is None else changed
         kind.add(change.key)
     return [added, changed, deleted]
-
-
-def _follow(
-    made: Iterable[tuple[ConditionalChange, Found | None]],
-    count: int,
-    progress: Callable[[str], None],
-) -> _Changes:
-    """Wait for all changes; returns the keys that other clients changed at the same time."""
-    others = _Changes("leave")
-    for number, (change, instead) in enumerate(made, start=1):
-        if instead is not None:
-            others.add(change.key)
-        if number % TELL_CHANGES == 0:
-            progress(f"{number} of {count} changes")
-    return others
 
 
 def _origin(facts: BackupFacts, cluster_id: bytes) -> str:

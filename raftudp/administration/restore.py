@@ -1,23 +1,15 @@
 """Restores a backup: writes its keys and values into an empty cluster, or into one whose data the
 administrator agrees to replace (`replacement`).
 
-The cluster is created if it does not exist. The keys are written like those of any client, and each
-key gets its value only if it has none, so no write of another client is overwritten. An interrupted
-restore is continued by running it again: a cluster that has only keys and values of the backup
-counts as partly restored.
-
-Revisions are new, because they are indexes of the new cluster's log. Sessions are not restored,
-because no client of the old cluster continues in another one. Nor are keys with a time to live,
-such as locks: they were about processes that ran when the backup was made. But fencing tokens
-continue above those of the backup.
-
-What etcd's clients see is restored: shared leases with their whole time to live, create revisions
-and versions. Their revisions continue above those of the backup.
+The cluster is created if it does not exist. In an empty cluster each key gets its value only if it
+has none, so no write of another client is overwritten. An interrupted restore is continued by
+running it again: a cluster that has only keys and values of the backup counts as partly restored.
+`loading` writes the keys in all these cases.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import Final, NamedTuple, Protocol
 
@@ -30,13 +22,8 @@ from raftudp.administration.administrative_command import (
 from raftudp.administration.backup_file import BackupFacts
 from raftudp.administration.backup_places import BackupSource
 from raftudp.administration.cluster_creation import CreatedCluster, create_cluster
-from raftudp.administration.replacement import (
-    Replacement,
-    ReplacementTarget,
-    changes,
-    replace,
-    restore_keys,
-)
+from raftudp.administration.loading import Loader, LoadTarget, Pair
+from raftudp.administration.replacement import Replacement, ReplacementTarget, replace
 from raftudp.client.calls import LOCK_TTL_S
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp.consensus.vocabulary import Cluster
@@ -47,32 +34,28 @@ from raftudp.marker.content import Marker
 from raftudp.store.keys.items import Item
 from raftudp.store.slices import MachineSlice
 
-TELL_KEYS: Final = 20_000
-"""Keys between two lines of progress."""
 LOCK: Final = "raftudp-restore"
 """The lock that a restore holds."""
 LOCK_WAIT_S: Final = 1.5 * LOCK_TTL_S
 """Longer than a restore that was killed keeps the lock."""
 
 
-class RestoreTarget(Replicas, ReplacementTarget, Protocol):
+class RestoreTarget(Replicas, ReplacementTarget, LoadTarget, Protocol):
     """The requests of a restore; `Client` implements them."""
 
     def list_page(self, after: bytes | None, limit: int, *, timeout: float) -> Sequence[Item]:
         """Up to `limit` keys after the key `after`."""
 
-    def create_all(
-        self, items: Iterable[Item], *, timeout: float
-    ) -> Iterator[tuple[Item, Item | None]]:
-        """Give each key its value if it has none, many at a time. Returns each key, in any order,
-        with the value that it has instead, or None.
-        """
-
     def lock(self, name: str, *, timeout: float, wait: bool) -> AbstractContextManager[object]:
         """A lock that only one client can hold at a time."""
 
-    def raise_token(self, latest: int, *, timeout: float) -> None:
-        """Give out only fencing tokens above this one from now on."""
+
+class _Held(NamedTuple):
+    """The keys of the backup that a cluster has already."""
+
+    keys: int = 0
+    outdated: Container[bytes] = ()
+    """Those whose revisions are too low."""
 
 
 class Restored(NamedTuple):
@@ -104,31 +87,20 @@ def restore(
     timeout, progress = settings.timeout_s, settings.progress
     created = create_cluster(expected, marker, target, settings)
     _ClusterCheck(expected, marker, target, settings).require(created.cluster)
+    loader = Loader(facts, created.cluster.cluster_id, target, settings)
     try:
+        # Even the lock gets a high revision, unless the administrator may still refuse the restore.
+        if created.is_new or (machine is None and _held(path, loader, target, timeout) is not None):
+            loader.raise_revisions()
         with _without_other_restores(target, progress) as has_waited:
-            held: int | None = 0
-            if facts.cluster.cluster_id == created.cluster.cluster_id:
-                held = None  # keys that are missing in the cluster were deleted since the backup
-            elif has_waited or not created.is_new:
-                held = _count_held(path, facts, target, timeout)
-            if held is not None and machine is not None:
-                if not _restore_machine(machine, target, timeout):
-                    held = None  # it has executed other commands
-            if held is not None:
-                if held:
-                    progress(f"{held} keys are already restored; continuing")
-                _load(path, facts, created.cluster.cluster_id, target, settings)
+            is_empty = created.is_new and not has_waited
+            held = _Held() if is_empty else _held(path, loader, target, timeout)
+            if held is not None and (machine is None or _restore_machine(machine, target, timeout)):
+                if held.keys:
+                    progress(f"{held.keys} keys are already restored; continuing")
+                _load(path, loader, held)
             else:
-                replace(
-                    path,
-                    facts,
-                    created.cluster.cluster_id,
-                    target,
-                    settings,
-                    replacement=replacement,
-                    machine=machine,
-                )
-                _raise_token(facts, target, timeout)
+                replace(path, loader, target, settings, replacement=replacement, machine=machine)
     except LockLost:
         raise BackupError(
             f"{path} is restored, but another restore may have run at the same time. To check the"
@@ -173,12 +145,6 @@ def _without_other_restores(
         yield has_waited
 
 
-def _raise_token(facts: BackupFacts, target: RestoreTarget, timeout_s: float) -> None:
-    """Give out only fencing tokens above those of the backup from now on."""
-    if facts.latest_token:
-        target.raise_token(facts.latest_token, timeout=timeout_s)
-
-
 class _ClusterCheck(AdministrativeCommand):
     """Checks that the servers belong to the cluster of the marker file."""
 
@@ -209,14 +175,16 @@ class _ClusterCheck(AdministrativeCommand):
                 raise self._refusal(advice.RESTORE_SILENT, cluster_id=cluster_id)
 
 
-def _count_held(
-    path: BackupSource, facts: BackupFacts, target: RestoreTarget, timeout_s: float
-) -> int | None:
-    """How many keys of the backup the cluster has; None if it has any other data. Locks,
-    sign-in codes and the gateway's records of requests are not data.
+def _held(
+    path: BackupSource, loader: Loader, target: RestoreTarget, timeout_s: float
+) -> _Held | None:
+    """None if the cluster has any data that is not in the backup. Locks, sign-in codes and the
+    gateway's records of requests are not data.
     """
-    wanted = backup_file.items(path, facts.leased)
-    held = 0
+    if loader.is_same_cluster:
+        return None  # keys that are missing in the cluster were deleted since the backup
+    wanted = (saved.item for saved in backup_file.restored_keys(path, loader.facts))
+    count, outdated = 0, set()
     after: bytes | None = None
     while page := target.list_page(after, LONG_PAGE_ITEMS, timeout=timeout_s):
         for item in page:
@@ -225,9 +193,11 @@ def _count_held(
             same = next((one for one in wanted if one.key >= item.key), None)
             if same is None or (same.key, same.value) != (item.key, item.value):
                 return None
-            held += 1
+            count += 1
+            if item.revision < loader.revision_minimum:
+                outdated.add(item.key)
         after = page[-1].key
-    return held
+    return _Held(count, outdated)
 
 
 def _restore_machine(machine: MachineSlice, target: RestoreTarget, timeout_s: float) -> bool:
@@ -241,31 +211,15 @@ def _restore_machine(machine: MachineSlice, target: RestoreTarget, timeout_s: fl
         ) from None
 
 
-def _load(
-    path: BackupSource,
-    facts: BackupFacts,
-    cluster_id: bytes,
-    target: RestoreTarget,
-    settings: CommandSettings,
-) -> None:
-    """Write every key; raises BackupError if other clients wrote some of them.
+def _load(path: BackupSource, loader: Loader, held: _Held) -> None:
+    """Write every key; raises BackupError if other clients wrote some of them."""
+    facts = loader.facts
 
-    Clients see the keys at once, so the fencing tokens must be right before.
-    """
-    _raise_token(facts, target, settings.timeout_s)
-    others = 0
-    timeout_s = settings.timeout_s
-    if facts.revision:
-        wanted = changes(iter(()), backup_file.restored_keys(path, facts))
-        made = restore_keys(wanted, facts, cluster_id, target, timeout_s)
-        are_others = (instead is not None for _, instead in made)
-    else:
-        created = target.create_all(backup_file.items(path, facts.leased), timeout=timeout_s)
-        are_others = (bool(instead and instead.value != item.value) for item, instead in created)
-    for count, is_other in enumerate(are_others, 1):
-        others += is_other
-        if count % TELL_KEYS == 0:
-            settings.progress(f"{count} of {facts.keys} keys")
+    def pairs() -> Iterator[Pair]:
+        for saved in backup_file.restored_keys(path, facts):
+            yield (saved if saved.item.key in held.outdated else None), saved
+
+    others = sum(1 for _ in loader.write(pairs))
     if others:
         raise BackupError(
             f"{others} of {facts.keys} keys were not restored, because other clients wrote them at"

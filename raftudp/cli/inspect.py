@@ -25,6 +25,7 @@ from raftudp_shell.command_results import LongResult
 from raftudp_shell.long_results import item_texts, json_lines
 from raftudp_shell.output import Output
 from raftudp_shell.reserved_keys import is_hidden
+from raftudp_shell.texts import counted
 
 _FACTS: Final = (
     "cluster_id",
@@ -37,6 +38,9 @@ _FACTS: Final = (
     "made_by",
     "leased_keys",
     "latest_token",
+    "revision",
+    "leases",
+    "dropped_keys",
 )
 """Fields of a backup in JSON; null if it is damaged."""
 
@@ -116,6 +120,7 @@ def _inspect_backup(path: Path, *, with_keys: bool, as_json: bool) -> None:
 
 def _show_facts(facts: BackupFacts, *, as_json: bool) -> None:
     cluster_id = facts.cluster.cluster_id.hex()
+    dropped = sum(map(facts.is_dropped, facts.ttls_ms))
     values = (
         cluster_id,
         facts.cluster.epoch,
@@ -125,8 +130,11 @@ def _show_facts(facts: BackupFacts, *, as_json: bool) -> None:
         facts.size_bytes,
         facts.made_at,
         facts.made_by,
-        len(facts.leased),
+        len(facts.ttls_ms),
         facts.latest_token,
+        facts.revision,
+        len(facts.leases),
+        dropped,
     )
     if as_json:
         click.echo(json.dumps({"kind": "backup", **dict(zip(_FACTS, values, strict=True))}))
@@ -135,8 +143,15 @@ def _show_facts(facts: BackupFacts, *, as_json: bool) -> None:
     click.echo(f"made         {facts.made_at}, by raftudp {facts.made_by}")
     click.echo(f"cluster      {cluster_id}, recovery epoch {facts.cluster.epoch}")
     click.echo(f"data         up to index {facts.index}, term {facts.term}")
+    click.echo(f"revision     {facts.revision}")
+    if facts.leases:
+        click.echo(f"leases       {len(facts.leases):,}; a restore starts their time again")
+    if expiring := len(facts.ttls_ms) - dropped:
+        click.echo(f"time to live {counted(expiring)}; a restore starts their time again")
+    if dropped:
+        click.echo(f"not restored {counted(dropped)} of running processes, such as locks")
     if facts.latest_token:
-        click.echo(f"leases       {len(facts.leased)} keys; latest token {facts.latest_token}")
+        click.echo(f"locks        latest token {facts.latest_token}")
 
 
 def _refuse(text: str, status: int) -> NoReturn:

@@ -98,6 +98,13 @@ class ConditionalChange(NamedTuple):
     """None: it is deleted."""
     restored: KeyValue | None = None
     """The key in a backup, if it must also get its create revision, version and lease."""
+    ttl_ms: int = 0
+    """The key's own time to live. It starts again if the key has the value `after` already."""
+
+    @property
+    def size_bytes(self) -> int:
+        """The size of both values."""
+        return len(self.before or b"") + len(self.after or b"")
 
 
 class WatchKey:

@@ -78,10 +78,11 @@ from raftudp.store.commands import (
     CompareAndSet,
     Delete,
     PutLeased,
+    RenewLease,
     RestoreMachine,
     Transaction,
 )
-from raftudp.store.keys.commands import AdvanceRevision, GrantLease, RestoreKey
+from raftudp.store.keys.commands import AdvanceRevision, GrantLease, KeepLease, RestoreKey
 from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import (
     Backup,
@@ -850,16 +851,28 @@ class Client(ClientBase):
         self._call(PutLeased(key, b"restore", LEASE_MS_MINIMUM, 0, minimum), Swapped, timeout)
 
     def advance_revision(self, minimum: int, *, timeout: float) -> None:
-        """Show etcd's clients only revisions above this one from now on."""
+        """Give out only revisions above this one from now on."""
         self._call(AdvanceRevision(min(minimum, REVISION_MINIMUM_MAXIMUM)), Executed, timeout)
 
     def grant_leases(self, ttls_ms: Mapping[int, int], *, timeout: float) -> None:
-        """Create shared leases with these IDs, unless they exist."""
+        """Create leases with these IDs. Those that exist are renewed."""
         grants = [GrantLease(*lease) for lease in ttls_ms.items()]
         for first in range(0, len(grants), CHANGES_AT_A_TIME):
-            some = grants[first : first + CHANGES_AT_A_TIME]
-            for grant, outcome in [(grant, self._begin(grant, timeout)) for grant in some]:
-                calls.value_or_raise(self._thread.wait(grant, timeout, outcome), Executed)
+            existing = self._try_all(grants[first : first + CHANGES_AT_A_TIME], timeout)
+            expired = self._try_all([KeepLease(grant.lease) for grant in existing], timeout)
+            self._try_all([GrantLease(one.lease, ttls_ms[one.lease]) for one in expired], timeout)
+
+    def _try_all(
+        self, commands: Sequence[GrantLease | KeepLease], timeout_s: float
+    ) -> builtins.list[GrantLease | KeepLease]:
+        """Execute commands at the same time. Returns those that have changed nothing."""
+        begun, failed = [(one, timeout_s, self._begin(one, timeout_s)) for one in commands], []
+        for each in begun:
+            if isinstance(value := self._thread.wait(*each), ClientError):
+                raise value
+            if _is_not_made(value):
+                failed.append(each[0])
+        return failed
 
     def list_page(self, after: bytes | None, limit: int, *, timeout: float) -> Sequence[Item]:
         """Up to `limit` keys after `after`, in order, with about 16 MiB at most. The read is
@@ -894,35 +907,28 @@ class Client(ClientBase):
         has_transactions: bool | None = None
         """None before the first deletion."""
 
-        def operation_of(change: ConditionalChange) -> Operation:
-            key, before, after, restored = change
-            if restored is not None:
-                _, value, created, _, version, lease = restored
-                return RestoreKey(key, before, value, created, version, lease)
-            if after is not None:
-                return CompareAndSet(key, before, after)
-            return calls.transact({key: before}, delete=[key]) if has_transactions else Delete(key)
-
         def begin(change: ConditionalChange, operation: Operation) -> None:
             nonlocal under_way_bytes
             under_way.append((change, operation, self._begin(operation, timeout)))
-            under_way_bytes += len(change.after or b"")
+            under_way_bytes += change.size_bytes
 
         def take_first() -> Iterator[tuple[ConditionalChange, Found | None]]:
             nonlocal under_way_bytes
             change, operation, outcome = under_way.popleft()
-            under_way_bytes -= len(change.after or b"")
+            under_way_bytes -= change.size_bytes
             value = self._thread.wait(operation, timeout, outcome)
-            backlog.note_finished(len(change.after or b""), monotonic_s())
+            backlog.note_finished(change.size_bytes, monotonic_s())
             if isinstance(value, ClientError):
                 raise value
             if isinstance(value, Found):
                 current = value.item and value.item.value
-                if current == change.after:
+                if current == change.after and current is not None and change.ttl_ms:
+                    begin(change, RenewLease(change.key, current, change.ttl_ms))
+                elif current == change.after:
                     yield change, None
                 elif current == change.before:
                     # The first attempt may have failed because of a change that was undone since.
-                    begin(change, operation_of(change))
+                    begin(change, _command_for(change, has_transactions))
                 else:
                     yield change, value
             elif _is_not_made(value):
@@ -936,7 +942,7 @@ class Client(ClientBase):
             if change.after is None and not has_transactions:
                 begin(change, calls.get(change.key, stale=False))
             else:
-                begin(change, operation_of(change))
+                begin(change, _command_for(change, has_transactions))
             allowed_bytes = backlog.allowed(monotonic_s())
             while len(under_way) >= CHANGES_AT_A_TIME or under_way_bytes > allowed_bytes:
                 yield from take_first()
@@ -949,6 +955,18 @@ class Client(ClientBase):
             return self._call(calls.transact(), Transacted, timeout_s).done
         except NotDone:
             return False
+
+
+def _command_for(change: ConditionalChange, has_transactions: bool | None) -> Operation:
+    key, before, after, restored, ttl_ms = change
+    if after is None:
+        return calls.transact({key: before}, delete=[key]) if has_transactions else Delete(key)
+    if restored is not None:
+        _, _, created, _, version, lease = restored
+        return RestoreKey(key, before, after, created, version, lease, ttl_ms)
+    if ttl_ms:
+        return PutLeased(key, after, ttl_ms, 0 if before is None else before, None)
+    return CompareAndSet(key, before, after)
 
 
 def _is_not_made(result: Value) -> bool:

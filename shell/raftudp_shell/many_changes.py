@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from raftudp.administration.replacement import TELL_CHANGES, count_changes
+from raftudp.administration.loading import TELL_CHANGES
+from raftudp.administration.replacement import count_changes
 from raftudp.client.requests import ConditionalChange
 from raftudp.errors import ClientError, OutcomeUnknown
 from raftudp_shell.context import CommandContext

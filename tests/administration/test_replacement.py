@@ -13,14 +13,31 @@ from pathlib import Path
 import pytest
 
 from raftudp.administration import backup_file
+from raftudp.administration.backup_file import SavedKey
 from raftudp.administration.backup_places import InMemory, StandardOutput
-from raftudp.administration.replacement import changes, new_name
+from raftudp.administration.replacement import new_name, pairs
 from raftudp.client.requests import ConditionalChange
+from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import BackupError
 from raftudp.marker.file_marker import FileMarker
 from raftudp.store.keys.items import Item
+from raftudp.store.keys.records import KeyValue
 from tests.administration.test_backup import CLUSTER, ITEMS, Source, backed_up
-from tests.administration.test_restore import CREATED, Asked, Target, run_restore
+from tests.administration.test_restore import (
+    CREATED,
+    HERE,
+    LEASED,
+    MINIMUM,
+    PLAIN,
+    SAVED,
+    TOKEN,
+    TTL,
+    Asked,
+    Target,
+    run_restore,
+    stream_at_level_6,
+    written,
+)
 
 PRESENT = [ITEMS[0], Item(b"key-1", b"later", 7), Item(b"new", b"value", 8)]
 """Two keys of the backup were deleted since, one was changed and one added."""
@@ -136,16 +153,61 @@ def test_the_same_state_asks_nothing(place: Path) -> None:
     assert not confirm.lines and not (place / "saved").exists()
 
 
-def test_every_difference_is_one_change() -> None:
-    """At the beginning, in the middle and at the end. Equal values are no change."""
-    one, two, three = (Item(key, b"1", 1) for key in (b"a", b"b", b"c"))
-    assert list(changes(iter([]), iter([]))) == []
-    assert list(changes(iter([one, three]), iter([two, three._replace(value=b"2")]))) == [
-        ConditionalChange(b"a", b"1", None),
-        ConditionalChange(b"b", None, b"1"),
-        ConditionalChange(b"c", b"1", b"2"),
+def test_each_key_is_in_one_pair() -> None:
+    """At the beginning, in the middle and at the end."""
+    one, two, three = (SavedKey(item) for item in SAVED[:3])
+    assert list(pairs(iter([]), iter([]))) == []
+    assert list(pairs(iter([one, three]), iter([two, three]))) == [
+        (one, None),
+        (None, two),
+        (three, three),
     ]
-    assert list(changes(iter([one]), iter([one, two]))) == [ConditionalChange(b"b", None, b"1")]
+    assert list(pairs(iter([one]), iter([one, two]))) == [(one, one), (None, two)]
+
+
+def cluster_with(place: Path, present: Sequence[KeyValue], origin: Cluster = CLUSTER) -> Target:
+    """The backup has the keys `SAVED`, and is from the cluster `origin`."""
+    backed_up(Source(data=stream_at_level_6(origin, SAVED)), place / "backup")
+    target = Target([Item(*item[:2], item.mod_revision) for item in present], cluster=CLUSTER)
+    target.backup = stream_at_level_6(CLUSTER, present)
+    return target
+
+
+def test_leases_and_times_to_live_are_compared_and_locks_are_not(place: Path) -> None:
+    """A key that has lost its lease has changed. The lock of a running process stays."""
+    lock = SAVED[3]._replace(value=b"78 other")
+    target, confirm = cluster_with(place, [LEASED._replace(lease=0), PLAIN, lock, TOKEN]), Asked()
+    run_restore(place, target, confirm)
+    assert confirm.lines[1:-1] == ["- add 1 key: a-ttl", "- change 1 key: b-lease"]
+    assert target.steps == [
+        *("lock", "level", "token", {7: 60_000}),
+        *(written(TTL), written(LEASED, LEASED.value)),
+    ]
+
+
+def test_keys_that_expire_during_the_question_come_back(place: Path) -> None:
+    """With or without another value. That is no change by another client."""
+    target = cluster_with(place, [TTL, LEASED._replace(value=b"later"), PLAIN, TOKEN])
+
+    class Slow(Asked):
+        def __call__(self, cluster_id: bytes, lines: Sequence[str]) -> None:
+            del target.held[TTL.key], target.held[LEASED.key]
+
+    run_restore(place, target, Slow())
+    assert target.steps[-2:] == [written(TTL), written(LEASED)]
+
+
+def test_equal_keys_get_the_numbers_of_another_cluster(place: Path) -> None:
+    """They are not shown as changes. The revisions rise only after the confirmation."""
+    high = TOKEN._replace(mod_revision=MINIMUM)
+    other = PLAIN._replace(key=b"other")
+    target, confirm = cluster_with(place, [PLAIN, other, high], HERE), Asked()
+    run_restore(place, target, confirm)
+    assert confirm.lines[1:-1] == ["- add 2 keys: a-ttl, b-lease", "- delete 1 key: other"]
+    assert target.steps[:7] == [
+        *("lock", "level", MINIMUM, "token", written(PLAIN, PLAIN.value)),
+        *(ConditionalChange(other.key, other.value, None), {7: 60_000}),
+    ]
 
 
 def test_saved_states_have_names_of_their_own(tmp_path: Path) -> None:

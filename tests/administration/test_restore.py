@@ -13,18 +13,32 @@ from pathlib import Path
 import pytest
 
 from raftudp.administration.administrative_command import CommandSettings
+from raftudp.administration.backup_file import BackupWriter
 from raftudp.administration.backup_places import StandardOutput
 from raftudp.administration.replacement import Replacement
 from raftudp.administration.restore import Restored, restore
 from raftudp.client.requests import ConditionalChange
 from raftudp.client.results import Administered, Fetched, Found, Reported
-from raftudp.consensus.vocabulary import Cluster, Member, Membership
+from raftudp.consensus.vocabulary import Cluster, Member, Membership, SnapshotHead
+from raftudp.encoding.snapshots import SnapshotEncoder
 from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NoAnswer, NotDone
+from raftudp.feature_level import KEYSPACE, MACHINES, ONE_REVISION
+from raftudp.limits import (
+    CODE_PREFIX,
+    KEY_BYTES_OLD,
+    LOCK_PREFIX,
+    REQUEST_RECORD_PREFIX,
+    TOKEN_RECORD_PREFIX,
+    VALUE_BYTES_OLD,
+)
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.marker.file_marker import FileMarker
 from raftudp.store.keys.items import Item
-from raftudp.store.keys.slices import LeasesSlice
-from raftudp.store.slices import MachineSlice
+from raftudp.store.keys.records import KeyValue, record_of
+from raftudp.store.keys.revisions import STEP, Revisions
+from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.slices import MachineSlice, PartsSlice, RevisionsSlice, SharedLeasesSlice, Slice
 from raftudp.wire.client_messages import BackupBlock
 from tests.administration.fake_servers import Server
 from tests.administration.test_backup import CLUSTER, ITEMS, Source, backed_up, stream
@@ -59,6 +73,12 @@ class Target:
         self.on_wait: Callable[[], None] = lambda: None
         """Called when a restore waits for the lock."""
         self.is_locked = False
+        self.backup = b""
+        """What a backup gives, if it is not just `held`."""
+        self.level = ONE_REVISION
+        """The highest one that all members support."""
+        self.steps: list[object] = []
+        """The requests that write, in order."""
 
     def ask_status(
         self, servers: Sequence[str], *, timeout: float
@@ -84,6 +104,7 @@ class Target:
         if self.is_locked:
             raise LockHeld("held")
         self.is_locked = True
+        self.steps.append("lock")
         try:
             yield
         finally:
@@ -91,6 +112,21 @@ class Target:
 
     def raise_token(self, latest: int, *, timeout: float) -> None:
         self.latest_token = latest
+        self.steps.append("token")
+
+    def raise_feature_level(self, *, timeout: float) -> Administered:
+        if self.level < ONE_REVISION:
+            raise NotDone("ss-2 runs 0.5.0 or older")
+        self.steps.append("level")
+        return Administered("host:1")
+
+    def advance_revision(self, minimum: int, *, timeout: float) -> None:
+        if self.level < KEYSPACE:
+            raise NotDone("ss-2 runs 0.4.0 or older")
+        self.steps.append(minimum)
+
+    def grant_leases(self, ttls_ms: Mapping[int, int], *, timeout: float) -> None:
+        self.steps.append(dict(ttls_ms))
 
     def ask_for_block(self, *_: object, timeout: float) -> None:
         """Like a replica that gives one block at a time."""
@@ -99,7 +135,7 @@ class Target:
         self, token: bytes, number: int, server: str | None, *, timeout: float
     ) -> Fetched:
         """All of the present data in one block."""
-        data = stream(
+        data = self.backup or stream(
             self.cluster, sorted(self.held.values()), [self.machine] if self.machine else []
         )
         return Fetched("host:1", BackupBlock(1, 9, 1, len(data), data))
@@ -122,23 +158,15 @@ class Target:
                 raise NoAnswer("no leader", "no-leader")
             self.before_change(change)
             held = self.held.get(change.key)
-            if (held and held.value) != change.before:
-                yield change, Found(held, 9)
+            if (value := held and held.value) != change.before:
+                yield change, None if value == change.after else Found(held, 9)
                 continue
+            self.steps.append(change)
             if change.after is None:
                 del self.held[change.key]
             else:
                 self.held[change.key] = Item(change.key, change.after, 9)
             yield change, None
-
-    def create_all(
-        self, items: Iterable[Item], *, timeout: float
-    ) -> Iterator[tuple[Item, Item | None]]:
-        for count, item in enumerate(items):
-            if count == self.breaks_at:
-                raise NoAnswer("no leader", "no-leader")
-            held = self.held.setdefault(item.key, item)
-            yield item, None if held is item else held
 
 
 @pytest.fixture
@@ -171,9 +199,10 @@ def run_restore(
     *,
     file: str = "backup",
     keys_only: bool = False,
+    tell: Callable[[str], None] = print,
 ) -> Restored:
     """By default, the administrator refuses to replace data."""
-    cluster = [("ss-0", "host:1")], FileMarker(place / "marker"), target, CommandSettings(0.1)
+    cluster = [("ss-0", "host:1")], FileMarker(place / "marker"), target, CommandSettings(0.1, tell)
     replacement = Replacement(confirm or Asked(agrees=False), save_to or place / "saved")
     return restore(place / file, *cluster, replacement=replacement, keys_only=keys_only)
 
@@ -181,7 +210,7 @@ def run_restore(
 def restored(place: Path, target: Target, *, keys_only: bool = False) -> None:
     done = run_restore(place, target, keys_only=keys_only)
     assert not done.created.is_new and done.facts.keys == len(ITEMS)
-    assert list(target.held.values()) == ITEMS
+    assert [item[:2] for item in target.held.values()] == [item[:2] for item in ITEMS]
 
 
 def test_an_empty_cluster_gets_everything(place: Path) -> None:
@@ -218,6 +247,7 @@ def test_a_cluster_with_other_data_needs_a_confirmation(place: Path, other: Item
     with pytest.raises(BackupError, match="not confirmed"):
         restored(place, target)
     assert len(target.held) == 2
+    assert target.steps == ["lock"], "neither the level nor the revisions were raised"
 
 
 OTHER = Item(b"other", b"of another backup", 1)
@@ -229,18 +259,15 @@ def test_two_restores_do_not_mix_their_keys(place: Path) -> None:
     """
     backed_up(Source(data=stream(CLUSTER, [OTHER])), place / "other")
     target = Target()
-    create_all, refusals = target.create_all, []
+    refusals = []
 
-    def start_another(
-        items: Iterable[Item], *, timeout: float
-    ) -> Iterator[tuple[Item, Item | None]]:
-        target.create_all = create_all  # type: ignore[method-assign]  # for once
+    def start_another(_change: ConditionalChange) -> None:
+        target.before_change = lambda change: None
         with pytest.raises(BackupError) as refused:
             run_restore(place, target, file="other")
         refusals.append(str(refused.value))
-        return create_all(items, timeout=timeout)
 
-    target.create_all = start_another  # type: ignore[method-assign]  # for once
+    target.before_change = start_another
     restored(place, target)
     assert len(refusals) == 1 and "another restore into this cluster is running" in refusals[0]
 
@@ -286,14 +313,9 @@ def test_a_restore_that_lost_its_lock_says_so(place: Path) -> None:
 def test_what_others_write_meanwhile_stays(place: Path) -> None:
     """A message names these keys."""
     target = Target()
-    page = target.list_page
-
-    def late(after: bytes | None, limit: int, *, timeout: float) -> Sequence[Item]:
-        found = page(after, limit, timeout=timeout)
-        target.held[ITEMS[2].key] = Item(ITEMS[2].key, b"theirs", 1)
-        return found
-
-    target.list_page = late  # type: ignore[method-assign]  # for once
+    target.before_change = lambda change: target.held.update(
+        {b"key-2": Item(b"key-2", b"theirs", 1)}
+    )
     with pytest.raises(
         BackupError, match="1 of 5 keys were not restored, because other clients wrote them"
     ):
@@ -406,23 +428,112 @@ def test_replicas_without_the_class_get_nothing(with_machine: Path) -> None:
     assert not target.held
 
 
-LEASES = LeasesSlice(77, (b"key-1", b"key-3"), ((3).to_bytes(8) + (5_000).to_bytes(8),) * 2)
+LOCK = LOCK_PREFIX + b"nightly"
+SAVED = [
+    KeyValue(b"a-ttl", b"1", 103, 105, 2, 0),
+    KeyValue(b"b-lease", b"2", 104, 104, 1, 7),
+    KeyValue(b"c-plain", b"3", 102, 108, 3, 0),
+    KeyValue(LOCK, b"77 host", 106, 106, 1, 0),
+    KeyValue(CODE_PREFIX + b"1", b"", 107, 107, 1, 0),
+    KeyValue(REQUEST_RECORD_PREFIX + b"1", b"", 107, 107, 1, 0),
+    KeyValue(TOKEN_RECORD_PREFIX + b"1", b"", 101, 101, 1, 0),
+]
+TTL, LEASED, PLAIN, TOKEN = *SAVED[:3], SAVED[-1]
+MINIMUM = 108 + STEP
 
 
-def test_keys_with_a_time_to_live_are_not_restored(place: Path) -> None:
-    """They belonged to processes that ran then. Fencing tokens continue above the old ones."""
-    backed_up(Source(data=stream(leases=[LEASES])), place / "backup")
+def stream_at_level_6(cluster: Cluster, saved: Sequence[KeyValue]) -> bytes:
+    """The revision is 108. The lease 7 has 60 s, and the keys with a time to live have 5 s."""
+
+    def times(ttl_ms: int, count: int) -> list[bytes]:
+        return [(3).to_bytes(8) + ttl_ms.to_bytes(8)] * count
+
+    keys, encoder = [item.key for item in saved], SnapshotEncoder()
+    expiring = [key for key in keys if key in [one.key for one in (TTL, *SAVED[3:6])]]
+    slices: list[Slice] = [
+        RecordsSlice(keys, [record_of(3, item) for item in saved]),
+        LeasesSlice(77, expiring, times(5_000, len(expiring))),
+        SharedLeasesSlice([lease_name(7)], times(60_000, 1)),
+        RevisionsSlice(Revisions(offset=100, since=1), 8),
+        PartsSlice(0, 0, b""),
+    ]
+    head = SnapshotHead(9, 2, CREATED.membership, 1, 1, cluster, ONE_REVISION)
+    return b"".join([encoder.head(head), *map(encoder.slice, slices), encoder.end()])
+
+
+def written(item: KeyValue, before: bytes | None = None) -> ConditionalChange:
+    """The change that restores a key of `SAVED` with all its numbers."""
+    return ConditionalChange(item.key, before, item.value, item, 5_000 if item is TTL else 0)
+
+
+def test_the_order_of_a_restore(place: Path) -> None:
+    """Revisions rise before the first write, and fencing tokens before the first key. Keys that
+    expire come last. Of the keys of raftudp, those of running processes are dropped.
+    """
+    backed_up(Source(data=stream_at_level_6(CLUSTER, SAVED)), place / "backup")
+    run_restore(place, target := Target())
+    assert target.steps == [
+        *("level", MINIMUM, "lock", "token", written(PLAIN), written(TOKEN)),
+        *({7: 60_000}, written(TTL), written(LEASED)),
+    ]
+    assert target.latest_token == 77
+
+
+def test_a_backup_without_revisions_raises_them_above_its_index(place: Path) -> None:
+    """Its keys had their log index as both revisions."""
+    restored(place, target := Target())
+    first = KeyValue(*ITEMS[0][:2], ITEMS[0].revision, ITEMS[0].revision, 1, 0)
+    assert target.steps[:4] == ["level", 9 + STEP, "lock", written(first)]
+
+
+def test_a_continued_restore_writes_keys_with_low_revisions_again(place: Path) -> None:
+    """An older version has begun it."""
+    target = Target([ITEMS[0]._replace(revision=9 + STEP), ITEMS[1]])
+    restored(place, target)
+    changed = [step.key for step in target.steps if isinstance(step, ConditionalChange)]
+    assert changed == [item.key for item in ITEMS[1:]]
+
+
+@pytest.mark.parametrize("level", [MACHINES, KEYSPACE])
+def test_older_members_get_what_they_support(place: Path, level: int) -> None:
+    """A time to live is more important than a version. A message says what is missing."""
+    leases = [LeasesSlice(0, (b"key-0",), ((3).to_bytes(8) + (5_000).to_bytes(8),))]
+    backed_up(Source(data=stream(leases=leases)), place / "backup")
+    target, told = Target(), list[str]()
+    target.level = level
+    run_restore(place, target, tell=told.append)
+    *lasting, expiring = (step for step in target.steps if isinstance(step, ConditionalChange))
+    assert [change.restored is not None for change in lasting] == [level == KEYSPACE] * 4
+    assert expiring == ConditionalChange(b"key-0", None, b"value-0", None, 5_000)
+    assert (9 + STEP in target.steps) == (level == KEYSPACE)
+    assert "may be lower than in the old cluster" in told[-1] and "ss-2 runs 0.5.0" in told[-1]
+
+
+@pytest.mark.parametrize(
+    ("level", "item", "what"),
+    [
+        (KEYSPACE, PLAIN._replace(key=bytes(KEY_BYTES_OLD + 1)), "keys or values"),
+        (KEYSPACE, PLAIN._replace(value=bytes(VALUE_BYTES_OLD + 1)), "keys or values"),
+        (
+            MACHINES,
+            PLAIN._replace(key=bytes(KEY_BYTES_OLD), value=bytes(VALUE_BYTES_OLD)),
+            "leases",
+        ),
+    ],
+)
+def test_members_that_are_too_old_get_nothing(
+    place: Path, level: int, item: KeyValue, what: str
+) -> None:
+    """The error says what the backup has, and names a member."""
+    with (place / "backup").open("wb") as file:
+        writer = BackupWriter(StandardOutput(file))
+        writer.write(stream_at_level_6(CLUSTER, [item]))
+        writer.finish()
     target = Target()
-    create_all, tokens = target.create_all, []
-
-    def note(items: Iterable[Item], *, timeout: float) -> Iterator[tuple[Item, Item | None]]:
-        tokens.append(target.latest_token)
-        return create_all(items, timeout=timeout)
-
-    target.create_all = note  # type: ignore[method-assign]  # for this test
-    run_restore(place, target)
-    assert sorted(target.held) == [b"key-0", b"key-2", b"key-4"]
-    assert tokens == [77], "before clients see the first key"
+    target.level = level
+    with pytest.raises(BackupError, match=f"No key was restored: the backup has {what}.*ss-2 runs"):
+        run_restore(place, target)
+    assert not target.steps
 
 
 def test_a_restore_can_continue_while_locks_are_held(place: Path) -> None:

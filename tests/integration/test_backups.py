@@ -182,8 +182,8 @@ def test_an_older_state_comes_back_into_the_same_cluster(tmp_path: Path) -> None
         assert not answer(on(cluster, *restore, "--yes", cluster_id))["is_new"]
         assert {item.key: item.value for item in client.list()} == older
         first, second = sorted(tmp_path.glob("before-restore-*"))
-        leased = backup_file.verify(first).leased
-        assert {item.key: item.value for item in backup_file.items(first, leased)} == later
+        saved = backup_file.restored_keys(first, backup_file.verify(first))
+        assert {item.key: item.value for item, _ in saved} == later
         assert len(later) < backup_file.verify(second).keys < len(older) + 1
 
 
@@ -215,7 +215,7 @@ def test_fencing_tokens_grow_after_a_restore(tmp_path: Path) -> None:
         with client.lock("job", ttl=600) as held:
             token = held.token
         assert on(old, "backup", file).returncode == 0
-    assert f" keys; latest token {token}\n" in raftudp("inspect", file).stdout
+    assert f" latest token {token}\n" in raftudp("inspect", file).stdout
     new = RealCluster(tmp_path / "new", 1)
     new.marker_file.unlink(missing_ok=True)
     try:

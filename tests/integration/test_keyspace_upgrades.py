@@ -141,7 +141,7 @@ def test_a_restore_keeps_leases_and_numbers(tmp_path: Path) -> None:
         call(old, fill)
         saved = numbers(old)
         cluster_id = answer(on(old, "backup", str(file)))["cluster_id"]
-        assert json.loads(file.read_bytes().split(b"\n")[0])["raftudp_backup"] == 2
+        assert json.loads(file.read_bytes().split(b"\n")[0])["raftudp_backup"] == 3
         call(old, lambda space: space.put(PutKey(b"b")))
         call(old, lambda space: space.revoke(7))
         restore = ("restore", str(file), "--yes", cluster_id, "--marker", str(old.marker_file))

@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
-from raftudp.consensus.vocabulary import Cluster, Membership
+from pathlib import Path
+
+from raftudp.consensus.vocabulary import Cluster, EntryKind, Membership
+from raftudp.disk.data_directory import DataDirectory
+from raftudp.disk.recovery import recover
+from raftudp.encoding.records import decode_command
+from raftudp.store.state_machine import ReplicatedState
 
 CLUSTER = Cluster(b"c" * 16, 2, b"e" * 16)
 """The one that the datagrams are of."""
+LONG_KEY = b"long" * 1_024
 
 
 def plain(value: object) -> object:
@@ -17,3 +24,24 @@ def plain(value: object) -> object:
     if isinstance(value, Membership):  # the recorded content has its caches too
         return [*map(plain, (value.members, value.dismissed, value.identities())), {}]
     return value
+
+
+def replayed(path: Path, name: str) -> ReplicatedState:
+    """The store of a data directory, after all entries of its log."""
+    directory = DataDirectory(path)
+    try:
+        instance = recover(directory.files, name, lambda: ReplicatedState(decode_command)).instance
+    finally:
+        directory.close()
+    assert instance is not None
+    _, state, store = instance
+    for index, (term, kind, data) in enumerate(state.entries, start=state.base.index + 1):
+        if kind is EntryKind.COMMAND and isinstance(data, bytes):
+            store.apply_command(index, term, data)
+        elif kind is EntryKind.COMMAND_PART and isinstance(data, bytes):
+            store.apply_part(index, term, data)
+        elif kind is EntryKind.LEVEL and isinstance(data, int):
+            store.apply_level(index, data)
+        else:
+            store.apply_other(index, term)
+    return store

@@ -1,8 +1,7 @@
 """What the released version wrote is read by this one, and means the same.
 
-`create.py` and `create_logs.py` wrote the files. They are never changed to suit the code: clusters
-that are updated hold such data, and replicas and clients of both versions exchange such messages
-meanwhile.
+The scripts `create*.py` wrote the files. They are never changed to suit the code: clusters that are
+updated hold such data, and replicas and clients of both versions exchange such messages meanwhile.
 """
 
 from __future__ import annotations
@@ -35,7 +34,7 @@ from raftudp.wire.codec import (
 )
 from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, Kind
 from raftudp.wire.keys import KeyRing
-from tests.released.content import CLUSTER, plain
+from tests.released.content import CLUSTER, LONG_KEY, plain, replayed
 from tests.released.replay import apply
 
 FILES = Path(__file__).parent / "files"
@@ -108,18 +107,10 @@ def test_data_directory(tmp_path: Path) -> None:
         directory.close()
     assert (recovery.damage, recovery.notes, recovery.set_aside) == (None, [], None)
     assert recovery.instance is not None
-    identity, state, store = recovery.instance
+    identity, state, _ = recovery.instance
     assert state.base.index > 0
     assert state.was_member
-    for index, entry in enumerate(state.entries, start=state.base.index + 1):
-        if entry.kind is EntryKind.COMMAND:
-            assert isinstance(entry.data, bytes)
-            store.apply_command(index, entry.term, entry.data)
-        elif entry.kind is EntryKind.COMMAND_PART:
-            assert isinstance(entry.data, bytes)
-            store.apply_part(index, entry.term, entry.data)
-        else:
-            store.apply_other(index, entry.term)
+    store = replayed(tmp_path, "ss-1")
     memberships = [entry.data for entry in state.entries if entry.kind is EntryKind.MEMBERSHIP]
     assert isinstance(memberships[-1], Membership)
     assert memberships[-1].is_filled_by(identity)
@@ -133,3 +124,33 @@ def test_logs(is_native: bool) -> None:
         machine = ReplicatedState(decode_command)
         for entry, expected in log:
             assert apply(machine, entry, is_native=is_native) == expected, entry
+
+
+@pytest.mark.parametrize("number", [1, 2, 3])
+def test_backups_of_each_format(number: int) -> None:
+    """Each has its keys with their versions, leases and times to live. The lock is dropped."""
+    file = FILES / "formats" / str(number)
+    assert json.loads(file.read_bytes().split(b"\n")[0])["raftudp_backup"] == number
+    facts = backup_file.verify(file)
+    saved = {one.item.key: one for one in backup_file.restored_keys(file, facts)}
+    version = min(number, 2)
+    expected = {
+        b"expiring": (version, 0, 3_600_000),
+        b"large": (1, 0, 0),
+        b"plain": (version, 0, 0),
+    }
+    expected |= {b"leased": (3, 7, 0)} if number > 1 else {}
+    expected |= {LONG_KEY: (1, 0, 0)} if number > 2 else {}
+    assert {key: (*item[-2:], ttl_ms) for key, (item, ttl_ms) in saved.items()} == expected
+    assert facts.keys == len(expected) + 1
+    assert facts.leases == ({7: 3_600_000} if number > 1 else {})
+    assert facts.has_large_keys == (number > 2)
+    assert facts.revision >= max(one.item.mod_revision for one in saved.values())
+
+
+def test_a_log_of_version_0_5_has_the_same_digest(tmp_path: Path) -> None:
+    """It has a transaction, a lock, times to live, a lease, an offset and a restored key."""
+    with tarfile.open(FILES / "formats" / "data-0.5.0.tar.xz") as archive:
+        archive.extractall(tmp_path, filter="data")
+    digest = (FILES / "formats" / "data-0.5.0.digest").read_text().strip()
+    assert replayed(tmp_path, "ss-0").digest().hex() == digest

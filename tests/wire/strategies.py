@@ -223,7 +223,16 @@ keyspace_writes = st.one_of(
     st.builds(k.Txn, st.just(()), tuples_of(steps, 2), st.just(()), tuples_of(keys, 2)),
     st.builds(k.Compact, st.integers(0, 2**63 - 1)),
     st.builds(k.AdvanceRevision, revisions),
-    st.builds(k.RestoreKey, keys, st.none() | values, values, revisions, revisions, signed),
+    st.builds(
+        k.RestoreKey,
+        keys,
+        st.none() | values,
+        values,
+        revisions,
+        revisions,
+        signed,
+        st.sampled_from([0, LEASE_MS_MINIMUM, LEASE_MS_MAXIMUM]),
+    ),
 )
 writes = st.one_of(
     keyspace_writes,

@@ -1,0 +1,192 @@
+"""Writes the keys of a backup into a cluster, for every kind of restore.
+
+Revisions are raised first. Each key is written only if it still has the value that the caller has
+seen, and gets its create revision, its version, and its lease or time to live. Keys that expire
+come last, so that the others don't use up their time.
+
+See raftudp/administration/README.md#restore.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Final, Protocol, TypeAlias
+
+from raftudp.administration.administrative_command import CommandSettings
+from raftudp.administration.backup_file import BackupFacts, SavedKey
+from raftudp.client.requests import ConditionalChange
+from raftudp.client.results import Administered, Found
+from raftudp.errors import BackupError, ClientError, NotDone
+from raftudp.feature_level import KEYSPACE, ONE_REVISION
+from raftudp.store.keys.revisions import STEP
+
+TELL_CHANGES: Final = 20_000
+"""Changes between two lines of progress."""
+LEVEL_TIMEOUT_S: Final = 10.0
+"""How long to wait for members whose version is not known."""
+
+Pair: TypeAlias = tuple[SavedKey | None, SavedKey | None]
+"""One key as the cluster has it, and as the backup has it. None: it is absent there."""
+
+
+class LoadTarget(Protocol):
+    """The requests that write a backup's keys; `Client` implements them."""
+
+    def raise_feature_level(self, *, timeout: float) -> Administered:
+        """Give the cluster the newest feature level."""
+
+    def advance_revision(self, minimum: int, *, timeout: float) -> None:
+        """Give out only revisions above this one, and above the leader's time of day."""
+
+    def raise_token(self, latest: int, *, timeout: float) -> None:
+        """Give out only fencing tokens above this one from now on."""
+
+    def grant_leases(self, ttls_ms: Mapping[int, int], *, timeout: float) -> None:
+        """Create leases with these IDs, or renew them."""
+
+    def change_all(
+        self, changes: Iterable[ConditionalChange], *, timeout: float
+    ) -> Iterator[tuple[ConditionalChange, Found | None]]:
+        """Make changes; returns each with None, or with what another client wrote."""
+
+
+def differs(present: SavedKey | None, wanted: SavedKey | None) -> bool:
+    """Whether a restore changes the value of a key, or whether and with which lease it expires."""
+    if present is None or wanted is None:
+        return True
+    old, new = present.item, wanted.item
+    return (old.value, old.lease, present.expires) != (new.value, new.lease, wanted.expires)
+
+
+def change_of(present: SavedKey | None, wanted: SavedKey | None) -> ConditionalChange:
+    """The change from the one to the other."""
+    before = None if present is None else present.item.value
+    if wanted is None:
+        assert present is not None, "one of the two has the key"
+        return ConditionalChange(present.item.key, before, None)
+    return ConditionalChange(wanted.item.key, before, wanted.item.value, *wanted)
+
+
+class Loader:
+    """One backup on its way into one cluster."""
+
+    def __init__(
+        self, facts: BackupFacts, cluster_id: bytes, target: LoadTarget, settings: CommandSettings
+    ) -> None:
+        self.facts: Final = facts
+        self.cluster_id: Final = cluster_id
+        self.is_same_cluster: Final = facts.cluster.cluster_id == cluster_id
+        """Whether the backup was made from this cluster, so that its revisions are high enough."""
+        self.revision_minimum: Final = 0 if self.is_same_cluster else facts.revision + STEP
+        """Keys with a lower revision are written again, even if they have the right value."""
+        self._target = target
+        self._settings = settings
+        self._level: int | None = None
+        """A feature level that the cluster is known to have. None before `raise_revisions`."""
+
+    def raise_revisions(self) -> None:
+        """Let revisions continue above all that the backup's cluster gave out. This can't be
+        undone. A second call does nothing.
+
+        Raises BackupError if a member is too old for the keys of the backup.
+        """
+        if self._level is not None:
+            return
+        target, timeout_s = self._target, self._settings.timeout_s
+        try:
+            target.raise_feature_level(timeout=min(timeout_s, LEVEL_TIMEOUT_S))
+        except ClientError as error:
+            self._level = self._use_older_level(error)
+        else:
+            if self.revision_minimum:
+                target.advance_revision(self.revision_minimum, timeout=timeout_s)
+            self._level = ONE_REVISION
+
+    def _use_older_level(self, why: ClientError) -> int:
+        """Do what the members support. Returns that level."""
+        facts, timeout_s = self.facts, min(self._settings.timeout_s, LEVEL_TIMEOUT_S)
+        if facts.has_large_keys:
+            raise _too_old("keys or values that are too large for version 0.5.0", why)
+        if self.is_same_cluster:
+            return min(facts.level, KEYSPACE)
+        try:
+            self._target.advance_revision(self.revision_minimum, timeout=timeout_s)
+        except NotDone as error:
+            if facts.leases:
+                raise _too_old("leases", error) from None
+            level, where = 0, ""
+        else:
+            level, where = KEYSPACE, " outside of etcd's API"
+        self._settings.progress(
+            f"Revisions{where} may be lower than in the old cluster, and keys may lose their"
+            f" versions ({why.without_advice}). To avoid that, run the same command again when all"
+            " members run this version."
+        )
+        return level
+
+    def write(self, pairs: Callable[[], Iterable[Pair]]) -> Iterator[bytes]:
+        """Give each key what the backup has. `pairs` may be called twice. Yields the keys that were
+        left as they are, because other clients changed them at the same time.
+        """
+        self.raise_revisions()
+        if self.facts.latest_token:  # clients see the keys at once, so this must be right before
+            self._target.raise_token(self.facts.latest_token, timeout=self._settings.timeout_s)
+        may_expire: set[bytes] = set()
+        expired: list[ConditionalChange] = []
+        for change, instead in self._make(self._changes(pairs, may_expire)):
+            if instead.item is None and change.key in may_expire:
+                expired.append(change._replace(before=None))
+            else:
+                yield change.key
+        yield from (change.key for change, _ in self._make(expired))
+
+    def _make(
+        self, changes: Iterable[ConditionalChange]
+    ) -> Iterator[tuple[ConditionalChange, Found]]:
+        """Yields the changes that were not made, each with what the cluster has instead."""
+        made = self._target.change_all(changes, timeout=self._settings.timeout_s)
+        for count, (change, instead) in enumerate(made, 1):
+            if instead is not None:
+                yield change, instead
+            if count % TELL_CHANGES == 0:
+                self._settings.progress(f"{count} keys are done; the backup has {self.facts.keys}")
+
+    def _changes(
+        self, pairs: Callable[[], Iterable[Pair]], may_expire: set[bytes]
+    ) -> Iterator[ConditionalChange]:
+        """All changes in their order. Adds the present keys that expire to `may_expire`."""
+        has_expiring = False
+        for present, wanted in pairs():
+            if present is not None and present.expires and wanted is not None:
+                may_expire.add(present.item.key)
+            if wanted is not None and wanted.expires:
+                has_expiring = True
+            elif not self._is_restored(present, wanted):
+                yield self._change(present, wanted)
+        if self.facts.leases:
+            self._target.grant_leases(self.facts.leases, timeout=self._settings.timeout_s)
+        for present, wanted in pairs() if has_expiring else ():
+            if wanted is not None and wanted.expires:
+                # An equal key may have expired since. If not, it only gets its whole time again.
+                yield self._change(None if self._is_restored(present, wanted) else present, wanted)
+
+    def _is_restored(self, present: SavedKey | None, wanted: SavedKey | None) -> bool:
+        if present is None or wanted is None or differs(present, wanted):
+            return False
+        old, new = present.item, wanted.item
+        return self.is_same_cluster or (
+            old.mod_revision >= self.revision_minimum
+            and (old.create_revision, old.version) == (new.create_revision, new.version)
+        )
+
+    def _change(self, present: SavedKey | None, wanted: SavedKey | None) -> ConditionalChange:
+        change = change_of(present, wanted)
+        level = ONE_REVISION if change.ttl_ms else KEYSPACE
+        return change if (self._level or 0) >= level else change._replace(restored=None)
+
+
+def _too_old(what: str, why: ClientError) -> BackupError:
+    return BackupError(
+        f"No key was restored: the backup has {what}, and the cluster can't store them yet"
+        f" ({why.without_advice}). Run the same command again when all members run this version."
+    )

@@ -1,0 +1,148 @@
+"""Revisions, versions, leases and times to live after a restore, from each format of backups."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from raftudp import Client
+from raftudp.administration import backup_file
+from raftudp.administration.restore import LOCK
+from raftudp.feature_level import KEYSPACE
+from raftudp.limits import LOCK_PREFIX
+from tests.integration.cluster_status import wait_for_voters
+from tests.integration.commands import raftudp, shell
+from tests.integration.etcd.clients import Grpc
+from tests.integration.etcd.servers import OPEN, server
+from tests.integration.gateway.callers import until
+from tests.integration.released_version import BEFORE_RENEWALS_COMMIT, released_source
+from tests.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
+from tests.integration.test_backups import answer, on
+from tests.integration.test_rolling_updates import restart
+from tests.released.test_released_files import FILES
+
+pytestmark = pytest.mark.timeout(300)
+FORMATS = FILES / "formats"
+HOUR_S = 3_600
+
+
+@contextmanager
+def without_cluster(directory: Path) -> Iterator[RealCluster]:
+    """One empty server."""
+    directory.mkdir(exist_ok=True)
+    cluster = RealCluster(directory, 1)
+    cluster.marker_file.unlink(missing_ok=True)
+    try:
+        cluster.start("ss-0")
+        yield cluster
+    finally:
+        cluster.end()
+
+
+def restore(cluster: RealCluster, file: Path, *words: str) -> str:
+    """Returns the messages."""
+    done = raftudp(cluster, "restore", str(file), *words)
+    assert done.returncode == 0, done.stderr
+    return done.stderr
+
+
+def check_restored(client: Client, file: Path) -> None:
+    """The cluster has the keys of the backup, with higher revisions and their whole time."""
+    facts, items = backup_file.verify(file), client.list()
+    items = [item for item in items if not item.key.startswith(LOCK_PREFIX + b"restore ")]
+    assert [(*item[:2], item.create_revision, item.version, item.lease) for item in items] == [
+        (*item[:3], item.version, item.lease) for item, _ in backup_file.restored_keys(file, facts)
+    ]
+    assert all(item.revision > facts.revision for item in items)
+    assert (client.lifetime("expiring") or 0) > HOUR_S
+    assert client.leases() == [*facts.leases]
+
+
+def test_one_write_has_one_revision_above_those_of_version_0_5(tmp_path: Path) -> None:
+    """The old cluster counts only log indexes. It goes on after the backup."""
+    file, old = tmp_path / "backup", RealCluster(tmp_path, 1)
+    old.sources["ss-0"] = released_source(tmp_path, BEFORE_RENEWALS_COMMIT)
+    with old, old.client(timeout=TIMEOUT_S) as client:
+        client.put("counter", "0")
+        assert on(old, "backup", str(file)).returncode == 0
+        last = max(client.put("counter", str(number)).revision for number in range(100))
+    with without_cluster(tmp_path / "new") as new:
+        restore(new, file)
+        with server(new, *OPEN) as port, Grpc(port) as etcd:
+            said = shell(new, "put counter 1").stdout
+            revision = etcd("Range", key=b"counter").kvs[0].mod_revision
+        assert revision > last and f"revision {revision}" in said
+
+
+@pytest.mark.parametrize("number", [1, 2, 3])
+def test_each_format_is_restored_by_one_rule(tmp_path: Path, number: int) -> None:
+    """Into an empty cluster, whose first write is the restore's lock. A second run finds a part."""
+    file = FORMATS / str(number)
+    with RealCluster(tmp_path, 1) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
+        restore(cluster, file)
+        check_restored(client, file)
+        plain = client.get("plain")
+        lock = client.get(LOCK_PREFIX + LOCK.encode(), revision=plain.revision)
+        assert lock.revision > backup_file.verify(file).revision
+        with client.lock("job") as held:
+            assert held.token > backup_file.verify(file).latest_token
+        client.delete("large")
+        assert client.renew("expiring", client.get("expiring").revision, 60)
+        assert "keys are already restored; continuing" in restore(cluster, file)
+        check_restored(client, file)
+        assert client.get("plain") == plain
+
+
+def test_running_processes_keep_their_keys_when_data_is_replaced(tmp_path: Path) -> None:
+    """A lock stays with its holder. A `present` key is kept if the backup has it, or else comes
+    back. Keys that have expired since the backup are restored, and expire again.
+    """
+    file = tmp_path / "backup"
+    with RealCluster(tmp_path, 1) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
+        with client.present("early", "1", ttl=HOUR_S):
+            lease = client.grant_lease(HOUR_S).id
+            client.put("leased", "1", lease=lease)
+            client.put("expiring", "1", ttl=HOUR_S)
+            cluster_id = answer(on(cluster, "backup", str(file)))["cluster_id"]
+            client.revoke_lease(lease)
+            client.delete("expiring")
+            with client.lock("job", ttl=HOUR_S) as held, client.present("late", "1", ttl=3):
+                told = restore(cluster, file, "--yes", cluster_id)
+                assert "add 2 keys: expiring, leased" in told and "delete 1 key: late" in told
+                until(lambda: client.get("late"))
+                assert client.holder("job").token == held.token
+        assert client.get("early") is None and client.get("late") is None
+        assert client.lease_info(lease, keys=True).keys == (b"leased",)
+        assert client.lifetime("expiring") > HOUR_S
+
+
+def test_a_cluster_with_an_old_member_is_restored(tmp_path: Path) -> None:
+    """Unless the backup has a long key. After the update, the same command raises the revisions."""
+    source, cluster = released_source(tmp_path, BEFORE_RENEWALS_COMMIT), RealCluster(tmp_path, 3)
+    cluster.sources["ss-2"] = source
+    with cluster, cluster.client(timeout=TIMEOUT_S) as client:
+        wait_for_voters(client, *cluster.names)
+        refused = raftudp(cluster, "restore", str(FORMATS / "3"))
+        assert "No key was restored" in refused.stderr and "ss-2 runs 0.5.0" in refused.stderr
+        assert not client.list()
+        assert "may be lower than in the old cluster" in restore(cluster, FORMATS / "2")
+        assert client.lifetime("expiring") and client.lifetime("leased")
+        until(lambda: client.feature_level().level == KEYSPACE)
+        assert client.compare().equal
+        restart(cluster, client, "ss-2", None)
+        restore(cluster, FORMATS / "2")
+        assert all(item.revision > 2**40 for item in client.list())
+    old = subprocess.run(
+        [sys.executable, "-m", "raftudp", "inspect", str(FORMATS / "3"), "--json"],
+        cwd=source,
+        env=clean_environment(),
+        capture_output=True,
+        check=False,
+    )
+    assert "has format 3, and this version" in json.loads(old.stdout)["error"]
