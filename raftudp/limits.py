@@ -13,8 +13,8 @@ MIB = 1024 * KIB
 # What a user stores.
 KEY_BYTES_MAXIMUM = 4 * KIB
 VALUE_BYTES_MAXIMUM = 1_536 * KIB
-COMMAND_BYTES_MAXIMUM = 4 * KEY_BYTES_MAXIMUM + 2 * VALUE_BYTES_MAXIMUM
-"""A transaction can compare the largest value of the longest key, replace it, and else read it."""
+COMMAND_BYTES_MAXIMUM = 8 * KEY_BYTES_MAXIMUM + 2 * VALUE_BYTES_MAXIMUM
+"""A transaction can compare and replace the largest value, and name its key several times."""
 KEY_BYTES_OLD = 1 * KIB
 VALUE_BYTES_OLD = 1 * MIB
 COMMAND_BYTES_OLD = KEY_BYTES_OLD + 2 * VALUE_BYTES_OLD + 128
@@ -216,7 +216,7 @@ CBOR_DEPTH_MAXIMUM = 8
 # The work of a replica, in keys (`store.work`). See raftudp/replica/README.md#the-budget.
 ITERATION_SHARE_WORK = 4_096
 """Each kind of work has a share of this size in an event-loop iteration."""
-STEP_WORK_MAXIMUM = 15_440
+STEP_WORK_MAXIMUM = 15_456
 """The largest step that can't be interrupted: to decode the largest transaction."""
 PROMPT_WORK_MAXIMUM = 106
 """The largest request that is taken in even if no budget is left: a renewal of 90 leases."""
@@ -366,7 +366,10 @@ more.
 """
 
 # The server for etcd's API. It also has the limits of the gateway.
-ETCD_MESSAGE_BYTES_MAXIMUM = COMMAND_BYTES_MAXIMUM
+ETCD_MESSAGE_BYTES_MAXIMUM = 2 * MIB
+"""As in etcd. A transaction may have `COMMAND_BYTES_MAXIMUM`."""
+ETCD_HEAD_BYTES_MAXIMUM = 16 * KIB
+"""The headers of a call; and its request, if it needs no token."""
 ETCD_OPERATIONS_MAXIMUM = 128
 """In one list of a transaction, as in etcd."""
 ETCD_CALLS_MAXIMUM = 1_024
@@ -426,6 +429,7 @@ assert DATAGRAM_BYTES_MINIMUM < DATAGRAM_BYTES_LOOPBACK <= DATAGRAM_BYTES_MAXIMU
 assert MESSAGE_BYTES_MAXIMUM >= COMMAND_BYTES_MAXIMUM
 assert LIST_BYTES_MAXIMUM + 32 * LIST_ITEMS_MAXIMUM <= MESSAGE_BYTES_OLD, "old clients read pages"
 assert max(CALL_BYTES_MAXIMUM, QUERY_RESULT_BYTES_MAXIMUM) + KIB <= COMMAND_BYTES_OLD
+assert ETCD_MESSAGE_BYTES_MAXIMUM >= KEY_BYTES_MAXIMUM + VALUE_BYTES_MAXIMUM + KIB
 assert HTTP_JSON_BYTES_MAXIMUM >= 4 * COMMAND_BYTES_MAXIMUM // 3 + KIB
 assert LINE_CHARACTERS_MAXIMUM >= 4 * COMMAND_BYTES_MAXIMUM + KIB
 assert BACKUP_BLOCK_BYTES + 4 * KIB <= MESSAGE_BYTES_OLD

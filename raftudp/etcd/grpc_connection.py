@@ -22,9 +22,10 @@ from raftudp.etcd.failures import TIMED_OUT, Code, EtcdError
 from raftudp.etcd.frames import FRAME_BYTES_MAXIMUM, Frames
 from raftudp.etcd.messages import Proto, pb
 from raftudp.limits import (
+    COMMAND_BYTES_MAXIMUM,
     ETCD_CALLS_MAXIMUM,
+    ETCD_HEAD_BYTES_MAXIMUM,
     ETCD_MESSAGE_BYTES_MAXIMUM,
-    HTTP_HEAD_BYTES_MAXIMUM,
     HTTP_SMALL_BYTES,
     HTTP_TRANSFER_TIMEOUT_S,
     MIB,
@@ -44,6 +45,7 @@ system call with the next answer.
 """
 FRAME_WORK: Final = 16
 MANY_CALLS: Final = 32
+_TXN_PATH: Final = b"/etcdserverpb.KV/Txn"
 _RENEWALS_PATH: Final = b"/etcdserverpb.Lease/LeaseKeepAlive"
 _PREFIX: Final = struct.Struct(">BI")
 """Before each message: whether it is compressed, and its length."""
@@ -135,7 +137,9 @@ class GrpcCall:
         is_compressed, length = _PREFIX.unpack_from(self._received)
         if is_compressed:
             raise EtcdError(Code.UNIMPLEMENTED, "raftudp: switch compression off in the client")
-        maximum = ETCD_MESSAGE_BYTES_MAXIMUM if self.token_name else HTTP_HEAD_BYTES_MAXIMUM
+        maximum = ETCD_MESSAGE_BYTES_MAXIMUM if self.token_name else ETCD_HEAD_BYTES_MAXIMUM
+        if length > maximum and self.token_name and self.headers.get(b":path") == _TXN_PATH:
+            maximum = COMMAND_BYTES_MAXIMUM
         if length > maximum:
             text = f"grpc: received message larger than max ({length} vs. {maximum})"
             raise EtcdError(Code.RESOURCE_EXHAUSTED, text)
@@ -248,7 +252,7 @@ class GrpcConnection:
         limits = {
             SettingCodes.MAX_CONCURRENT_STREAMS: ETCD_CALLS_MAXIMUM,
             SettingCodes.INITIAL_WINDOW_SIZE: CALL_WINDOW_BYTES,
-            SettingCodes.MAX_HEADER_LIST_SIZE: HTTP_HEAD_BYTES_MAXIMUM,
+            SettingCodes.MAX_HEADER_LIST_SIZE: ETCD_HEAD_BYTES_MAXIMUM,
         }
         self.http2.local_settings = Settings(client=False, initial_values=limits)
         self.http2.initiate_connection()

@@ -20,7 +20,7 @@ from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.streams import until_first_ends
 from raftudp.limits import (
-    HTTP_HEAD_BYTES_MAXIMUM,
+    ETCD_HEAD_BYTES_MAXIMUM,
     HTTP_JSON_BYTES_MAXIMUM,
     HTTP_SMALL_BYTES,
     KIB,
@@ -76,7 +76,7 @@ class JsonCall:
                 objects = await self._next_objects()
                 await self._share.take(2 * MESSAGE_WORK * len(objects))
                 return [*map(self._message, objects)]
-            maximum = HTTP_JSON_BYTES_MAXIMUM if self.token_name else HTTP_HEAD_BYTES_MAXIMUM
+            maximum = HTTP_JSON_BYTES_MAXIMUM if self.token_name else ETCD_HEAD_BYTES_MAXIMUM
             body = await read_body(self._request, maximum)
             if (count := body.count(b"{")) > OBJECTS_MAXIMUM:
                 raise EtcdError(*failures.TOO_LARGE)

@@ -23,6 +23,7 @@ from raftudp.limits import (
     LIST_ITEMS_MAXIMUM,
     SMALL_WORK,
 )
+from raftudp.replica import old_clients
 from raftudp.replica.lease_expiry import SHARED_MARGIN_US, SharedLeaseExpiry, leader_command
 from raftudp.replica.log_work import LogWork
 from raftudp.store.commands import decoding_work
@@ -44,6 +45,7 @@ from raftudp.store.keys.shared_leases import lease_id, lease_name
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps, work_of
 from raftudp.wire.client_messages import (
+    NEW_CLIENT,
     Answer,
     KeyspaceRead,
     LeaseAnswer,
@@ -195,7 +197,7 @@ class KeyspaceRequests:
         result = yield from self._with_pages(_fetches(branches, receipt), receipt)
         return TxnAnswer(request.request, result)
 
-    def _lease(self, request: LeaseRequest, failure: Failure, now_us: int) -> Steps[LeaseAnswer]:
+    def _lease(self, request: LeaseRequest, failure: Failure, now_us: int) -> Steps[Answer]:
         store = self._state_machine.store
         number, lease, first_key = request
         found = store.shared_leases.get(lease)
@@ -212,6 +214,8 @@ class KeyspaceRequests:
             count = LIST_ITEMS_MAXIMUM
             yield work_of(SEEK_WORK + 2 * visited, sum(map(len, keys)))
         count = bisect_right([*accumulate(map(len, keys))], LIST_BYTES_MAXIMUM)
+        if number < NEW_CLIENT and not all(map(old_clients.can_read, keys[:count])):
+            return old_clients.refusal(number)
         more, keys = first_key is not None or count < len(keys), keys[:count]
         return LeaseAnswer(number, failure, revision, found.ttl_ms, left_us, tuple(keys), more)
 

@@ -22,7 +22,7 @@ from raftudp.replica.range_requests import Series
 from raftudp.replica.received import AnswerTo, Origin
 from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
 from raftudp.store.work import work_of
-from raftudp.wire.client_messages import PACED, Part, PartsArrived, PartsReceived
+from raftudp.wire.client_messages import PACED, Part, PartsArrived, PartsReceived, RequestRefused
 from raftudp.wire.codec import encode_answer
 from raftudp.wire.part_sender import PartSender
 from raftudp.wire.parts import PartReceiver, Unacknowledged
@@ -225,7 +225,7 @@ class LargeMessages:
         for step in pages:
             if not isinstance(step, int):
                 self._add(client, request, encode_answer(step), now_us)
-                if not step.is_last:
+                if not isinstance(step, RequestRefused) and not step.is_last:
                     client.lists[request] = pages
                 return work + encoding_work(step)
             work += step

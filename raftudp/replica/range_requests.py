@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import Final, TypeAlias, assert_never
 
 from raftudp.common.quick import new_tuple
+from raftudp.replica import old_clients
 from raftudp.replica.received import Origin
 from raftudp.store.keys.change_log import ChangesMissing
 from raftudp.store.keys.changes import Place
@@ -30,10 +31,11 @@ from raftudp.wire.client_messages import (
     RangePages,
     RangeRead,
     RangeRequest,
+    RequestRefused,
 )
 
 _NO_PAGE: Final = Page(0, (), ())
-Series: TypeAlias = Iterator[int | RangePage | ListPage]
+Series: TypeAlias = Iterator[int | RangePage | ListPage | RequestRefused]
 """Pages, and before each the work of the steps that read it."""
 
 
@@ -44,7 +46,7 @@ def is_series(request: RangeRead) -> bool:
 
 def one_page(
     state: ReplicatedState, origin: Origin, request: RangeRead
-) -> Steps[RangePage | RangeAnswer | ListAnswer | None]:
+) -> Steps[RangePage | RangeAnswer | ListAnswer | RequestRefused | None]:
     """The answer, in steps of which the first is an estimate (`Turns`). None if the client must ask
     again.
     """
@@ -53,8 +55,11 @@ def one_page(
     _, revision, offset = _numbers(state, wanted)
     yield estimate_page(state.store, wanted.fetch, Place(revision - offset), view)
     page = yield from _read(state, view, wanted, counts=wanted.for_etcd)
-    if request.request & NEW_CLIENT or type(request) is RangePages:
+    if not _is_of_old_client(request):
         return page
+    if (readable := _readable_part(page)) is None:
+        return old_clients.refusal(request.request)
+    page = readable
     if type(request) is RangeRequest:
         return RangeAnswer(page.request, page.failure, page.current, page.page)
     return (yield from _as_list(state, page))
@@ -69,11 +74,16 @@ def series(state: ReplicatedState, origin: Origin, request: RangeRead) -> Series
     after = request.after if type(request) is ListPages else None
     while True:
         page = yield from _read(state, view, wanted, counts=counts)
+        if _is_of_old_client(request):
+            if (readable := _readable_part(page)) is None:
+                yield old_clients.refusal(request.request)
+                return
+            page = readable
         total, keys, records = page.page
         limit = wanted.fetch.limit and wanted.fetch.limit - len(keys)
         size_bytes = sum(map(len, keys + records)) - sum(map(head_bytes, records))
         is_last = not 0 < len(keys) < total or limit == 0 or size_bytes >= wanted.size_bytes
-        if request.request & NEW_CLIENT or type(request) is RangePages:
+        if not _is_of_old_client(request):
             yield page._replace(is_last=is_last)
         elif answer := (yield from _as_list(state, page)):
             yield ListPage(*answer, after, is_last)
@@ -86,6 +96,19 @@ def series(state: ReplicatedState, origin: Origin, request: RangeRead) -> Series
             entries=wanted.entries or 0,
             size_bytes=wanted.size_bytes - size_bytes,
         )
+
+
+def _is_of_old_client(request: RangeRead) -> bool:
+    return not request.request & NEW_CLIENT and type(request) is not RangePages
+
+
+def _readable_part(page: RangePage) -> RangePage | None:
+    """The first keys that an old client can decode. None if it can't decode the first one."""
+    total, keys, records = page.page
+    count = old_clients.readable_count(keys, records)
+    if keys and not count:
+        return None
+    return page._replace(page=Page(total, keys[:count], records[:count]))
 
 
 def _translated(request: RangeRead) -> RangePages:

@@ -28,7 +28,7 @@ from raftudp.limits import (
     REVISION_BYTES,
     SMALL_WORK,
 )
-from raftudp.replica import range_requests
+from raftudp.replica import old_clients, range_requests
 from raftudp.replica.backup_requests import Backups
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.keyspace_requests import KeyspaceRequests
@@ -374,8 +374,10 @@ class Reads:
     def _large_get(self, origin: Origin, one: GetRequest) -> Steps[int]:
         machine = self._state_machine
         yield work_of(1, len(machine.store.records.get(one.key) or b""))
-        if self._large_messages.accepts(origin, one.request, self._turns.now_us):
-            record = machine.store.records.get(one.key)
+        record = machine.store.records.get(one.key)
+        if one.request < NEW_CLIENT and not old_clients.can_read(one.key, record or b""):
+            self._refuse(origin, one, RefusalReason.TOO_LARGE, 0)
+        elif self._large_messages.accepts(origin, one.request, self._turns.now_us):
             return self._answer_get(origin, one.request, record, machine.revision)
         return 0
 

@@ -11,6 +11,7 @@ from typing import NamedTuple, TypeAlias
 
 from raftudp.encoding.changes import encode_changes
 from raftudp.limits import MESSAGE_BYTES_OLD, WATCH_ANSWER_BYTES
+from raftudp.replica.old_clients import can_read
 from raftudp.replica.received import Origin
 from raftudp.replica.response_batcher import ANSWER_OVERHEAD_BYTES
 from raftudp.store.keys.change_log import ChangesMissing
@@ -44,6 +45,7 @@ class Search(NamedTuple):
     with_previous: bool
     form: type[ChangesAnswer]
     revisions: Revisions
+    is_for_old_client: bool
 
 
 class Found(NamedTuple):
@@ -73,12 +75,15 @@ def search_of(
     """The search for a request that has no changes up to the log index `searched`."""
     after, (_, entries, key) = index_after(request, revisions), place_of(request)
     place = Place(searched) if searched > after else Place(after, entries, key)
+    is_old = isinstance(request, WatchRequest | EventsRequest) and not request.request & NEW_CLIENT
     if isinstance(request, EventsRequest):
         intervals = USER_KEYS.of_range(request.key, request.end)
-        return Search(tuple(intervals), place, request.with_previous, EventsAnswer, revisions)
+        return Search(
+            tuple(intervals), place, request.with_previous, EventsAnswer, revisions, is_old
+        )
     intervals = view_of(is_application=origin.is_application).of_prefix(request.prefix)
-    is_old = isinstance(request, WatchRequest) and not request.request & NEW_CLIENT
-    return Search(tuple(intervals), place, False, WatchAnswer if is_old else WatchPage, revisions)
+    form = WatchAnswer if is_old else WatchPage
+    return Search(tuple(intervals), place, False, form, revisions, is_old)
 
 
 def failure_of(machine: ReplicatedState, request: ChangesRequest, search: Search) -> Found | None:
@@ -98,7 +103,7 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[Found]
     """The next changes. `asked` is the place in the request. Only an answer without news depends
     on it.
     """
-    store, (intervals, place, with_previous, form, revisions) = machine.store, search
+    store, (intervals, place, with_previous, form, revisions, is_old) = machine.store, search
     changed_at, applied, current = store.changed_at, machine.last_applied, machine.revision
     revision_of: Callable[[int], int] = revisions.of_index
     if form is EventsAnswer:
@@ -123,6 +128,8 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[Found]
         end = Place(current) if events or current > asked.after else asked
     if revisions.offset:
         events = [StoredEvent(revision_of(event[0]), *event[1:]) for event in events]
+    if is_old and (large := _last_too_large(events)):  # it would ask again after a refusal
+        return Found(_lacking(form, Loss.DROPPED, large))
     quiet_until = None if events else applied
     if form is EventsAnswer:
         return Found(EventsAnswer(0, Failure.NONE, current, end, tuple(events)), quiet_until)
@@ -134,6 +141,14 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[Found]
     if len(data) > MESSAGE_BYTES_OLD - ANSWER_OVERHEAD_BYTES:  # one deletion of long keys
         return Found(_lacking(form, Loss.DELETED_RANGE, changes[0].revision))
     return Found(WatchAnswer(0, 0, end.after, end.after < current, data), quiet_until)
+
+
+def _last_too_large(events: list[StoredEvent]) -> int:
+    """The revision of the last event that an old client can't decode; 0 if there is none."""
+    for revision, key, record, previous in reversed(events):
+        if not (can_read(key, record) and can_read(key, previous)):
+            return revision
+    return 0
 
 
 def _loss_of(machine: ReplicatedState, missing: ChangesMissing) -> Loss:

@@ -24,9 +24,11 @@ from raftudp.client.session.request_transport import Delivery
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.common.quick import new_tuple
 from raftudp.errors import BackupGone, NoAnswer, NotDone
+from raftudp.feature_level import ONE_REVISION
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     COMMANDS_PER_REQUEST_MAXIMUM,
+    KEY_BYTES_OLD,
 )
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.records import NUMBERS
@@ -52,6 +54,8 @@ QUESTIONS_AT_A_TIME: Final = 256
 """The first size of a window. Each question is a datagram, and Linux's default buffer holds 500."""
 GETS_AT_A_TIME: Final = 1_024
 """The same for gets, which share datagrams."""
+UNANSWERED_MAXIMUM: Final = 4
+"""It is unlikely that so many copies of a request are lost."""
 
 
 class PendingQuestion(PendingRequest):
@@ -146,6 +150,21 @@ class PendingQuestion(PendingRequest):
             roster.went_unanswered(server)  # so that another server is chosen
             self._pause(now_us)
 
+    @property
+    def _has_long_key(self) -> bool:
+        """Whether the request names a key that is too long for version 0.5.0."""
+        return len(getattr(self._message, "key", b"")) > KEY_BYTES_OLD
+
+    def repeat_unanswered(self, server: KnownServer) -> None:
+        """Ask again, unless the server seems to be too old for the key: it answers all else."""
+        is_ignored = self.tries >= UNANSWERED_MAXIMUM and (server.answered_us or 0) > self.asked_us
+        if is_ignored and server.range_process is None and self._has_long_key:
+            reason, member = RefusalReason.NOT_SUPPORTED, server.name or server.address
+            text = refusal_text(server, reason, member, ONE_REVISION)
+            self.finish(NotDone(f"not done: the key has over {KEY_BYTES_OLD:,} bytes, and {text}"))
+        else:
+            self.repeat()
+
     def _pause(self, now_us: int) -> None:
         """Ask again after a pause, and not when the timer of the refused message ends."""
         self.is_pausing = True
@@ -172,7 +191,7 @@ def expect_answers(
     def ask_again() -> None:
         for question in questions:
             if question.response_timer is timer and not question.is_pausing:
-                question.repeat()
+                question.repeat_unanswered(server)
 
     tries = max(question.tries for question in questions)
     expect, window = questions[0].requests.response_timers.expect, questions[0].window
@@ -198,6 +217,10 @@ class PendingGet(PendingQuestion):
             self, submission, REQUESTS[Read], stale=get.stale, number=number, window=window
         )
         self._batches = batches
+
+    @property
+    def _has_long_key(self) -> bool:
+        return len(self.key) > KEY_BYTES_OLD
 
     def send(self, _now_us: int) -> None:
         """Join the other gets for the same server."""
@@ -251,6 +274,9 @@ class GetBatches:
             batch_bytes = 0
             for get in gets:
                 size = GET_OVERHEAD_BYTES + len(get.key)
+                if size > GET_OVERHEAD_BYTES + KEY_BYTES_OLD:  # an old replica would drop all
+                    self._send(server, stale, [get], now_us)
+                    continue
                 if batch_bytes + size > budget or len(batch) == COMMANDS_PER_REQUEST_MAXIMUM:
                     self._send(server, stale, batch, now_us)
                     batch, batch_bytes = [], 0

@@ -12,7 +12,11 @@ from typing import Any, Final, NamedTuple
 from raftudp.client.requests import ListKeys, ReadRange
 from raftudp.client.results import Listing, RangeKeys, Value
 from raftudp.client.session.pending import PendingRequest, Submission
-from raftudp.client.session.questions import QUESTIONS_AT_A_TIME, PendingQuestion
+from raftudp.client.session.questions import (
+    QUESTIONS_AT_A_TIME,
+    UNANSWERED_MAXIMUM,
+    PendingQuestion,
+)
 from raftudp.client.session.refusals import TEXTS
 from raftudp.client.session.request_table import REQUESTS
 from raftudp.client.session.roster import KnownServer, Source
@@ -23,6 +27,7 @@ from raftudp.errors import ClientError, Compacted, FutureRevision, NoAnswer, Not
 from raftudp.feature_level import ONE_REVISION, VERSIONS_WITHOUT
 from raftudp.limits import (
     INTEGER_MAXIMUM,
+    KEY_BYTES_OLD,
     LIST_ITEMS_MAXIMUM,
     LIST_PAGES_BYTES_MAXIMUM,
     LONG_CALLS_AT_A_TIME,
@@ -39,8 +44,6 @@ STARTS_MAXIMUM: Final = 5
 VERY_LONG_READS_MAXIMUM: Final = 2
 VERY_LONG_READ_PAGES: Final = 8
 """etcd's ranges with more pages wait for each other, because each keeps all its keys in memory."""
-UNANSWERED_MAXIMUM: Final = 4
-"""It is unlikely that so many copies of a request are lost."""
 
 
 class _Page(NamedTuple):
@@ -167,6 +170,10 @@ class PendingRange(PendingQuestion):
         self, request: wire.RangePages, _server: KnownServer, _now_us: int
     ) -> wire.Request:
         return wire.RangeRequest(self._number_for_one_page(), *request[1:5])
+
+    @property
+    def _has_long_key(self) -> bool:
+        return max(len(self._start), len(self._wanted.fetch.end)) > KEY_BYTES_OLD + 1
 
     def _number_for_one_page(self) -> int:
         if self._start != self._asked_start:
@@ -357,6 +364,10 @@ class PendingList(PendingRange):
     def _may_wait_long(self) -> bool:
         limit = self._list.limit
         return not self._list.is_one_page and (limit is None or limit > LIST_ITEMS_MAXIMUM)
+
+    @property
+    def _has_long_key(self) -> bool:
+        return max(len(self._list.prefix), len(self._list.after or b"")) > KEY_BYTES_OLD
 
     def _for_any_version(
         self, request: wire.RangePages, server: KnownServer, now_us: int

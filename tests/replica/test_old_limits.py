@@ -1,0 +1,39 @@
+"""A leader and the limits of version 0.5.0: in its log, and in its answers to old clients."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftudp.feature_level import ONE_REVISION
+from raftudp.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
+from raftudp.store.commands import Outcome, Put
+from raftudp.wire import client_messages as w
+from tests.replica.in_memory_cluster import InMemoryCluster, only
+
+LONG = Put(b"b" * (KEY_BYTES_OLD + 1), b"")
+LARGE = Put(b"b", bytes(VALUE_BYTES_OLD + 1))
+
+
+@pytest.mark.parametrize("put", [LONG, LARGE], ids=["key", "value"])
+def test_a_larger_command_is_appended_only_at_level_6(put: Put) -> None:
+    """The client is told to try again, because the level may be on its way."""
+    cluster = InMemoryCluster(1).create_upgraded_cluster()
+    client, leader = cluster.connect(), cluster.leader()
+    last = client.ask(leader, w.Status(1), w.StatusAnswer).last_log_index
+    assert only(client.execute(put), w.WriteRefused).reason is w.RefusalReason.NOT_READY
+    assert client.ask(leader, w.Status(2), w.StatusAnswer).last_log_index == last
+    client.command(leader, w.RaiseLevel(ONE_REVISION))
+    assert client.result(put).outcome is Outcome.DONE
+
+
+@pytest.mark.parametrize("put", [LONG, LARGE], ids=["key", "value"])
+def test_a_page_for_an_old_client_ends_before_a_larger_key(put: Put) -> None:
+    """The next page is refused."""
+    cluster = InMemoryCluster(1).create_cluster()
+    client, leader = cluster.connect(), cluster.leader()
+    client.execute(Put(b"a", b""), put)
+    page = client.ask(leader, w.List(1, False, b"", None, 10), w.ListAnswer)
+    assert ([item.key for item in page.items], page.more) == ([b"a"], True)
+    answers = client.send(leader, w.List(2, False, b"", b"a", 10))
+    cluster.run(10_000)  # a long read takes several iterations
+    assert only(answers + client.take(leader), w.RequestRefused).reason is w.RefusalReason.TOO_LARGE
