@@ -35,8 +35,8 @@ class LoadTarget(Protocol):
     def raise_feature_level(self, *, timeout: float) -> Administered:
         """Give the cluster the newest feature level."""
 
-    def advance_revision(self, minimum: int, *, timeout: float) -> None:
-        """Give out only revisions above this one, and above the leader's time of day."""
+    def advance_revision(self, minimum: int, *, timeout: float) -> int:
+        """Continue at this revision, or by the leader's time of day. Returns the new one."""
 
     def raise_token(self, latest: int, *, timeout: float) -> None:
         """Give out only fencing tokens above this one from now on."""
@@ -99,8 +99,16 @@ class Loader:
             self._level = self._use_older_level(error)
         else:
             if self.revision_minimum:
-                target.advance_revision(self.revision_minimum, timeout=timeout_s)
+                self._advance(timeout_s)
             self._level = ONE_REVISION
+
+    def _advance(self, timeout_s: float) -> None:
+        """The old cluster may have been recovered after the backup. That puts revisions ahead of
+        the time of day, by one step for each recovery epoch.
+        """
+        reached = self._target.advance_revision(self.revision_minimum, timeout=timeout_s)
+        ahead = STEP * (self.facts.cluster.epoch + 1)
+        self._target.advance_revision(reached + ahead, timeout=timeout_s)
 
     def _use_older_level(self, why: ClientError) -> int:
         """Do what the members support. Returns that level."""
@@ -110,7 +118,7 @@ class Loader:
         if self.is_same_cluster:
             return min(facts.level, KEYSPACE)
         try:
-            self._target.advance_revision(self.revision_minimum, timeout=timeout_s)
+            self._advance(timeout_s)
         except NotDone as error:
             if facts.leases:
                 raise _too_old("leases", error) from None

@@ -850,9 +850,10 @@ class Client(ClientBase):
         minimum = min(latest + 1, TOKEN_MINIMUM_MAXIMUM)
         self._call(PutLeased(key, b"restore", LEASE_MS_MINIMUM, 0, minimum), Swapped, timeout)
 
-    def advance_revision(self, minimum: int, *, timeout: float) -> None:
-        """Give out only revisions above this one from now on."""
-        self._call(AdvanceRevision(min(minimum, REVISION_MINIMUM_MAXIMUM)), Executed, timeout)
+    def advance_revision(self, minimum: int, *, timeout: float) -> int:
+        """Continue at this revision or above. Returns the new one."""
+        advance = AdvanceRevision(min(minimum, REVISION_MINIMUM_MAXIMUM))
+        return self._call(advance, Executed, timeout).receipt.revision
 
     def grant_leases(self, ttls_ms: Mapping[int, int], *, timeout: float) -> None:
         """Create leases with these IDs. Those that exist are renewed."""

@@ -22,6 +22,7 @@ from raftudp.errors import BackupError
 from raftudp.marker.file_marker import FileMarker
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.records import KeyValue
+from raftudp.store.keys.revisions import STEP
 from tests.administration.test_backup import CLUSTER, ITEMS, Source, backed_up
 from tests.administration.test_restore import (
     CREATED,
@@ -204,8 +205,8 @@ def test_equal_keys_get_the_numbers_of_another_cluster(place: Path) -> None:
     target, confirm = cluster_with(place, [PLAIN, other, high], HERE), Asked()
     run_restore(place, target, confirm)
     assert confirm.lines[1:-1] == ["- add 2 keys: a-ttl, b-lease", "- delete 1 key: other"]
-    assert target.steps[:7] == [
-        *("lock", "level", MINIMUM, "token", written(PLAIN, PLAIN.value)),
+    assert target.steps[:8] == [
+        *("lock", "level", MINIMUM, MINIMUM + 2 * STEP, "token", written(PLAIN, PLAIN.value)),
         *(ConditionalChange(other.key, other.value, None), {7: 60_000}),
     ]
 

@@ -120,10 +120,11 @@ class Target:
         self.steps.append("level")
         return Administered("host:1")
 
-    def advance_revision(self, minimum: int, *, timeout: float) -> None:
+    def advance_revision(self, minimum: int, *, timeout: float) -> int:
         if self.level < KEYSPACE:
             raise NotDone("ss-2 runs 0.4.0 or older")
         self.steps.append(minimum)
+        return minimum
 
     def grant_leases(self, ttls_ms: Mapping[int, int], *, timeout: float) -> None:
         self.steps.append(dict(ttls_ms))
@@ -440,6 +441,8 @@ SAVED = [
 ]
 TTL, LEASED, PLAIN, TOKEN = *SAVED[:3], SAVED[-1]
 MINIMUM = 108 + STEP
+AHEAD = (CLUSTER.epoch + 1) * STEP
+"""Revisions rise by so much more, for a recovery after the backup."""
 
 
 def stream_at_level_6(cluster: Cluster, saved: Sequence[KeyValue]) -> bytes:
@@ -473,7 +476,7 @@ def test_the_order_of_a_restore(place: Path) -> None:
     backed_up(Source(data=stream_at_level_6(CLUSTER, SAVED)), place / "backup")
     run_restore(place, target := Target())
     assert target.steps == [
-        *("level", MINIMUM, "lock", "token", written(PLAIN), written(TOKEN)),
+        *("level", MINIMUM, MINIMUM + AHEAD, "lock", "token", written(PLAIN), written(TOKEN)),
         *({7: 60_000}, written(TTL), written(LEASED)),
     ]
     assert target.latest_token == 77
@@ -483,7 +486,7 @@ def test_a_backup_without_revisions_raises_them_above_its_index(place: Path) -> 
     """Its keys had their log index as both revisions."""
     restored(place, target := Target())
     first = KeyValue(*ITEMS[0][:2], ITEMS[0].revision, ITEMS[0].revision, 1, 0)
-    assert target.steps[:4] == ["level", 9 + STEP, "lock", written(first)]
+    assert target.steps[:5] == ["level", 9 + STEP, 9 + STEP + AHEAD, "lock", written(first)]
 
 
 def test_a_continued_restore_writes_keys_with_low_revisions_again(place: Path) -> None:

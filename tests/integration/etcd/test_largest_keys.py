@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import json
 from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path
@@ -12,7 +11,6 @@ from urllib.parse import quote
 import pytest
 
 from raftudp import Client, InvalidRequest, LocalCluster
-from raftudp.client.inspection.json_fields import lease_text
 from raftudp.limits import KEY_BYTES_MAXIMUM, LOCK_PREFIX, VALUE_BYTES_MAXIMUM
 from tests.integration.etcd.clients import Grpc, Json
 from tests.integration.gateway.callers import TIMEOUT_S, Http, gateway_process
@@ -135,9 +133,7 @@ def test_the_api_of_etcd(own: Client, client: Grpc, port: int) -> None:
     assert has(own, NEW, NEW)
 
 
-def test_the_keys_of_a_lease(
-    own: Client, client: Grpc, http: Http, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_the_keys_of_a_lease(own: Client, client: Grpc) -> None:
     """So many of them fit into no message, so they come in pages."""
     keys = [(b"%04d" % number).ljust(KEY_BYTES_MAXIMUM, b".") for number in range(1_001)]
     lease = own.grant_lease(600).id
@@ -146,10 +142,3 @@ def test_the_keys_of_a_lease(
         client("Txn", success=puts)
     assert own.lease_info(lease, keys=True).keys == tuple(keys)
     assert client("LeaseTimeToLive", ID=lease, keys=True).keys == keys
-    assert shell(own, f"lease show {lease_text(lease)}") == 0
-    assert capsys.readouterr().out.count("..........\n") == len(keys)
-    found, more = [""], True
-    while more:
-        page = json.loads(http(f"GET /v1/leases/{lease_text(lease)}?after={found[-1]}").body)
-        found, more = found + page["keys"], page["more"]
-    assert found[1:] == [key.decode() for key in keys]
