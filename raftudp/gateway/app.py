@@ -13,6 +13,7 @@ from starlette.types import Scope
 from raftudp.gateway.responses import EVENT_STREAM, RECONNECT, error_event
 from raftudp.gateway.routes import (
     key_values,
+    leases,
     locks,
     machine,
     openapi,
@@ -29,7 +30,7 @@ from raftudp.serving.responses import TEMPORARY, HttpError
 
 ROUTES: Final = [
     route
-    for module in (key_values, watch, transaction, locks, machine, status, session, openapi)
+    for module in (key_values, watch, transaction, leases, locks, machine, status, session, openapi)
     for route in module.ROUTES
 ]
 
@@ -49,7 +50,7 @@ class GatewayApi(Application):
     def is_urgent(self, scope: Scope) -> bool:
         """Renewals are urgent too."""
         if scope["method"] == "PUT":
-            return bool(scope["path"].startswith("/v1/locks/"))
+            return bool(scope["path"].startswith(("/v1/leases/", "/v1/locks/")))
         return super().is_urgent(scope)
 
     def response_to(self, request: Request, error: Exception) -> Response:

@@ -9,14 +9,15 @@ from typing import Final, Literal, NamedTuple
 from raftudp.administration.restore import LOCK as RESTORE_LOCK
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.inspection.json_fields import text_or_base64
+from raftudp.client.keys import LeaseForbidden, LeaseInfo, LeaseList
 from raftudp.client.keys.watches import Position
 from raftudp.client.locks.held_lock import AsyncLock
-from raftudp.client.locks.lock_progress import LOCK_PREFIX, Holder, holder_of, key_of
+from raftudp.client.locks.lock_progress import LOCK_PREFIX, holder_of, key_of
 from raftudp.common.clock import boot_us
 from raftudp.errors import ClientError, LockHeld, NoAnswer
 from raftudp.gateway.responses import http_error, quoted
 from raftudp.gateway.shared_state import Gateway
-from raftudp.gateway.versioned_keys import Expectation, Versioned
+from raftudp.gateway.versioned_keys import Expectation, Lifetime, Page, Versioned
 from raftudp.gateway.watches import INCOMPLETE, LOST, SendEvents, Start, position_event
 from raftudp.limits import HTTP_SMALL_BYTES, KEY_BYTES_MAXIMUM, SHORT_READ_KEYS
 from raftudp.serving.access.rights import KeySet, Right
@@ -25,6 +26,7 @@ from raftudp.serving.connections import Connection
 from raftudp.serving.known_caller import KnownCaller
 from raftudp.serving.responses import UNKNOWN, HttpError
 from raftudp.serving.turns import MESSAGE_WORK, work_of
+from raftudp.store.keys.commands import Prefixes
 
 RENEWAL_ATTEMPTS_MAXIMUM: Final = 16
 
@@ -35,6 +37,16 @@ class LockClaim(NamedTuple):
     name: bytes
     token: int
     """The fencing token."""
+
+
+class PageWanted(NamedTuple):
+    """A request for a part of a list."""
+
+    prefix: bytes
+    after: bytes | None
+    limit: int
+    revision: int | None
+    """None: the current one."""
 
 
 class ConditionFailed(HttpError):
@@ -75,6 +87,8 @@ class Caller(KnownCaller):
 
     def translate(self, error: ClientError) -> HttpError:
         """What this token may learn of an error."""
+        if isinstance(error, LeaseForbidden):
+            return self._lease_refusal("write")
         return http_error(error, with_reason=Right.WHY in self._rights.others)
 
     async def _permit(self, read: Sequence[bytes] = (), write: Sequence[bytes] = ()) -> None:
@@ -119,59 +133,61 @@ class Caller(KnownCaller):
 
     # -- keys -------------------------------------------------------------------------------------
 
-    async def get(self, key: bytes, *, stale: bool = False) -> Versioned | None:
+    async def get(
+        self, key: bytes, *, revision: int | None = None, stale: bool = False
+    ) -> Versioned | None:
         """Read a key."""
         await self._permit(read=[key])
-        return await self._keys.get(key, stale=stale)
+        return await self._keys.get(key, revision=revision, stale=stale)
 
-    async def list_keys(
-        self, prefix: bytes, after: bytes | None, limit: int
-    ) -> tuple[list[Versioned], bool]:
-        """The next keys that the token may read, and whether more follow."""
-        return await self._page(self._visible(self._rights.read, prefix), after, limit)
+    async def list_keys(self, wanted: PageWanted) -> Page:
+        """The next keys that the token may read."""
+        prefix, after, limit, revision = wanted
+        return await self._page(self._visible(self._rights.read, prefix), after, limit, revision)
 
     async def _page(
-        self, keys: KeySet, after: bytes | None, limit: int
-    ) -> tuple[list[Versioned], bool]:
+        self, keys: KeySet, after: bytes | None, limit: int, revision: int | None
+    ) -> Page:
         """Read a page. Only a few long ones are read at a time, and a short one does not wait."""
         long_lists = self._gateway.long_lists
         if limit < SHORT_READ_KEYS:
-            return await self._read_page(keys, after, limit)
+            return await self._read_page(keys, after, limit, revision)
         if long_lists.is_full:
             async with self._gateway.list_slots:
-                found, more = await self._keys.page(keys, after, SHORT_READ_KEYS - 1)
-                if not more:
-                    await self._wait_to_encode(found)
-                    return found, False
-            del found  # many callers may wait
+                page = await self._keys.page(keys, after, SHORT_READ_KEYS - 1, revision)
+                if not page.more:
+                    await self._wait_to_encode(page.found)
+                    return page
+            del page  # many callers may wait
         async with long_lists:
-            return await self._read_page(keys, after, limit)
+            return await self._read_page(keys, after, limit, revision)
 
     async def _read_page(
-        self, keys: KeySet, after: bytes | None, limit: int
-    ) -> tuple[list[Versioned], bool]:
+        self, keys: KeySet, after: bytes | None, limit: int, revision: int | None
+    ) -> Page:
         async with self._gateway.list_slots:
-            found, more = await self._keys.page(keys, after, limit)
-            await self._wait_to_encode(found)
-        return found, more
+            page = await self._keys.page(keys, after, limit, revision)
+            await self._wait_to_encode(page.found)
+        return page
 
     async def _wait_to_encode(self, found: list[Versioned]) -> None:
-        size_bytes = sum([len(item.value) for item, _ in found])
+        size_bytes = sum([len(item.key) + len(item.value) for item, _ in found])
         await self._connection.share.take(MESSAGE_WORK * work_of(size_bytes, len(found)))
 
-    async def put(self, key: bytes, value: bytes, ttl_s: float | None) -> Position:
+    async def put(self, key: bytes, value: bytes, lifetime: Lifetime) -> Position:
         """Write a key."""
         await self._permit(write=[key])
         with self.audited("put", key, size_bytes=len(key) + len(value)):
-            return await self._keys.put(key, value, ttl_s)
+            return await self._keys.put(key, value, lifetime, self._rights.write.prefixes)
 
     async def put_if(
-        self, key: bytes, expected: Expectation, value: bytes, ttl_s: float | None
+        self, key: bytes, expected: Expectation, value: bytes, lifetime: Lifetime
     ) -> Position:
         """Write a key, or raise ConditionFailed."""
         await self._permit(read=[key], write=[key])
+        within = self._rights.write.prefixes
         with self.audited("put", key, size_bytes=len(key) + len(value)):
-            return _met(await self._keys.put_if(key, expected, value, ttl_s))
+            return _met(await self._keys.put_if(key, expected, value, lifetime, within))
 
     async def delete(self, key: bytes) -> tuple[int, bool | None]:
         """Delete a key. Returns the revision, and if the token may read it, whether it existed."""
@@ -233,20 +249,84 @@ class Caller(KnownCaller):
                 await send(b"")  # the headers do not wait for the first change
             await self._gateway.watches.stream(keys, after, send_while_valid, self.identity.name)
 
+    # -- leases -----------------------------------------------------------------------------------
+
+    async def grant_lease(self, ttl_s: int) -> LeaseInfo:
+        """Create a lease."""
+        await self._permit_leases()
+        with self.audited("grant"):
+            return await self._server.client.grant_lease(ttl_s)
+
+    async def renew_lease(self, lease: int) -> LeaseInfo:
+        """Start the time to live of a lease again. This has no audit line."""
+        within, keys = await self._permit_leases(), self._server.client.keys
+        if b"" not in within:
+            await keys.check_lease(lease, within)
+        return await keys.keep_alive(lease)
+
+    async def revoke_lease(self, lease: int) -> int:
+        """End a lease and delete its keys. Returns the revision."""
+        within = await self._permit_leases()
+        with self.audited("revoke", b"%x" % lease):
+            return await self._server.client.keys.revoke(lease, within=within)
+
+    async def _permit_leases(self) -> Prefixes:
+        """The prefixes that must cover all keys of a lease that the token changes."""
+        if not self._rights.write.prefixes:
+            raise self._refusal("write", None)
+        await self.confirm()
+        return self._rights.write.prefixes
+
+    async def lease(self, lease: int, keys_after: bytes | None) -> tuple[LeaseInfo, bool]:
+        """A lease, and whether more of its keys follow. Without `keys_after`, it has no keys."""
+        keys, readable = self._server.client.keys, self._rights.read
+        if keys_after is None:
+            return await keys.lease_page(lease, None)
+        _check_length(keys_after)
+        async with self._gateway.list_slots:
+            info, more = await keys.lease_page(lease, keys_after and keys_after + b"\0")
+            try:
+                # All keys count. Otherwise the refusals for several pages would show their names.
+                if b"" not in readable.prefixes:
+                    await keys.check_lease(lease, readable.prefixes)
+            except LeaseForbidden:
+                raise self._lease_refusal("read") from None
+            if not all(key in readable for key in info.keys):  # it may have left the lease since
+                raise self._lease_refusal("read")
+            work = work_of(sum(map(len, info.keys)), len(info.keys))
+            await self._connection.share.take(MESSAGE_WORK * work)
+        return info, more
+
+    async def list_leases(self, after: int | None) -> tuple[LeaseList, bool]:
+        """The next IDs of leases, and whether more follow."""
+        async with self._gateway.list_slots:
+            found, more = await self._server.client.keys.leases_page(after)
+            await self._connection.share.take(len(found.leases))
+        return found, more
+
+    def _lease_refusal(self, right: str) -> HttpError:
+        """It names no key, because the token may not see them."""
+        name = self.identity.name
+        return HttpError(
+            403,
+            f"the token {name!r} does not have the right '{right}' for all keys of the lease. Use"
+            " a lease of your own, or ask the administrator for a token that has it",
+            token_name=name,
+            key=None,
+            right=right,
+        )
+
     # -- locks ------------------------------------------------------------------------------------
 
-    async def list_locks(
-        self, prefix: bytes, after: bytes | None, limit: int
-    ) -> tuple[list[tuple[bytes, Holder]], bool]:
-        """The next locks whose names the token may read or write, and whether more follow."""
+    async def list_locks(self, wanted: PageWanted) -> Page:
+        """The keys of the next locks whose names the token may read or write."""
+        prefix, after, limit, revision = wanted
         read, write = self._rights.read, self._rights.write
         names = self._visible(KeySet(read.prefixes + write.prefixes, read.excluded), prefix)
         keys = KeySet(
             tuple(LOCK_PREFIX + each for each in names.prefixes), LOCK_PREFIX + names.excluded
         )
-        found, more = await self._page(keys, LOCK_PREFIX + (after or b""), limit)
-        holders = [(item.key.removeprefix(LOCK_PREFIX), holder_of(item)) for item, _ in found]
-        return [(name, holder) for name, holder in holders if holder is not None], more
+        return await self._page(keys, after and LOCK_PREFIX + after, limit, revision)
 
     async def take_lock(
         self, name: bytes, owner: str, ttl_s: float, wait_s: float

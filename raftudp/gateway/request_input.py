@@ -11,10 +11,13 @@ from urllib.parse import parse_qsl, unquote_to_bytes
 
 from starlette.requests import ClientDisconnect, Request
 
+from raftudp.client.inspection.json_fields import parse_lease
 from raftudp.common.durations import parse_duration
 from raftudp.gateway.responses import quoted
 from raftudp.limits import (
     HTTP_JSON_BYTES_MAXIMUM,
+    HTTP_SMALL_BYTES,
+    INTEGER_MAXIMUM,
     LEASE_MS_MAXIMUM,
     LEASE_MS_MINIMUM,
     LIST_ITEMS_MAXIMUM,
@@ -81,12 +84,37 @@ class Query:
             return LIST_ITEMS_MAXIMUM
         return self.integer("limit", LIST_ITEMS_MAXIMUM) or LIST_ITEMS_MAXIMUM
 
+    def revision(self) -> int | None:
+        """The revision at which to read."""
+        return self.integer("revision", INTEGER_MAXIMUM)
+
+    def lease(self, name: str) -> int | None:
+        """The ID of a lease."""
+        text = self.text(name)
+        return None if text is None else lease_in(text)
+
     def flag(self, name: str) -> bool:
         """`true`, `false`, or the name alone, which means true."""
         value = self._values.get(name, b"false")
         if value not in (b"", b"true", b"false"):
             raise HttpError(400, f"{name} is true or false, not {quoted(value)}")
         return value != b"false"
+
+
+def lease_in(text: str) -> int:
+    """The ID of a lease."""
+    try:
+        return parse_lease(text)
+    except ValueError as error:
+        raise HttpError(400, str(error)) from None
+
+
+async def query_without_body(request: Request, *known: str) -> Query:
+    """The parameters. A `ttl` in the body must not be ignored."""
+    if await read_body(request, HTTP_SMALL_BYTES) not in (b"", b"{}"):
+        advice = f"put {', '.join(known)} into the URL" if known else "leave it out"
+        raise HttpError(400, f"this request has no body: {advice}")
+    return Query(request, *known)
 
 
 def require_known(given: Iterable[str], known: tuple[str, ...], kind: str) -> None:

@@ -12,7 +12,10 @@ from raftudp.client.inspection.json_fields import text_or_base64
 from raftudp.errors import (
     CallRejected,
     ClientError,
+    Compacted,
+    FutureRevision,
     InvalidRequest,
+    LeaseNotFound,
     OutcomeUnknown,
     StoreFull,
 )
@@ -35,6 +38,15 @@ def http_error(error: ClientError, *, with_reason: bool) -> HttpError:
             return HttpError(400, str(error))
         case CallRejected():
             return HttpError(422, str(error))
+        case LeaseNotFound():
+            text = "there is no such lease: it has expired or was revoked. Grant a new one"
+            return HttpError(404, f"{text} with POST /v1/leases")
+        case FutureRevision():
+            text = "the revision does not exist yet: use one from an answer of this cluster"
+            return HttpError(409, f"{text}, or leave it out")
+        case Compacted():
+            text = "the revision is no longer in the history: read without it"
+            return HttpError(410, f"{text}. For a list, discard its pages and begin again")
         case StoreFull():
             return HttpError(507, reason or "the store is full: delete keys that are not needed")
         case OutcomeUnknown():

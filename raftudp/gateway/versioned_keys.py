@@ -1,8 +1,9 @@
 """Reads and changes keys together with their versions, which HTTP calls ETags.
 
-After a recovery, a revision can be that of another write. So a version is a `Position`: cluster,
-recovery epoch and revision. A version gets the epoch from *before* its request. If the epoch
-changes meanwhile, the version matches nothing, which is safe.
+A version is a `Position`: cluster, recovery epoch and revision. The revision alone is not enough:
+another cluster may have the same one, and below the level `ONE_REVISION` a recovery repeats them.
+A version gets the epoch from *before* its request. If the epoch changes meanwhile, the version
+matches nothing, which is safe.
 """
 
 from __future__ import annotations
@@ -11,15 +12,21 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.client.async_client import AsyncClient
+from raftudp.client.calls import NO_CONDITION, Expected, NoCondition
 from raftudp.client.keys.watches import Position
+from raftudp.client.results import Swapped
 from raftudp.consensus.vocabulary import Cluster
+from raftudp.errors import Compacted, NoAnswer
 from raftudp.limits import KEY_BYTES_OLD, LEASE_MS_MAXIMUM, LIST_BYTES_MAXIMUM
 from raftudp.replica.lease_expiry import MARGIN_DIVISOR
 from raftudp.serving.access.rights import KeySet
+from raftudp.store.keys.commands import Prefixes
 from raftudp.store.keys.items import Item
 
 Expectation: TypeAlias = bytes | int | Position | None
 """A value, a revision, a version, or None: the key is absent."""
+STARTS_MAXIMUM: Final = 3
+"""How often a page begins, if its revision is lost meanwhile."""
 _LAST_KEY: Final = b"\xff" * KEY_BYTES_OLD
 """Replicas of all versions accept it. Hardly any key is above it."""
 
@@ -29,6 +36,28 @@ class Versioned(NamedTuple):
 
     item: Item
     version: Position
+
+
+class Page(NamedTuple):
+    """A part of a list."""
+
+    found: list[Versioned]
+    more: bool
+    revision: int
+    """The keys are those of this revision."""
+
+
+class Lifetime(NamedTuple):
+    """How long a written key stays. One field at most is set."""
+
+    ttl_s: float | None = None
+    lease: int | None = None
+    keep_lease: bool = False
+
+    @property
+    def uses_lease(self) -> bool:
+        """Whether the key gets a lease, or keeps what it has."""
+        return self.lease is not None or self.keep_lease
 
 
 class VersionedKeys:
@@ -43,61 +72,113 @@ class VersionedKeys:
         assert listing.cluster is not None, "only a member of a cluster answers"
         return Position(listing.cluster, listing.applied_index)
 
-    async def get(self, key: bytes, *, stale: bool = False) -> Versioned | None:
+    async def get(
+        self, key: bytes, *, revision: int | None = None, stale: bool = False
+    ) -> Versioned | None:
         """None if the key is absent."""
         before = self._client.cluster
-        item = await self._client.get(key, stale=stale)
+        item = await self._client.get(key, revision=revision, stale=stale)
         if before is None or before != self._client.cluster:
             before = await self._cluster()
-            item = await self._client.get(key, stale=stale)
+            item = await self._client.get(key, revision=revision, stale=stale)
         return None if item is None else Versioned(item, Position(before, item.revision))
 
     async def page(
-        self, keys: KeySet, after: bytes | None, limit: int
-    ) -> tuple[list[Versioned], bool]:
-        """The next keys of a set from `KeySet.below`, and whether more follow."""
+        self, keys: KeySet, after: bytes | None, limit: int, revision: int | None
+    ) -> Page:
+        """The next keys of a set from `KeySet.below`, at this revision or the current one."""
+        for _ in range(STARTS_MAXIMUM):
+            try:
+                return await self._page(keys, after, limit, revision)
+            except Compacted:
+                if revision is not None:
+                    raise
+        raise NoAnswer("no answer: the keys change faster than they can be read", "slow")
+
+    async def _page(
+        self, keys: KeySet, after: bytes | None, limit: int, revision: int | None
+    ) -> Page:
         found: list[Versioned] = []
         size = 0
-        async for items, (cluster, _) in self.pages(keys, after, limit + 1):
+        async for items, (cluster, read_at) in self.pages(keys, after, limit + 1, revision):
             for item in items:
                 if len(found) == limit or size >= LIST_BYTES_MAXIMUM:
-                    return found, True
+                    return Page(found, True, read_at)
                 found.append(Versioned(item, Position(cluster, item.revision)))
                 size += len(item.key) + len(item.value)
-        return found, False
+        return Page(found, False, read_at)
 
     async def pages(
-        self, keys: KeySet, after: bytes | None = None, limit: int | None = None
+        self,
+        keys: KeySet,
+        after: bytes | None = None,
+        limit: int | None = None,
+        revision: int | None = None,
     ) -> AsyncIterator[tuple[list[Item], Position]]:
         """The keys of a set from `KeySet.below` in order, in pages of up to `limit`. Each page has
         the position at which it was read.
+
+        All have the same revision, unless the leader runs version 0.5.0 or earlier. Raises
+        Compacted if the history loses it, or if the cluster is recovered or replaced.
         """
+        cluster = None
         for prefix in keys.prefixes:
             start, more = after, True
             while more:
-                listing = await self._client.read_page(prefix, start, limit=limit)
+                listing = await self._client.read_page(
+                    prefix, start, limit=limit, revision=revision
+                )
                 assert listing.cluster is not None, "only a member of a cluster answers"
+                if cluster not in (None, listing.cluster):
+                    raise Compacted("not done: the cluster was recovered or replaced meanwhile")
                 items = [item for item in listing.items if item.key in keys]
-                yield items, Position(listing.cluster, listing.applied_index)
+                yield items, Position(listing.cluster, listing.revision)
+                # With a key to start after, a read continues a list and is not a new one.
+                cluster, revision, after = listing.cluster, listing.revision, after or b""
                 more = bool(listing.items) and (listing.more or len(listing.items) == limit)
                 if more and (start := listing.items[-1].key) not in keys:
                     last = (keys.excluded + _LAST_KEY)[:KEY_BYTES_OLD]
                     start = max(listing.items[-1].key, last)  # skip them
 
-    async def put(self, key: bytes, value: bytes, ttl_s: float | None) -> Position:
-        """Write a key."""
+    async def put(self, key: bytes, value: bytes, lifetime: Lifetime, within: Prefixes) -> Position:
+        """Write a key. Raises LeaseForbidden if its new lease has a key outside of `within`."""
         cluster = await self._cluster()
-        return Position(cluster, (await self._client.put(key, value, ttl=ttl_s)).revision)
+        if lifetime.uses_lease:
+            swapped = await self._put_with_lease(key, NO_CONDITION, value, lifetime, within)
+            return Position(cluster, swapped.revision)
+        return Position(cluster, (await self._client.put(key, value, ttl=lifetime.ttl_s)).revision)
 
     async def put_if(
-        self, key: bytes, expected: Expectation, value: bytes, ttl_s: float | None
+        self,
+        key: bytes,
+        expected: Expectation,
+        value: bytes,
+        lifetime: Lifetime,
+        within: Prefixes = (),
     ) -> Position | None:
-        """Write a key. None if it is not as expected."""
+        """As `put`. None if it is not as expected."""
         cluster = await self._cluster_of([expected])
         if cluster is None:
             return None
-        swapped = await self._client.compare_and_set(key, _plain(expected), value, ttl=ttl_s)
+        plain = _plain(expected)
+        if lifetime.uses_lease:
+            swapped = await self._put_with_lease(key, plain, value, lifetime, within)
+        else:
+            swapped = await self._client.compare_and_set(key, plain, value, ttl=lifetime.ttl_s)
         return Position(cluster, swapped.revision) if swapped else None
+
+    async def _put_with_lease(
+        self,
+        key: bytes,
+        expected: Expected | NoCondition,
+        value: bytes,
+        lifetime: Lifetime,
+        within: Prefixes,
+    ) -> Swapped:
+        _, lease, keep_lease = lifetime
+        return await self._client.keys.put_with_lease(
+            key, value, lease, keep_lease=keep_lease, expected=expected, within=within
+        )
 
     async def extend(self, found: Versioned, ttl_s: float) -> bool:
         """Let a key live for at least `ttl_s` from now, and never shorten its life. False if it was
@@ -114,7 +195,7 @@ class VersionedKeys:
         # The leader adds a margin to each time to live. `left_s` has it already.
         ttl_s = max(ttl_s, left_s / (1 + 1 / MARGIN_DIVISOR) + 0.001)
         ttl_s = min(ttl_s, LEASE_MS_MAXIMUM / 1_000)
-        return await self.put_if(key, found.version, value, ttl_s) is not None
+        return await self.put_if(key, found.version, value, Lifetime(ttl_s)) is not None
 
     async def transact(
         self,

@@ -19,7 +19,7 @@ from raftudp.client.inspection.json_fields import change_fields
 from raftudp.client.keys.watches import Position, as_change
 from raftudp.client.results import Changes
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.errors import ChangesLost, Compacted
+from raftudp.errors import ChangesLost, Compacted, NoAnswer
 from raftudp.gateway.responses import encode_event
 from raftudp.gateway.versioned_keys import VersionedKeys
 from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, KIB
@@ -215,12 +215,12 @@ class SharedWatches:
         return position
 
     async def _encode_contents(self, keys: KeySet) -> tuple[bytes, Position]:
-        for _ in range(CONTENTS_ATTEMPTS_MAXIMUM - 1):
+        for _ in range(CONTENTS_ATTEMPTS_MAXIMUM):
             with suppress(ChangesLost, Compacted):
                 contents, position = await self._read_contents(keys)
                 break
         else:
-            contents, position = await self._read_contents(keys)
+            raise NoAnswer("no answer: the keys change faster than they can be read", "slow")
         events: list[bytes] = []
         share, count = Share(self._turns), len(contents)
         for piece, work in pieces(map(contents.pop, sorted(contents)), _work_of_change):
@@ -241,8 +241,6 @@ class SharedWatches:
             }
             positions.append(read_at)
         (cluster, revision), last = positions[0], positions[-1]
-        if cluster != last.cluster:
-            raise ChangesLost("the cluster was recovered or replaced while the keys were read")
         # Replicas up to version 0.5.0 read each page at a revision of its own.
         source = _Source(self._client, keys, cluster, revision)
         while revision < last.revision:

@@ -135,6 +135,28 @@ def test_a_time_to_live_is_kept(page: Page, gateway: LocalGateway, client: Clien
     assert client.lifetime("lease/a") == pytest.approx(before_s, rel=0.02)
 
 
+def test_a_lease_is_shown_and_kept(page: Page, gateway: LocalGateway, client: Client) -> None:
+    """The saved key ends with its lease. A new key, made next, does not inherit it."""
+    lease = client.grant_lease(7_300)
+    client.put("workers/a", "old", lease=lease)
+    open_folder(page, gateway, "workers/")
+    press(page, "Allow changes")
+    press(page, "a")
+    hint = f"Lease {lease.id:016x}: 2 hours left. Saving keeps it."
+    expect(page.locator("#editor-hint")).to_contain_text(hint)
+    page.fill("#editor-value", "new")
+    press(page, "Save")
+    expect(page.locator("#editor")).to_be_hidden()
+    saved = client.get("workers/a")
+    assert (saved.value, saved.lease) == (b"new", lease.id)
+    press(page, "New key")
+    page.fill("#editor-key", "workers/b")
+    press(page, "Save")
+    expect(page.locator("#editor")).to_be_hidden()
+    client.revoke_lease(lease)
+    assert [item.key for item in client.list("workers/")] == [b"workers/b"]
+
+
 def test_keys_of_the_system_are_read_only(
     page: Page, gateway: LocalGateway, client: Client
 ) -> None:

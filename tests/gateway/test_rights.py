@@ -28,7 +28,7 @@ def token(world: World) -> str:
 def test_every_route_needs_a_valid_token(http: Served, token: str) -> None:
     """This includes routes that are added later."""
     requests = {
-        f"{method} {route.path_format.format(key='k', name='n')}"
+        f"{method} {route.path_format.format(key='k', name='n', lease='1')}"
         for route in ROUTES
         for method in route.methods - {"HEAD"}
     }

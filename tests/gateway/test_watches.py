@@ -29,7 +29,7 @@ def test_only_permitted_prefixes_are_read(http: Served, world: World) -> None:
 
 
 def test_the_contents_are_those_of_one_moment(http: Served, world: World) -> None:
-    """A transaction between the reads of two prefixes is there as a whole."""
+    """A transaction between the reads of two prefixes follows them as a whole."""
     http("POST /v1/transaction", {"put": {"a/1": "old", "a/2": "old", "c/1": "old"}})
     pause = http.client.before = Pause(
         lambda each: isinstance(each, ListKeys) and each.prefix == b"c/"
@@ -37,12 +37,15 @@ def test_the_contents_are_those_of_one_moment(http: Served, world: World) -> Non
     watch = http.begin("GET /v1/watch", token=world.add_token("app", read=["a/", "c/"]))
     world.until(lambda: pause.is_reached)
     changes = {"put": {"a/1": "new", "b": "new", "c/1": "new"}, "delete": ["a/2"]}
-    revision = http("POST /v1/transaction", changes)["revision"]
+    revision = http("GET /v1/keys")["revision"]
+    http("POST /v1/transaction", changes)
     pause.resume()
-    events = watch.events(b"ready")
-    assert contents_of(events) == {"a/1": "new", "c/1": "new"}
-    assert [json.loads(event["data"]).get("more") for event in events] == [True, False, None]
-    assert json.loads(events[-1]["data"]) == {"revision": revision}
+    events = watch.events(b'"c/1", "value": "new"')
+    assert contents_of(events[:3]) == {"a/1": "old", "a/2": "old", "c/1": "old"}
+    assert json.loads(events[3]["data"]) == {"revision": revision}
+    assert contents_of(events[4:]) == {"a/1": "new", "a/2": None, "c/1": "new"}
+    mores = [json.loads(event["data"]).get("more") for event in events]
+    assert mores == [True, True, False, None, True, True, False]
 
 
 @pytest.mark.parametrize("after", ["", "now", "incomplete", "position"])

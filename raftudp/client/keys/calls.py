@@ -415,25 +415,42 @@ class Keyspace:
         self, lease: int, *, with_keys: bool = False, timeout: float | None = None
     ) -> LeaseInfo:
         """How long a lease still lasts."""
-        request = wire.LeaseRequest(0, lease, b"" if with_keys else None)
-        answer = await self._read(request, wire.LeaseAnswer, timeout)
-        keys = list(answer.keys)
-        while answer.more:
-            request = request._replace(first_key=keys[-1] + b"\0")
-            answer = await self._read(request, wire.LeaseAnswer, timeout)
-            keys += answer.keys
-        left_s = answer.left_us / 1_000_000
-        return LeaseInfo(lease, answer.ttl_ms // 1_000, left_s, tuple(keys), answer.revision)
+        info, more = await self.lease_page(lease, b"" if with_keys else None, timeout=timeout)
+        keys = list(info.keys)
+        while more:
+            info, more = await self.lease_page(lease, keys[-1] + b"\0", timeout=timeout)
+            keys += info.keys
+        return info._replace(keys=tuple(keys))
+
+    async def lease_page(
+        self, lease: int, first: bytes | None, *, timeout: float | None = None
+    ) -> tuple[LeaseInfo, bool]:
+        """A lease with one page of its keys from `first` on, and whether more follow. With None it
+        has no keys. This never raises the feature level.
+        """
+        question = Question(wire.LeaseRequest(0, lease, first))
+        answer = await self.call(question, wire.LeaseAnswer, timeout)
+        if answer.failure:
+            has_no_leases = answer.failure is Failure.NOT_ENABLED
+            raise error_of(Failure.LEASE_NOT_FOUND if has_no_leases else answer.failure)
+        ttl_s, left_s = answer.ttl_ms // 1_000, answer.left_us / 1_000_000
+        return LeaseInfo(lease, ttl_s, left_s, answer.keys, answer.revision), answer.more
 
     async def leases(self, *, timeout: float | None = None) -> LeaseList:
         """The IDs of all leases."""
         leases: list[int] = []
         while True:
-            request = wire.LeasesRequest(0, leases[-1] if leases else None)
-            answer = await self._read(request, wire.LeasesAnswer, timeout)
-            leases += answer.leases
-            if not answer.more:
-                return LeaseList(answer.revision, tuple(leases))
+            page, more = await self.leases_page(leases[-1] if leases else None, timeout=timeout)
+            leases += page.leases
+            if not more:
+                return LeaseList(page.revision, tuple(leases))
+
+    async def leases_page(
+        self, after: int | None, *, timeout: float | None = None
+    ) -> tuple[LeaseList, bool]:
+        """One page of IDs, and whether more follow. This never raises the feature level."""
+        answer = await self.call(Question(wire.LeasesRequest(0, after)), wire.LeasesAnswer, timeout)
+        return LeaseList(answer.revision, answer.leases), answer.more
 
     # ---- requests
 

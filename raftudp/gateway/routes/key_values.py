@@ -7,14 +7,16 @@ from typing import Final
 from starlette.requests import Request
 from starlette.responses import Response
 
-from raftudp.client.inspection.json_fields import item_fields
+from raftudp.client.inspection.json_fields import item_fields, lease_text, number_fields
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.request_input import Query, path_after
 from raftudp.gateway.responses import quoted, value_response
 from raftudp.gateway.routes.conditions import Conditions, etag_of
 from raftudp.gateway.routes.once import once
+from raftudp.gateway.routes.pages import page_fields, page_wanted
 from raftudp.gateway.routing import route
 from raftudp.gateway.unsupported_headers import refuse_unsupported_headers
+from raftudp.gateway.versioned_keys import Lifetime, Versioned
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp.serving.requests import read_body
 from raftudp.serving.responses import DONE, HttpError, json_response
@@ -30,40 +32,57 @@ def _key(request: Request, query: Query) -> bytes:
 
 
 async def _get(request: Request, caller: Caller) -> Response:
-    query = Query(request, "key", "stale")
+    query = Query(request, "key", "revision", "stale")
     key, conditions = _key(request, query), Conditions(request)
-    found = await caller.get(key, stale=query.flag("stale"))
+    found = await caller.get(key, revision=query.revision(), stale=query.flag("stale"))
     if found is None:
         raise HttpError(404, f"there is no key {quoted(key)}. GET /v1/keys lists the keys")
     conditions.check_match(found.version)
-    headers = {"ETag": etag_of(found.version)}
+    headers = _headers_of(found)
     if conditions.excludes(found.version):
         return Response(status_code=304, headers=headers)
     return value_response(found.item.value, headers)
+
+
+def _headers_of(found: Versioned) -> dict[str, str]:
+    item = found.item
+    headers = {
+        "ETag": etag_of(found.version),
+        "Raftudp-Revision": str(item.revision),
+        "Raftudp-Create-Revision": str(item.create_revision),
+        "Raftudp-Version": str(item.version),
+    }
+    if item.lease:
+        headers["Raftudp-Lease"] = lease_text(item.lease)
+    return headers
 
 
 async def _get_or_list(request: Request, caller: Caller) -> Response:
     if path_after(request, _PATH) or "key" in request.query_params:
         return await _get(request, caller)
     refuse_unsupported_headers(request, has_etag=False)
-    query = Query(request, "prefix", "after", "limit")
-    found, more = await caller.list_keys(
-        query.get("prefix") or b"", query.get("after") or None, query.limit()
-    )
-    items = [{**item_fields(item), "etag": etag_of(version)} for item, version in found]
-    return json_response({"items": items, "more": more})
+    wanted = page_wanted(request)
+    page = await caller.list_keys(wanted)
+    items = [
+        {**item_fields(item), "etag": etag_of(version), **number_fields(item)}
+        for item, version in page.found
+    ]
+    return json_response({"items": items, **page_fields(wanted, page)})
 
 
 async def _put(request: Request, caller: Caller) -> Response:
-    query = Query(request, "key", "ttl")
-    key, ttl_s = _key(request, query), query.ttl_s()
+    query = Query(request, "key", "ttl", "lease", "keep_lease")
+    key = _key(request, query)
+    lifetime = Lifetime(query.ttl_s(), query.lease("lease"), query.flag("keep_lease"))
+    if sum(map(bool, lifetime)) > 1:
+        raise HttpError(400, "a key has one lifetime: use only one of ttl, lease and keep_lease")
     value = await read_body(request, VALUE_BYTES_MAXIMUM)
     if conditions := Conditions(request):
         version = await conditions.change(
-            caller, key, lambda expected: caller.put_if(key, expected, value, ttl_s)
+            caller, key, lambda expected: caller.put_if(key, expected, value, lifetime)
         )
     else:
-        version = await caller.put(key, value, ttl_s)
+        version = await caller.put(key, value, lifetime)
     fields = {"outcome": DONE, "revision": version.revision}
     return json_response(fields, headers={"ETag": etag_of(version)})
 

@@ -10,30 +10,36 @@ from starlette.responses import Response
 
 from raftudp.client.calls import LOCK_TTL_S
 from raftudp.client.inspection.json_fields import lock_fields
-from raftudp.client.locks.lock_progress import Holder
+from raftudp.client.locks.lock_progress import LOCK_PREFIX, Holder, holder_of
 from raftudp.common.clock import boot_us
 from raftudp.gateway.caller import Caller, LockClaim, lock_outcome_unknown
 from raftudp.gateway.idempotency import REPLAYED
-from raftudp.gateway.request_input import Query, path_after, while_connected
+from raftudp.gateway.request_input import Query, path_after, query_without_body, while_connected
 from raftudp.gateway.routes.once import once
+from raftudp.gateway.routes.pages import page_fields, page_wanted
 from raftudp.gateway.routing import route
 from raftudp.limits import HTTP_LOCK_WAIT_S_MAXIMUM, HTTP_SMALL_BYTES, INTEGER_MAXIMUM
-from raftudp.serving.requests import read_body
 from raftudp.serving.responses import DONE, HttpError, json_response
 
 _PATH: Final = b"/v1/locks/"
 
 
 async def _list(request: Request, caller: Caller) -> Response:
-    query = Query(request, "prefix", "after", "limit")
-    locks, more = await caller.list_locks(
-        query.get("prefix") or b"", query.get("after"), query.limit()
-    )
-    return json_response({"locks": [lock_fields(*lock) for lock in locks], "more": more})
+    wanted = page_wanted(request)
+    page = await caller.list_locks(wanted)
+    locks = [
+        lock_fields(item.key.removeprefix(LOCK_PREFIX), holder)
+        for item, _ in page.found
+        if (holder := holder_of(item))
+    ]
+    return json_response({"locks": locks, **page_fields(wanted, page, LOCK_PREFIX)})
 
 
 async def _take(request: Request, caller: Caller) -> Response:
-    name, query = path_after(request, _PATH), await _query(request, "ttl", "wait", "owner")
+    name, query = (
+        path_after(request, _PATH),
+        await query_without_body(request, "ttl", "wait", "owner"),
+    )
     owner = query.text("owner") or f"{caller.identity.name}@{caller.address}"
     wait_s = query.seconds("wait", 0, HTTP_LOCK_WAIT_S_MAXIMUM) or 0
     taking = caller.take_lock(name, owner, query.ttl_s() or LOCK_TTL_S, wait_s)
@@ -57,7 +63,7 @@ async def _take_again(request: Request, caller: Caller, earlier: Response) -> Re
 
 
 async def _renew(request: Request, caller: Caller) -> Response:
-    query = await _query(request, "token", "ttl")
+    query = await query_without_body(request, "token", "ttl")
     lock, ttl_s = _claim(request, query), query.ttl_s()
     if ttl_s is None:  # a default could end the lock earlier than its holder expects
         raise HttpError(400, "the new time to live is missing: add &ttl=SECONDS")
@@ -66,15 +72,8 @@ async def _renew(request: Request, caller: Caller) -> Response:
 
 
 async def _release(request: Request, caller: Caller) -> Response:
-    await caller.release_lock(_claim(request, await _query(request, "token")))
+    await caller.release_lock(_claim(request, await query_without_body(request, "token")))
     return json_response({"outcome": DONE})
-
-
-async def _query(request: Request, *known: str) -> Query:
-    """The parameters. A `ttl` in the body must not be ignored."""
-    if await read_body(request, HTTP_SMALL_BYTES) not in (b"", b"{}"):
-        raise HttpError(400, f"this request has no body: put {', '.join(known)} into the URL")
-    return Query(request, *known)
 
 
 def _claim(request: Request, query: Query) -> LockClaim:

@@ -17,7 +17,7 @@ from raftudp.serving.requests import header, read_body
 from raftudp.serving.responses import UNKNOWN, HttpError
 
 Refresh: TypeAlias = Callable[[Request, Caller, Response], Awaitable[Response]]
-_DECIDED: Final = (409, 412, 422)
+_DECIDED: Final = (404, 409, 412, 422)
 """The data has caused these refusals. A late attempt must not succeed after one of them."""
 
 

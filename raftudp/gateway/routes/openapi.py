@@ -19,9 +19,10 @@ _ERRORS: Final = {
     400: "The request is not valid.",
     401: "The token is missing, wrong, expired or removed.",
     403: "The token lacks a right, or the request comes from a page of another site.",
-    404: "The key is absent.",
+    404: "The key or the lease does not exist.",
     408: "The body did not arrive in time.",
-    409: "Another caller has the lock, or this one has lost it.",
+    409: "The revision does not exist yet; another caller has the lock, or this one has lost it.",
+    410: "The revision is no longer in the history. Begin a list again without it.",
     412: "A condition is not met.",
     413: "The body is too large.",
     422: "The state machine rejected the request, or the Idempotency-Key is that of another one.",
@@ -33,6 +34,7 @@ _ERRORS: Final = {
 }
 _ALWAYS: Final = (400, 401, 403, 429, 431, 503)
 _OF_BODIES: Final = (408, 413)
+_OF_REVISIONS: Final = (409, 410)
 _OF_CHANGES: Final = (*_OF_BODIES, 422, 504, 507)
 
 
@@ -92,6 +94,7 @@ def _operation(
     if has_etag:
         responses["200"]["headers"] = {"ETag": {"schema": _named("ETag")}}
         if body is None:
+            responses["200"]["headers"] |= _KEY_HEADERS
             responses["304"] = {"description": "The key has the ETag of If-None-Match."}
     for status in sorted((*_ALWAYS, *errors)):
         responses[str(status)] = {"$ref": f"#/components/responses/Error{status}"}
@@ -116,21 +119,38 @@ _KEY: Final = {**_TEXT, "minLength": 1, "maxLength": limits.KEY_BYTES_MAXIMUM}
 _RAW: Final = {"application/octet-stream": {"schema": {**_TEXT, "format": "binary"}}}
 _VALUE: Final = {**_RAW, "text/plain": {"schema": _TEXT}}
 _LOCK: Final = {"name": _BYTES, "owner": _TEXT, "token": _INTEGER}
+_LEASE_ID: Final = _named("LeaseId")
+_LEASE: Final = {"lease": _LEASE_ID, "ttl_s": _INTEGER, "left_s": _NUMBER}
+_MORE: Final = {
+    "more": _FLAG,
+    "next": {"description": "The query of the next page.", **_either(_TEXT, _NULL)},
+}
+_NUMBERS: Final = {
+    "create_revision": _INTEGER,
+    "version": _INTEGER,
+    "lease": _either(_LEASE_ID, _NULL),
+}
+_KEY_HEADERS: Final = {
+    "Raftudp-Revision": {"schema": _INTEGER},
+    "Raftudp-Create-Revision": {"schema": _INTEGER},
+    "Raftudp-Version": {"schema": _INTEGER},
+    "Raftudp-Lease": {"description": "Only if the key has a lease.", "schema": _LEASE_ID},
+}
 _SCHEMAS: Final = {
     "Bytes": {
         "description": "Text, or base64 for bytes that are not UTF-8.",
         **_either(_TEXT, _closed(_object(base64={**_TEXT, "format": "byte"}))),
     },
     "ETag": {**_TEXT, "pattern": '^"[0-9a-f]{32}-[0-9]+-[0-9a-f]{32}-[0-9]+"$'},
-    "Item": _object(key=_BYTES, value=_BYTES, revision=_INTEGER, etag=_named("ETag")),
+    "LeaseId": {**_TEXT, "pattern": "^-?[0-9a-fA-F]{1,16}$"},
+    "Lease": _object({"keys": _array(_BYTES), **_MORE}, **_LEASE),
+    "Item": _object(key=_BYTES, value=_BYTES, revision=_INTEGER, etag=_named("ETag"), **_NUMBERS),
     "Change": _object(
+        {name: _either(schema, _NULL) for name, schema in _NUMBERS.items()},
         key=_BYTES,
         value=_either(_BYTES, _NULL),
         revision=_INTEGER,
         more=_FLAG,
-        create_revision=_either(_INTEGER, _NULL),
-        version=_either(_INTEGER, _NULL),
-        lease=_either(_TEXT, _NULL),
     ),
     "Lock": _object(**_LOCK),
     "Expectation": {
@@ -178,8 +198,10 @@ _SCHEMAS: Final = {
 _KEY_IN_PATH: Final = _parameter("key", _KEY, "The key. It may contain slashes.", "path")
 _KEY_IN_QUERY: Final = _parameter("key", _KEY, "A key that no path can hold.")
 _PREFIX: Final = _parameter("prefix", _TEXT, "Only those that begin with this.")
+_REVISION: Final = _parameter("revision", {**_INTEGER, "minimum": 1}, "Read at this revision.")
 _PAGE: Final = (
     _PREFIX,
+    _REVISION,
     _parameter("after", _TEXT, "The last key or name of the previous page."),
     _parameter(
         "limit",
@@ -197,6 +219,12 @@ _TTL: Final = _parameter(
     },
     "The time to live, in seconds.",
 )
+_LIFETIME: Final = (
+    _TTL,
+    _parameter("lease", _LEASE_ID, "Instead of ttl: the key ends with this lease."),
+    _parameter("keep_lease", _FLAG, "Instead of ttl: the key keeps its lease or time to live."),
+)
+_LEASE_IN_PATH: Final = _parameter("lease", _LEASE_ID, "The ID of the lease.", "path")
 _CONDITIONS: Final = (
     _parameter("If-Match", _TEXT, "Only if the key has this ETag; *: if it exists.", "header"),
     _parameter("If-None-Match", _TEXT, "Not if the key has this ETag; *: if it exists.", "header"),
@@ -226,9 +254,9 @@ def _changes_of_key(key: JsonObject, suffix: str) -> JsonObject:
             f"putKey{suffix}",
             "Store the body as the value of a key",
             _done(revision=_INTEGER),
-            *(key, _TTL, *_CONDITIONS, _ONCE),
+            *(key, *_LIFETIME, *_CONDITIONS, _ONCE),
             body=_RAW,
-            errors=(412, *_OF_CHANGES),
+            errors=(404, 412, *_OF_CHANGES),
             has_etag=True,
         ),
         "delete": _operation(
@@ -247,8 +275,8 @@ _PATHS: Final = {
             "getKey",
             "Read the value of a key",
             _VALUE,
-            *(_KEY_IN_PATH, _STALE, *_CONDITIONS),
-            errors=(404, 412),
+            *(_KEY_IN_PATH, _REVISION, _STALE, *_CONDITIONS),
+            errors=(404, 412, *_OF_REVISIONS),
             has_etag=True,
         ),
         **_changes_of_key(_KEY_IN_PATH, ""),
@@ -257,8 +285,9 @@ _PATHS: Final = {
         "get": _operation(
             "listKeys",
             "List keys in order",
-            _json(_object(items=_array(_named("Item")), more=_FLAG)),
+            _json(_object(items=_array(_named("Item")), revision=_INTEGER, **_MORE)),
             *_PAGE,
+            errors=_OF_REVISIONS,
         ),
         **_changes_of_key(_required(_KEY_IN_QUERY), "ByQuery"),
     },
@@ -267,8 +296,8 @@ _PATHS: Final = {
             "getKeyByQuery",
             "Read the value of a key",
             _VALUE,
-            *(_required(_KEY_IN_QUERY), _STALE, *_CONDITIONS),
-            errors=(404, 412),
+            *(_required(_KEY_IN_QUERY), _REVISION, _STALE, *_CONDITIONS),
+            errors=(404, 412, *_OF_REVISIONS),
             has_etag=True,
         )
     },
@@ -293,12 +322,60 @@ _PATHS: Final = {
             errors=(409, 412, *_OF_CHANGES),
         )
     },
+    "/v1/leases": {
+        "get": _operation(
+            "listLeases",
+            "List the IDs of all leases",
+            _json(_object(leases=_array(_LEASE_ID), **_MORE)),
+            _parameter("after", _LEASE_ID, "The last ID of the previous page."),
+        ),
+        "post": _operation(
+            "grantLease",
+            "Create a lease",
+            _done(**_LEASE),
+            _required(
+                _parameter(
+                    "ttl",
+                    {**_INTEGER, "minimum": 1, "maximum": limits.SHARED_LEASE_MS_MAXIMUM // 1_000},
+                    "The time to live, in seconds.",
+                )
+            ),
+            _ONCE,
+            errors=(404, *_OF_CHANGES),
+        ),
+    },
+    "/v1/leases/{lease}": {
+        "get": _operation(
+            "getLease",
+            "Show a lease",
+            _json(_named("Lease")),
+            _LEASE_IN_PATH,
+            _parameter("keys", _FLAG, "Also list its keys."),
+            _parameter("after", _TEXT, "The last key of the previous page."),
+            errors=(404,),
+        ),
+        "put": _operation(
+            "renewLease",
+            "Start the time to live of a lease again",
+            _done(**_LEASE),
+            _LEASE_IN_PATH,
+            errors=(404, *_OF_BODIES, 504),
+        ),
+        "delete": _operation(
+            "revokeLease",
+            "End a lease, and delete its keys",
+            _done(revision=_INTEGER),
+            *(_LEASE_IN_PATH, _ONCE),
+            errors=(404, *_OF_CHANGES),
+        ),
+    },
     "/v1/locks": {
         "get": _operation(
             "listLocks",
             "List the locks that are held",
-            _json(_object(locks=_array(_named("Lock")), more=_FLAG)),
+            _json(_object(locks=_array(_named("Lock")), revision=_INTEGER, **_MORE)),
             *_PAGE,
+            errors=_OF_REVISIONS,
         )
     },
     "/v1/locks/{name}": {

@@ -47,7 +47,7 @@ class KeyEditor {
 
   async create(prefix) {
     if (!await this.controls.allow()) return;
-    Object.assign(this, { key: null, condition: { "If-None-Match": "*" }, lineEnd: "\n" });
+    Object.assign(this, { key: null, lease: null, condition: { "If-None-Match": "*" }, lineEnd: "\n" });
     this.#show(textOf(prefix) ?? "", "", "", { canSave: true, canDelete: false });
   }
 
@@ -56,12 +56,21 @@ class KeyEditor {
     return (await getJson(`page/time-to-live?key=${inAddress(key)}`)).ttl_s;
   }
 
+  /** The parameter with which a write keeps the key's lease or time to live. */
+  async #lifetimeParameter() {
+    if (this.lease) return "&keep_lease";
+    // Time has passed since the key was opened, and its owner may have renewed it.
+    const seconds = this.key === null ? null : await KeyEditor.#timeToLive(this.key);
+    return seconds === null ? "" : `&ttl=${seconds}`;
+  }
+
   async open(key) {
-    let response, bytes, seconds;
+    let response, bytes, lease, seconds;
     try {
       response = await request("GET", `v1/keys?key=${inAddress(key)}`);
       bytes = fromBuffer(await response.arrayBuffer());
-      seconds = await KeyEditor.#timeToLive(key);
+      lease = response.headers.get("Raftudp-Lease");
+      seconds = lease ? (await getJson(`v1/leases/${lease}`)).left_s : await KeyEditor.#timeToLive(key);
     } catch (error) {
       notify(error.message, "error");
       return;
@@ -74,8 +83,8 @@ class KeyEditor {
       || (!this.controls.isAllowed && "To edit it, turn on “Allow changes”.")
       || (text === null && "It is not text, and can't be edited here.")
       || (otherLineEnd && "It has mixed line ends, and can't be edited here.");
-    Object.assign(this, { key, condition: { "If-Match": response.headers.get("ETag") }, lineEnd });
-    const life = seconds === null ? "No time to live." : `Time to live: ${timeLeft(seconds)} left.${obstacle ? "" : " Saving keeps it."}`;
+    Object.assign(this, { key, lease, condition: { "If-Match": response.headers.get("ETag") }, lineEnd });
+    const life = seconds === null ? "No time to live." : `${lease ? `Lease ${lease}` : "Time to live"}: ${timeLeft(seconds)} left.${obstacle ? "" : " Saving keeps it."}`;
     this.#show(readable(key), text ?? readable(bytes), `${plural(bytes.length, "byte")}. ${life} ${obstacle || ""}`,
       { canSave: !obstacle, canDelete: hasRight && this.controls.isAllowed });
   }
@@ -99,9 +108,8 @@ class KeyEditor {
     try {
       const key = this.key ?? bytesOf($("editor-key").value);
       if (key.startsWith(SYSTEM_PREFIX)) throw new Error(`Keys that begin with ${SYSTEM_PREFIX} belong to raftudp. Choose another name.`);
-      // Time has passed since the key was opened, and its owner may have renewed it.
-      const seconds = method === "PUT" && this.key !== null ? await KeyEditor.#timeToLive(key) : null;
-      await request(method, `v1/keys?key=${inAddress(key)}${seconds === null ? "" : `&ttl=${seconds}`}`, { body, headers: this.condition });
+      const lifetime = method === "PUT" ? await this.#lifetimeParameter() : "";
+      await request(method, `v1/keys?key=${inAddress(key)}${lifetime}`, { body, headers: this.condition });
       $("editor").close();
       notify(success);
     } catch (error) {

@@ -1,0 +1,75 @@
+"""`/v1/leases`: grant, renew, revoke, show and list leases."""
+
+from __future__ import annotations
+
+import json
+from typing import Final
+
+from starlette.requests import Request
+from starlette.responses import Response
+
+from raftudp.client.inspection.json_fields import lease_fields, lease_text, text_or_base64
+from raftudp.gateway.caller import Caller
+from raftudp.gateway.idempotency import REPLAYED
+from raftudp.gateway.request_input import Query, lease_in, query_without_body
+from raftudp.gateway.routes.once import once
+from raftudp.gateway.routes.pages import continued
+from raftudp.gateway.routing import route
+from raftudp.limits import HTTP_SMALL_BYTES, SHARED_LEASE_MS_MAXIMUM
+from raftudp.serving.responses import DONE, HttpError, json_response
+
+
+async def _list(request: Request, caller: Caller) -> Response:
+    found, more = await caller.list_leases(Query(request, "after").lease("after"))
+    leases = [*map(lease_text, found.leases)]
+    return json_response({"leases": leases, **continued({"after": leases[-1]} if more else None)})
+
+
+async def _show(request: Request, caller: Caller) -> Response:
+    lease, query = lease_in(request.path_params["lease"]), Query(request, "keys", "after")
+    if not query.flag("keys"):
+        if query.get("after") is not None:
+            raise HttpError(400, "after is for the keys of the lease: add &keys, or leave it out")
+        info, _ = await caller.lease(lease, None)
+        return json_response(lease_fields(info))
+    info, more = await caller.lease(lease, query.get("after") or b"")
+    following = continued({"keys": "true", "after": info.keys[-1]} if more else None)
+    keys = [*map(text_or_base64, info.keys)]
+    return json_response({**lease_fields(info), "keys": keys, **following})
+
+
+async def _grant(request: Request, caller: Caller) -> Response:
+    query = await query_without_body(request, "ttl")
+    ttl_s = query.seconds("ttl", 1, SHARED_LEASE_MS_MAXIMUM // 1_000)
+    if ttl_s is None or ttl_s % 1:
+        raise HttpError(400, "a lease needs a time to live in whole seconds: write ?ttl=SECONDS")
+    return json_response({"outcome": DONE, **lease_fields(await caller.grant_lease(int(ttl_s)))})
+
+
+async def _grant_again(_request: Request, caller: Caller, earlier: Response) -> Response:
+    """The lease of an earlier attempt may have ended. Renew it, so that `left_s` is true."""
+    info = await caller.renew_lease(lease_in(json.loads(bytes(earlier.body))["lease"]))
+    return json_response({"outcome": DONE, **lease_fields(info)}, headers=REPLAYED)
+
+
+async def _renew(request: Request, caller: Caller) -> Response:
+    await query_without_body(request)
+    info = await caller.renew_lease(lease_in(request.path_params["lease"]))
+    return json_response({"outcome": DONE, **lease_fields(info)})
+
+
+async def _revoke(request: Request, caller: Caller) -> Response:
+    await query_without_body(request)
+    revision = await caller.revoke_lease(lease_in(request.path_params["lease"]))
+    return json_response({"outcome": DONE, "revision": revision})
+
+
+ROUTES: Final = [
+    route("/v1/leases", GET=_list, POST=once(_grant, HTTP_SMALL_BYTES, _grant_again)),
+    route(
+        "/v1/leases/{lease}",
+        GET=_show,
+        PUT=_renew,  # always executed: its caller counts the time to live from this attempt
+        DELETE=once(_revoke, HTTP_SMALL_BYTES),
+    ),
+]

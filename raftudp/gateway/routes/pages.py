@@ -1,0 +1,34 @@
+"""The parameters and fields with which a caller goes through a list."""
+
+from __future__ import annotations
+
+from urllib.parse import urlencode
+
+from starlette.requests import Request
+
+from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.gateway.caller import PageWanted
+from raftudp.gateway.request_input import Query
+from raftudp.gateway.versioned_keys import Page
+
+
+def page_wanted(request: Request) -> PageWanted:
+    """The parameters of a list of keys or locks."""
+    query = Query(request, *PageWanted._fields)
+    prefix, after = query.get("prefix") or b"", query.get("after") or None
+    return PageWanted(prefix, after, query.limit(), query.revision())
+
+
+def page_fields(wanted: PageWanted, page: Page, key_prefix: bytes = b"") -> JsonObject:
+    """The revision of a page, and how to go on. The caller does not see `key_prefix`."""
+    if not page.more:
+        return {**continued(None), "revision": page.revision}
+    after = page.found[-1].item.key.removeprefix(key_prefix)
+    following = wanted._replace(after=after, revision=page.revision)
+    return {**continued(following._asdict()), "revision": page.revision}
+
+
+def continued(parameters: JsonObject | None) -> JsonObject:
+    """`more` and `next`. The link has only a query, so it is right behind any proxy."""
+    link = None if parameters is None else f"?{urlencode(parameters, safe='/')}"
+    return {"more": parameters is not None, "next": link}

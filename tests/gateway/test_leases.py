@@ -1,0 +1,187 @@
+"""Leases over HTTP, and the rights on them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from raftudp.errors import OutcomeUnknown
+from raftudp.limits import LIST_ITEMS_MAXIMUM
+from raftudp.store.keys.commands import RevokeLease, Txn
+from tests.gateway.memory_store import Pause, failing
+from tests.gateway.test_revisions import pages_of
+from tests.gateway.world import Served, World
+
+SECOND_US = 1_000_000
+ONCE = {"Idempotency-Key": "one"}
+
+
+@pytest.fixture
+def lease(http: Served) -> str:
+    return http("POST /v1/leases?ttl=10")["lease"]
+
+
+def test_grant_use_show_and_revoke(http: Served, world: World, lease: str) -> None:
+    """The keys end with the lease, and the audit log has each change."""
+    for key in ("a", "%FF"):
+        http(f"PUT /v1/keys/{key}?lease={lease}", b"1")
+    assert http("GET /v1/keys/a").headers["raftudp-lease"] == lease
+    assert [item["lease"] for item in http("GET /v1/keys")["items"]] == [lease] * 2
+    assert world.run(http.client.get("a")).lease == int(lease, 16)
+    assert http("GET /v1/leases")["leases"] == [lease]
+    shown = http(f"GET /v1/leases/{lease}?keys")
+    assert (shown["ttl_s"], shown["keys"]) == (10, ["a", {"base64": "/w=="}])
+    revision = http(f"DELETE /v1/leases/{lease}")["revision"]
+    listed = http("GET /v1/keys")
+    assert (listed["items"], listed["revision"]) == ([], revision)
+    assert [line["operation"] for line in world.lines("audit")] == ["grant", "put", "put", "revoke"]
+
+
+def test_a_lease_ends_unless_it_is_renewed(http: Served, world: World, lease: str) -> None:
+    """Then each request that names it gets 404."""
+    http(f"PUT /v1/keys/a?lease={lease}", b"1")
+    world.store.run(8 * SECOND_US)
+    assert http(f"GET /v1/leases/{lease}")["left_s"] == pytest.approx(2, abs=0.1)
+    assert http(f"PUT /v1/leases/{lease}")["left_s"] == 10
+    world.store.run(8 * SECOND_US)
+    assert world.store.value(b"a") == b"1"
+    world.store.run(3 * SECOND_US)
+    requests = [f"{method} /v1/leases/{lease}" for method in ("GET", "PUT", "DELETE")]
+    for answer in map(http, (*requests, f"PUT /v1/keys/a?lease={lease}")):
+        assert (answer.status, answer["outcome"]) == (404, "not done")
+    assert world.store.value(b"a") is None
+
+
+@pytest.mark.parametrize("condition", [{}, {"If-Match": "*"}])
+def test_a_write_can_keep_the_lifetime(
+    http: Served, world: World, lease: str, condition: dict[str, str]
+) -> None:
+    """That is a lease, a time to live, or none. An ordinary write ends it."""
+    for key, lifetime in (("a", f"lease={lease}"), ("b", "ttl=5"), ("c", "")):
+        http(f"PUT /v1/keys/{key}?{lifetime}", b"old")
+        assert http(f"PUT /v1/keys/{key}?keep_lease", b"new", condition).status == 200
+    http(f"PUT /v1/keys/d?lease={lease}")
+    http("PUT /v1/keys/d", b"new", condition)
+    assert [*map(world.store.value, (b"a", b"b", b"c", b"d"))] == [b"new"] * 4
+    world.store.run(11 * SECOND_US)
+    assert [item["key"] for item in http("GET /v1/keys")["items"]] == ["c", "d"]
+
+
+def test_conditions_hold_with_a_lease(http: Served, world: World, lease: str) -> None:
+    """The ETag of such a write is that of the key."""
+    put = f"PUT /v1/keys/a?lease={lease}"
+    etag = http(put, b"1", {"If-None-Match": "*"}).headers["etag"]
+    assert http("GET /v1/keys/a").headers["etag"] == etag
+    assert http(put, b"2", {"If-None-Match": "*"}).status == 412
+    assert [http(put, value, {"If-Match": etag}).status for value in (b"3", b"4")] == [200, 412]
+    assert http("PUT /v1/keys/a?keep_lease", b"5", {"If-Match": etag}).status == 412
+    assert world.store.value(b"a") == b"3"
+
+
+@pytest.mark.parametrize(
+    ("request_line", "body", "text"),
+    [
+        ("POST /v1/leases", b"", "whole seconds"),
+        ("POST /v1/leases?ttl=1.5", b"", "whole seconds"),
+        ("POST /v1/leases?ttl=0", b"", "ttl is 1 to"),
+        ("POST /v1/leases?ttl=5", {"ttl": 9}, "has no body"),
+        ("PUT /v1/leases/1?ttl=5", b"", "unknown here"),
+        ("GET /v1/leases/xyz", b"", "not the ID of a lease"),
+        ("GET /v1/leases/1?after=a", b"", "add &keys"),
+        ("PUT /v1/keys/a?lease=0", b"", "not the ID of a lease"),
+        ("PUT /v1/keys/a?lease=", b"", "not the ID of a lease"),
+        ("PUT /v1/keys/a?lease=1&ttl=5", b"", "only one of"),
+        ("PUT /v1/keys/a?keep_lease&ttl=5", b"", "only one of"),
+        ("PUT /v1/keys/raftudp/a?keep_lease", b"", "belong to raftudp"),
+    ],
+)
+def test_a_wrong_request(http: Served, request_line: str, body: Any, text: str) -> None:
+    """The error says what to write."""
+    answer = http(request_line, body)
+    assert answer.status == 400 and text in answer["error"]
+
+
+def test_long_lists_come_in_pages(http: Served, world: World, lease: str) -> None:
+    """`next` leads through all leases, and through all keys of one."""
+    keys = [f"k &{number:04}" for number in range(LIST_ITEMS_MAXIMUM + 1)]
+    leases = {lease}
+    for key in keys:
+        world.run(http.client.put(key, "", lease=int(lease, 16)))
+        leases.add(f"{world.run(http.client.grant_lease(10)).id:016x}")
+    pages = pages_of(http, f"/v1/leases/{lease}", "?keys")
+    assert len(pages) > 1 and [key for page in pages for key in page["keys"]] == keys
+    pages = pages_of(http, "/v1/leases", "")
+    assert len(pages) > 1 and [one for page in pages for one in page["leases"]] == sorted(leases)
+
+
+def test_a_token_needs_the_rights_for_all_keys_of_a_lease(
+    http: Served, world: World, lease: str
+) -> None:
+    """The refusal does not name the other key, and no page shows where it is."""
+    token = world.add_token("app", read=["z/"], write=["z/"])
+    requests = [
+        *(f"PUT /v1/keys/z/1?lease={lease}", f"PUT /v1/leases/{lease}"),
+        *(f"GET /v1/leases/{lease}?keys", f"GET /v1/leases/{lease}?keys&after=y"),
+    ]
+    assert {http(each, token=token).status for each in requests} == {200}
+    http(f"PUT /v1/keys/secret?lease={lease}", b"1")
+    for request in (*requests, f"DELETE /v1/leases/{lease}"):
+        answer = http(request, token=token)
+        assert (answer.status, answer["key"]) == (403, None) and b"secret" not in answer.body
+    assert http("PUT /v1/keys/z/1?keep_lease", token=token).status == 200
+    assert http(f"GET /v1/leases/{lease}", token=token).status == 200
+    assert world.store.value(b"secret") == b"1"
+
+
+def test_a_token_that_only_reads_changes_no_lease(http: Served, world: World, lease: str) -> None:
+    """Not even one without keys."""
+    token = world.add_token("reader", read=[""])
+    requests = ("POST /v1/leases?ttl=5", f"PUT /v1/leases/{lease}", f"DELETE /v1/leases/{lease}")
+    assert {http(each, token=token).status for each in requests} == {403}
+
+
+@pytest.mark.parametrize("request_line", ["DELETE /v1/leases/{}", "PUT /v1/keys/app/1?lease={}"])
+def test_the_rights_are_checked_inside_the_command(
+    http: Served, world: World, lease: str, request_line: str
+) -> None:
+    """Another caller adds its key just before the command arrives."""
+    paused, token = world.gateway(), world.add_token("app", write=["app/"])
+    pause = paused.client.before = Pause(lambda each: isinstance(each, RevokeLease | Txn))
+    late = paused.begin(request_line.format(lease), token=token)
+    world.until(lambda: pause.is_reached)
+    http(f"PUT /v1/keys/secret?lease={lease}", b"1")
+    pause.resume()
+    assert late.answer().status == 403
+    assert (world.store.value(b"secret"), world.store.value(b"app/1")) == (b"1", None)
+
+
+def test_a_repeated_grant_gets_the_same_lease(http: Served, world: World) -> None:
+    """It is renewed, so the time in the answer is true. A lease that has ended is not repeated."""
+    lease = http("POST /v1/leases?ttl=10", headers=ONCE)["lease"]
+    world.store.run(8 * SECOND_US)
+    again = http("POST /v1/leases?ttl=10", headers=ONCE)
+    assert (again["lease"], again.headers["idempotent-replayed"]) == (lease, "true")
+    assert http(f"GET /v1/leases/{lease}")["left_s"] > 9
+    world.store.run(11 * SECOND_US)
+    assert http("POST /v1/leases?ttl=10", headers=ONCE).status == 404
+
+
+def test_a_repeated_revocation_gets_the_first_answer(http: Served, lease: str) -> None:
+    """Without the header it would be 404."""
+    first, second = (http(f"DELETE /v1/leases/{lease}", headers=ONCE) for _ in range(2))
+    assert (second.status, second.body) == (200, first.body)
+
+
+def test_a_write_that_found_no_lease_does_not_succeed_later(http: Served, world: World) -> None:
+    """Clients of etcd can choose the ID of a new lease."""
+    assert http("PUT /v1/keys/a?lease=7", headers=ONCE).status == 404
+    world.run(http.client.keys.grant(10, 7))
+    assert http("PUT /v1/keys/a?lease=7", headers=ONCE).status == 404
+
+
+def test_a_lost_answer_is_unknown(http: Served, lease: str) -> None:
+    """The lease may have been revoked."""
+    lost = OutcomeUnknown("no answer", "request")
+    http.client.after = failing(lost, lambda each: isinstance(each, RevokeLease))
+    assert http(f"DELETE /v1/leases/{lease}").status == 504

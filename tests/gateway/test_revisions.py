@@ -1,0 +1,111 @@
+"""Reads at a revision, and lists of one moment."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from raftudp.client.requests import ListKeys
+from raftudp.store.commands import Put
+from tests.gateway.memory_store import no_fault
+from tests.gateway.world import Answer, Served, World
+
+
+def pages_of(http: Served, path: str, query: str | None, token: str = "") -> list[Answer]:
+    pages = []
+    while query is not None:
+        pages.append(http(f"GET {path}{query}", token=token))
+        query = pages[-1]["next"]
+        assert pages[-1]["more"] == (query is not None)
+    return pages
+
+
+def contents_of(*pages: Answer) -> dict[str, str]:
+    return {item["key"]: item["value"] for page in pages for item in page["items"]}
+
+
+def test_the_numbers_of_a_key(http: Served) -> None:
+    """They are headers of its value, and fields of a list."""
+    first, second = (http("PUT /v1/keys/a", value)["revision"] for value in (b"1", b"2"))
+    headers = http("GET /v1/keys/a").headers
+    assert {name: value for name, value in headers.items() if name.startswith("raftudp")} == {
+        "raftudp-revision": str(second),
+        "raftudp-create-revision": str(first),
+        "raftudp-version": "2",
+    }
+    (item,) = http("GET /v1/keys")["items"]
+    assert (item["create_revision"], item["version"], item["lease"]) == (first, 2, None)
+
+
+def test_a_read_at_an_earlier_revision(http: Served) -> None:
+    """It has the value and the ETag of that time. A longer key is another key."""
+    before = http("PUT /v1/keys/ab", b"other")["revision"]
+    written = http("PUT /v1/keys/a", b"old")
+    http("DELETE /v1/keys/a")
+    at = f"revision={written['revision']}"
+    for read in (http(f"GET /v1/keys/a?{at}"), http(f"GET /v1/key?key=a&stale&{at}")):
+        assert (read.body, read.headers["etag"]) == (b"old", written.headers["etag"])
+    listed = http(f"GET /v1/keys?{at}")
+    assert contents_of(listed) == {"a": "old", "ab": "other"}
+    assert listed["revision"] == written["revision"]
+    assert http(f"GET /v1/keys/a?revision={before}").status == 404
+
+
+@pytest.mark.parametrize(
+    "path", ["/v1/keys/a?", "/v1/keys?", "/v1/keys?after=a&", "/v1/locks?", "/v1/locks?after=a&"]
+)
+def test_a_revision_that_can_not_be_read(http: Served, world: World, path: str) -> None:
+    """Each reason has its own status."""
+    revision = http("PUT /v1/keys/a", b"1")["revision"]
+    assert http(f"GET {path}revision={revision + 1}").status == 409
+    assert http(f"GET {path}revision=0").status == 400
+    world.store.recover()
+    http("GET /v1/keys")
+    answer = http(f"GET {path}revision={revision}")
+    assert answer.status == 410 and "begin again" in answer["error"]
+
+
+def test_the_pages_of_a_list_show_one_moment(http: Served, world: World) -> None:
+    """Also for a token with several prefixes, and after a compaction through etcd's API."""
+    keys = ["a/1 &+%", "a/2", "a/3", "c/1", "c/2"]
+    token = world.add_token("app", read=["a/", "c/"])
+    revision = http("POST /v1/transaction", {"put": dict.fromkeys([*keys, "b"], "old")})["revision"]
+    first = http("GET /v1/keys?limit=1", token=token)
+    changes = {"put": dict.fromkeys(["a/2", "a/4", "c/1"], "new"), "delete": ["c/2"]}
+    world.run(http.client.keys.compact(http("POST /v1/transaction", changes)["revision"]))
+    pages = [first, *pages_of(http, "/v1/keys", first["next"], token)]
+    assert contents_of(*pages) == dict.fromkeys(keys, "old")
+    assert [page["revision"] for page in pages] == [revision] * len(keys)
+    assert http(f"GET /v1/keys?revision={revision}").status == 410
+
+
+@pytest.mark.parametrize("is_recovered", [False, True])
+def test_the_prefixes_of_a_page_show_one_moment(
+    http: Served, world: World, is_recovered: bool
+) -> None:
+    """Keys change between the reads of two prefixes. If that moment is lost, the page begins
+    again.
+    """
+
+    async def change(operation: Any) -> None:
+        if isinstance(operation, ListKeys) and operation.prefix == b"c/":
+            http.client.before = no_fault
+            if is_recovered:
+                world.store.recover()
+            for key in (b"a/1", b"c/1"):
+                world.store.write(Put(key, b"new"))
+
+    http("POST /v1/transaction", {"put": {"a/1": "old", "c/1": "old"}})
+    http.client.before = change
+    page = http("GET /v1/keys", token=world.add_token("app", read=["a/", "c/"]))
+    assert contents_of(page) == dict.fromkeys(["a/1", "c/1"], "new" if is_recovered else "old")
+
+
+def test_the_pages_of_locks_show_one_moment(http: Served) -> None:
+    """A lock that was released meanwhile is still listed."""
+    tokens = {name: http(f"POST /v1/locks/{name}")["token"] for name in "abc"}
+    first = http("GET /v1/locks?limit=1")
+    http(f"DELETE /v1/locks/b?token={tokens['b']}")
+    pages = [first, *pages_of(http, "/v1/locks", first["next"])]
+    assert {lock["name"]: lock["token"] for page in pages for lock in page["locks"]} == tokens
