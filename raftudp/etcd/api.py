@@ -16,7 +16,6 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
-from raftudp.client.keys.renewals import Renewals
 from raftudp.errors import ClientError
 from raftudp.etcd import failures
 from raftudp.etcd.cluster_service import CLUSTER_VERSION, VERSION
@@ -25,12 +24,10 @@ from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.failures import Code, EtcdError, etcd_error
 from raftudp.etcd.grpc_connection import GrpcCall
 from raftudp.etcd.json_call import JsonCall, error_response
-from raftudp.etcd.lease_rights import LeaseRights
 from raftudp.etcd.methods import BY_JSON_PATH, Method, grpc_method, unimplemented
-from raftudp.etcd.shared_reads import SharedReads
+from raftudp.etcd.shared_state import SharedState
 from raftudp.etcd.streams import MessageStream
-from raftudp.etcd.watch_service import feed_of_all_keys
-from raftudp.limits import ETCD_SERVER_CALLS_MAXIMUM, ETCD_STREAMS_MAXIMUM, ETCD_WATCHES_MAXIMUM
+from raftudp.limits import ETCD_SERVER_CALLS_MAXIMUM, ETCD_STREAMS_MAXIMUM
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.application import Application
 from raftudp.serving.connections import CONNECTION
@@ -48,39 +45,24 @@ CALLS_WITHOUT_TURNS: Final = 96
 """So many calls are little work together, and turns would only divide their batches."""
 FEW_CALLS: Final = 4
 """A connection can always have so many, so that other callers can't lock it out."""
-CATCH_UPS_MAXIMUM: Final = 128
-"""So many watches read from the replicas by themselves at a time."""
 
 
 class EtcdApi(Application):
     """etcd's API in gRPC and in JSON."""
 
     def __init__(self, server: ApiServer, settings: EtcdSettings) -> None:
-        self._settings = settings
+        self.shared = SharedState(server, settings)
         self._space = server.client.keys
-        self._feed = feed_of_all_keys(self._space, Share(server.urgent_turns))
-        self._renewals = Renewals(self._space)
-        self._lease_rights = LeaseRights(self._space)
-        self._catch_up_slots = asyncio.Semaphore(CATCH_UPS_MAXIMUM)
         self._calls = 0
         self._answers = Share(Turns())
         """Calls that are done have a budget of their own, so that new ones never delay them."""
-        self._lease_turns = Turns()
-        """For renewals. One connection may need more than an equal part of the others."""
         self._streams = Quota(
             ETCD_STREAMS_MAXIMUM, "streams", token_maximum=ETCD_STREAMS_MAXIMUM * 3 // 4
         )
-        self.watch_quota = Quota(
-            ETCD_WATCHES_MAXIMUM,
-            "watches",
-            server.settings.watches_per_token,
-            ETCD_WATCHES_MAXIMUM // 2,
-        )
-        self._reads = SharedReads(self._space)
         routes = [Route(path, _JsonEndpoint(self), methods=["POST"]) for path in BY_JSON_PATH]
         routes.append(open_route("/version", GET=self._version))
         routes.append(open_route("/health", GET=self._health_of_cluster))
-        super().__init__(server, routes, Gauges(watches=lambda: self.watch_quota.used))
+        super().__init__(server, routes, Gauges(watches=lambda: self.shared.watch_quota.used))
 
     def is_urgent(self, scope: Scope) -> bool:
         """Renewals are urgent too."""
@@ -129,19 +111,7 @@ class EtcdApi(Application):
         self, method: Method, call: MessageStream, origin: Origin, state: MutableMapping[str, Any]
     ) -> None:
         state["route"] = method.path
-        caller = EtcdCaller(
-            self.server,
-            self._settings,
-            self._space,
-            self._feed,
-            self._reads,
-            self._renewals,
-            self._lease_rights,
-            self._catch_up_slots,
-            self.watch_quota,
-            self._lease_turns,
-            origin,
-        )
+        caller = EtcdCaller(self.server, self._space, self.shared, origin)
         if method.needs_token:
             await caller.identify()
             state["token_name"] = call.token_name = caller.token.name
@@ -227,7 +197,7 @@ class EtcdApi(Application):
         """Watches get their events sooner from the leader. Only reads and writes search for it."""
         while True:
             await asyncio.sleep(INTERVAL_S)
-            if self.watch_quota.used:
+            if self.shared.watch_quota.used:
                 with suppress(ClientError):
                     await self._space.revision()
 

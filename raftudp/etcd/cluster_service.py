@@ -22,7 +22,7 @@ async def list_members(caller: EtcdCaller, _request: Proto) -> Proto:
     Patroni asks before it authenticates. The answer says nothing about the cluster but its ID.
     """
     response = caller.response(pb.MemberListResponse, 0)
-    urls = caller.settings.advertise_urls or [caller.origin.url]
+    urls = caller.shared.settings.advertise_urls or [caller.origin.url]
     response.members.add(ID=MEMBER_ID, name="raftudp", peerURLs=urls, clientURLs=urls)
     return response
 

@@ -2,29 +2,23 @@
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from raftudp.client.keys import Keyspace
-from raftudp.client.keys.renewals import Renewals
 from raftudp.etcd import failures
-from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.failures import EtcdError
 from raftudp.etcd.key_ranges import covers
-from raftudp.etcd.lease_rights import LeaseRights
 from raftudp.etcd.messages import Proto, pb
-from raftudp.etcd.shared_reads import SharedReads
+from raftudp.etcd.shared_state import SharedState
 from raftudp.serving.access.rights import KeySet
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.authentication import ValidToken
-from raftudp.serving.change_feed import ChangeFeed
 from raftudp.serving.connections import Connection
 from raftudp.serving.known_caller import KnownCaller
-from raftudp.serving.quota import Quota
 from raftudp.serving.responses import HttpError
-from raftudp.serving.turns import Share, Turns
+from raftudp.serving.turns import Share
 from raftudp.store.keys.commands import Prefixes
 
 MEMBER_ID: Final = 1
@@ -55,15 +49,8 @@ class EtcdCaller:
     """The cluster as one call sees it. Methods raise EtcdError, HttpError or ClientError."""
 
     server: ApiServer
-    settings: EtcdSettings
     space: Keyspace
-    feed: ChangeFeed
-    reads: SharedReads
-    renewals: Renewals
-    lease_rights: LeaseRights
-    catch_up_slots: asyncio.Semaphore
-    watch_quota: Quota
-    lease_turns: Turns
+    shared: SharedState
     origin: Origin
     identity: ValidToken | None = None
 
@@ -83,7 +70,7 @@ class EtcdCaller:
         authenticator = self.server.authenticator
         if self.origin.token:
             self.identity = await authenticator.identify(self.origin.token)
-        elif name := self.origin.certificate_name or self.settings.anonymous_token:
+        elif name := self.origin.certificate_name or self.shared.settings.anonymous_token:
             self.identity = await authenticator.find(name, lambda _: True)
         else:
             raise EtcdError(*failures.NO_USER)

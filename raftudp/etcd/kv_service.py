@@ -53,11 +53,11 @@ async def read_range(caller: EtcdCaller, request: Proto) -> Proto:
     caller.may_read(part.key, part.end)
     if part.end and part.limit != 1:
         async with caller.origin.large_calls:
-            result = await caller.reads.range(part, stale=request.serializable)
+            result = await caller.shared.reads.range(part, stale=request.serializable)
             response = caller.response(pb.RangeResponse, result.revision)
             await _fill_range(response, result, caller.share)
             return response
-    result = await caller.reads.range(part, stale=request.serializable)
+    result = await caller.shared.reads.range(part, stale=request.serializable)
     response = caller.response(pb.RangeResponse, result.revision)
     response.more, response.count = result.more, result.total
     for item in result.items:  # one at most

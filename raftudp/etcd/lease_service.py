@@ -41,7 +41,7 @@ async def keep_alive(caller: EtcdCaller, stream: MessageStream) -> None:
     """Lease.LeaseKeepAlive. A client sends the requests for all its leases on one stream. Those
     that have arrived are renewed together, each lease once, and flow control holds back the rest.
     """
-    share = Share(caller.lease_turns)
+    share = Share(caller.shared.lease_turns)
 
     async def answer_all() -> None:
         while requests := await stream.receive():
@@ -49,8 +49,8 @@ async def keep_alive(caller: EtcdCaller, stream: MessageStream) -> None:
             leases = [request.ID for request in requests]
             await caller.confirm()
             if within := caller.lease_prefixes():
-                await caller.lease_rights.check(dict.fromkeys(leases), within)
-            renewed = await caller.renewals.renew(leases)
+                await caller.shared.lease_rights.check(dict.fromkeys(leases), within)
+            renewed = await caller.shared.renewals.renew(leases)
             revision = max([each.revision for each in renewed.values()])
             kind = pb.LeaseKeepAliveResponse
             header = caller.response(kind, revision).header

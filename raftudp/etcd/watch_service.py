@@ -6,7 +6,7 @@ import asyncio
 from collections import deque
 from typing import Final, NamedTuple
 
-from raftudp.client.keys import Compacted, Keyspace, KeyValue, RangeWatch
+from raftudp.client.keys import Compacted, KeyValue, RangeWatch
 from raftudp.common.quick import new_tuple
 from raftudp.errors import ClientError, InvalidRequest
 from raftudp.etcd import failures
@@ -18,7 +18,7 @@ from raftudp.etcd.streams import MessageStream, until_first_ends
 from raftudp.limits import HTTP_SMALL_BYTES, KEY_BYTES_MAXIMUM, KIB, MIB
 from raftudp.serving.change_feed import OVERHEAD_BYTES, Batch, ChangeFeed, FeedReader, bytes_of
 from raftudp.serving.responses import HttpError
-from raftudp.serving.turns import CALL_WORK, MESSAGE_WORK, Share, pieces, work_of
+from raftudp.serving.turns import CALL_WORK, MESSAGE_WORK, pieces, work_of
 from raftudp.store.keys.changes import KeyChange
 from raftudp.store.keys.intervals import NO_END
 
@@ -43,13 +43,6 @@ JOIN_RETRY_S: Final = 0.005
 async def watch(caller: EtcdCaller, stream: MessageStream) -> None:
     """Serve one stream of etcd's `Watch.Watch`, which can carry many watches."""
     await _Watches(caller, stream).run()
-
-
-def feed_of_all_keys(space: Keyspace, share: Share) -> ChangeFeed:
-    """The feed for all watches of a server."""
-    return ChangeFeed(
-        lambda after: space.watch(b"\0", NO_END, after=after, with_previous=True), share
-    )
 
 
 class _Watch(FeedReader):
@@ -104,12 +97,12 @@ class _Watches:
 
     def __init__(self, caller: EtcdCaller, stream: MessageStream) -> None:
         self.caller = caller
-        self.feed: ChangeFeed = caller.feed
+        self.feed: ChangeFeed = caller.shared.feed
         self._stream = stream
         self._running: dict[int, _Watch] = {}
         self._behind: deque[_Watch] = deque()
         self._readers: set[asyncio.Task[None]] = set()
-        self._quota = caller.watch_quota
+        self._quota = caller.shared.watch_quota
         self._next_id = 0
         self._unsent: deque[tuple[Proto | _Delivery, int]] = deque()
         self._posted_batch: Batch | None = None
@@ -255,7 +248,7 @@ class _Watches:
             return
         await self.caller.share.take(CALL_WORK)
         try:
-            async with self.caller.catch_up_slots:
+            async with self.caller.shared.catch_up_slots:
                 pause_s = JOIN_RETRY_S if await behind.read(wait=False) else 0
         except Compacted as error:
             if not behind.is_stopped:

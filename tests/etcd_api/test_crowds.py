@@ -21,6 +21,7 @@ from raftudp.etcd.key_ranges import prefix_end
 from raftudp.etcd.lease_rights import LeaseRights
 from raftudp.etcd.messages import pb
 from raftudp.etcd.shared_reads import SharedReads
+from raftudp.limits import ETCD_WATCHES_MAXIMUM
 from raftudp.serving.key_ranges import KeyRange, RangeIndex, in_range
 from raftudp.serving.turns import Share, Turns
 from raftudp.store.keys.commands import Failure, PlainPut
@@ -199,8 +200,8 @@ def test_a_backlog_stays_in_the_client(world: World) -> None:
 
 def test_one_token_cannot_have_all_watches(world: World) -> None:
     """It gets half of them."""
-    quota = serve(world).connections.api.watch_quota
-    quota.take(api.ETCD_WATCHES_MAXIMUM // 2, "app")
+    quota = serve(world).connections.api.shared.watch_quota
+    quota.take(ETCD_WATCHES_MAXIMUM // 2, "app")
     with pytest.raises(api.HttpError, match="the token 'app' has reached its limit of 32,768"):
         quota.take(1, "app")
     quota.take(1, "other")
