@@ -30,9 +30,12 @@ Fault = Callable[[Any], Awaitable[None]]
 class MemoryStore:
     """A cluster with one replica. Its clock stands still, so no key expires before `run`."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_upgraded: bool = False) -> None:
+        """An upgraded cluster has the feature level of version 0.5.0."""
         self._replicas = InMemoryCluster(1, body_bytes=DATAGRAM_BYTES_LOOPBACK - KIB)
-        self._writer = self._replicas.create_cluster().connect()
+        replicas = self._replicas
+        create = replicas.create_upgraded_cluster if is_upgraded else replicas.create_cluster
+        self._writer = create().connect()
         self._node = self._replicas.leader()
         self.cluster = CLUSTER
         self.links: dict[Origin, MemoryLink] = {}

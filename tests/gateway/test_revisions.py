@@ -7,8 +7,9 @@ from typing import Any
 import pytest
 
 from raftudp.client.requests import ListKeys
+from raftudp.feature_level import ONE_REVISION
 from raftudp.store.commands import Put
-from tests.gateway.memory_store import no_fault
+from tests.gateway.memory_store import MemoryStore, no_fault
 from tests.gateway.world import Answer, Served, World
 
 
@@ -80,13 +81,16 @@ def test_the_pages_of_a_list_show_one_moment(http: Served, world: World) -> None
     assert http(f"GET /v1/keys?revision={revision}").status == 410
 
 
+@pytest.mark.parametrize("is_upgraded", [False, True])
 @pytest.mark.parametrize("is_recovered", [False, True])
 def test_the_prefixes_of_a_page_show_one_moment(
-    http: Served, world: World, is_recovered: bool
+    world: World, is_recovered: bool, is_upgraded: bool
 ) -> None:
     """Keys change between the reads of two prefixes. If that moment is lost, the page begins
     again.
     """
+    world.store = MemoryStore(is_upgraded=is_upgraded)
+    http = world.gateway()
 
     async def change(operation: Any) -> None:
         if isinstance(operation, ListKeys) and operation.prefix == b"c/":
@@ -109,3 +113,28 @@ def test_the_pages_of_locks_show_one_moment(http: Served) -> None:
     http(f"DELETE /v1/locks/b?token={tokens['b']}")
     pages = [first, *pages_of(http, "/v1/locks", first["next"])]
     assert {lock["name"]: lock["token"] for page in pages for lock in page["locks"]} == tokens
+
+
+def test_reads_leave_an_upgraded_cluster_its_way_back(world: World) -> None:
+    """Its lists show one moment too."""
+    world.store = MemoryStore(is_upgraded=True)
+    http, level = world.gateway(), world.store.state.level
+    http("POST /v1/transaction", {"put": {"a": "old", "b": "old"}})
+    first = http("GET /v1/keys?limit=1")
+    http("PUT /v1/keys/b", b"new")
+    assert contents_of(*pages_of(http, "/v1/keys", first["next"])) == {"b": "old"}
+    assert http(f"GET /v1/keys/b?revision={first['revision']}").body == b"old"
+    assert (http("GET /v1/leases")["leases"], http("GET /v1/leases/1?keys").status) == ([], 404)
+    assert world.store.state.level == level < ONE_REVISION
+
+
+def test_an_etag_from_before_the_one_revision(world: World) -> None:
+    """It has a log index. After a recovery, the same key now has a much higher revision."""
+    world.store = MemoryStore(is_upgraded=True)
+    world.store.recover()
+    http = world.gateway()
+    world.run(http.client.keys.enable())
+    condition = {"If-Match": http("PUT /v1/keys/a", b"1").headers["etag"]}
+    world.run(http.client.put("b", "", keep_lease=True))
+    assert http("GET /v1/keys/a").headers["etag"] != condition["If-Match"]
+    assert [http("PUT /v1/keys/a", b"2", condition).status for _ in "12"] == [200, 412]

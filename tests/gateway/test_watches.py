@@ -95,4 +95,4 @@ def test_the_contents_are_those_of_one_epoch(http: Served, world: World) -> None
     http.client.before = recover
     watch = http.begin("GET /v1/watch", token=world.add_token("app", read=["a/", "c/"]))
     assert [*contents_of(watch.events(b"ready"))] == ["a/1", "c/1"]
-    assert world.store.listed == [b"a/1", b"c/1"] * 2
+    assert world.store.listed == [b"a/1", b"a/1", b"c/1"]
