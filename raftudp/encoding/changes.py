@@ -1,59 +1,82 @@
-"""Encodes the changes that a replica sends to watches of a prefix.
+"""Encodes the changes that a replica sends to watches of a prefix. Many watches get the same bytes,
+so the changes are encoded only once.
 
-A CBOR array with one array for each revision: the revision, then each key and its new value, or
-null if the key was deleted. In a `WatchPage`, the key's create revision, version and lease follow
-each value. Many watches get the same bytes, so the changes are encoded only once.
+A `WatchPage` has a CBOR array of six arrays of equal length: the keys, the values (null for a
+deletion), the revisions, the create revisions, the versions and the leases. Such columns can be
+checked without a step of Python for each change.
+
+A `WatchAnswer` has one array for each revision: the revision, then each key and its value.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import groupby
-from operator import attrgetter
+from itertools import groupby, repeat
+from types import NoneType
 
 from raftudp.common.quick import new_tuple
 from raftudp.encoding import cbor
 from raftudp.encoding.fields import integer, key, stored_value
-from raftudp.encoding.keyspace import signed
 from raftudp.errors import DecodeError
+from raftudp.limits import INTEGER_MAXIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 from raftudp.store.keys.changes import KeyChange
 
 
-def encode_changes(changes: Sequence[KeyChange], *, with_numbers: bool = False) -> bytes:
-    """Encode changes in the order of their revisions."""
-    numbers = ("create_revision", "version", "lease") if with_numbers else ()
-    parts_of = attrgetter("key", "value", *numbers)
+def encode_page(changes: Sequence[KeyChange]) -> bytes:
+    """Encode changes in the order of their revisions, for a `WatchPage`."""
+    return cbor.encode(tuple(zip(*changes, strict=True))[:6]) if changes else b""
+
+
+def decode_page(data: bytes, after: int, up_to: int) -> tuple[KeyChange, ...]:
+    """Decode them, or raise `DecodeError`. Revisions must be above `after` and at most `up_to`."""
+    if not data:
+        return ()
+    columns = cbor.decode(data)
+    if type(columns) is not tuple or [*map(type, columns)] != [tuple] * 6:
+        raise DecodeError("not a page of changes")
+    keys, values, revisions, created, versions, leases = columns
+    numbers = revisions + created + versions
+    if not (
+        {*map(len, columns)} == {len(keys)}
+        and {*map(type, keys)} == {bytes}
+        and {*map(type, values)} <= {bytes, NoneType}
+        and {*map(type, numbers + leases)} == {int}
+        and max(map(len, keys)) <= KEY_BYTES_MAXIMUM
+        and max(map(len, filter(None, values)), default=0) <= VALUE_BYTES_MAXIMUM
+        and 0 <= min(numbers) <= max(numbers) <= INTEGER_MAXIMUM
+        and -INTEGER_MAXIMUM - 1 <= min(leases) <= max(leases) <= INTEGER_MAXIMUM
+        and after < revisions[0] <= revisions[-1] <= up_to
+        and sorted(revisions) == [*revisions]
+    ):
+        raise DecodeError("not a page of changes")
+    return tuple(map(new_tuple, repeat(KeyChange), zip(*columns, repeat(None))))
+
+
+def encode_changes(changes: Sequence[KeyChange]) -> bytes:
+    """Encode changes in the order of their revisions, for a `WatchAnswer`."""
     return cbor.encode(
         tuple(
-            (revision, *[part for change in together for part in parts_of(change)])
-            for revision, together in groupby(changes, attrgetter("revision"))
+            (revision, *(part for change in together for part in change[:2]))
+            for revision, together in groupby(changes, lambda change: change.revision)
         )
     )
 
 
-def decode_changes(
-    data: bytes, after: int, up_to: int, *, with_numbers: bool = False
-) -> tuple[KeyChange, ...]:
-    """Decode changes, or raise `DecodeError`. Empty data has none.
+def decode_changes(data: bytes, after: int, up_to: int) -> tuple[KeyChange, ...]:
+    """Decode changes, or raise `DecodeError`.
 
     All revisions must be above `after` and at most `up_to`, each higher than the one before.
     """
-    decoded = cbor.decode(data) if data else ()
+    decoded = cbor.decode(data)
     if type(decoded) is not tuple:
         raise DecodeError("not a list of changes")
-    width = 5 if with_numbers else 2
     changes: list[KeyChange] = []
     for together in decoded:
-        if type(together) is not tuple or len(together) <= width or len(together) % width != 1:
+        if type(together) is not tuple or len(together) < 3 or len(together) % 2 == 0:
             raise DecodeError("not the changes of a revision")
         after = integer(together[0], up_to, minimum=after + 1)
-        for at in range(1, len(together), width):
-            value, created, version, lease = together[at + 1], 0, 0, 0
-            if value is not None:
-                value = stored_value(value)
-            if with_numbers:
-                created, version = integer(together[at + 2]), integer(together[at + 3])
-                lease = signed(together[at + 4])
-            fields = (key(together[at]), value, after, created, version, lease, None)
-            changes.append(new_tuple(KeyChange, fields))
+        changes += [
+            KeyChange(key(changed), None if value is None else stored_value(value), after)
+            for changed, value in zip(together[1::2], together[2::2], strict=True)
+        ]
     return tuple(changes)

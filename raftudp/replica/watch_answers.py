@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple, TypeAlias
 
-from raftudp.encoding.changes import encode_changes
+from raftudp.encoding.changes import encode_changes, encode_page
 from raftudp.limits import MESSAGE_BYTES_OLD, WATCH_ANSWER_BYTES
 from raftudp.replica.old_clients import can_read
 from raftudp.replica.received import Origin
@@ -134,7 +134,7 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[Found]
     if form is EventsAnswer:
         return Found(EventsAnswer(0, Failure.NONE, current, end, tuple(events)), quiet_until)
     changes = list(map(change_of, events))
-    data = encode_changes(changes, with_numbers=form is WatchPage) if changes else b""
+    data = (encode_page if form is WatchPage else encode_changes)(changes) if changes else b""
     yield work_of(len(changes), len(data))
     if form is WatchPage:
         return Found(WatchPage(0, Loss.NONE, current, end, data), quiet_until)

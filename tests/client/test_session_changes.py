@@ -9,7 +9,7 @@ import pytest
 from raftudp.client.keys.watches import WatchProgress
 from raftudp.client.requests import ReadChanges, WatchedRange
 from raftudp.client.results import Changes, Listing, Written
-from raftudp.encoding.changes import encode_changes
+from raftudp.encoding.changes import encode_page
 from raftudp.errors import ChangesLost, DecodeError, NoAnswer, NotDone
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp.store.commands import Delete, Put
@@ -253,7 +253,7 @@ def test_a_watch_of_etcd_learns_where_the_changes_begin() -> None:
 
 def page_of(request: int, keys: bytes, place: Place, revision: int = 5) -> list[Answer]:
     changes = [KeyChange(bytes([key]), None, revision) for key in keys]
-    return [WatchPage(request, Loss.NONE, 9, place, encode_changes(changes, with_numbers=True))]
+    return [WatchPage(request, Loss.NONE, 9, place, encode_page(changes))]
 
 
 def in_three_pages(request: Request) -> list[Answer] | None:

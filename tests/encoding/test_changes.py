@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftudp.encoding import cbor
-from raftudp.encoding.changes import decode_changes, encode_changes
+from raftudp.encoding.changes import decode_changes, decode_page, encode_changes, encode_page
 from raftudp.errors import DecodeError
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
@@ -36,17 +36,37 @@ def test_changes_survive_encoding(some: list[KeyChange]) -> None:
     """Deletions, empty values and several changes with one revision too. The released form has no
     numbers of keys.
     """
-    data = encode_changes(some, with_numbers=True)
-    assert decode_changes(data, 0, 9, with_numbers=True) == tuple(some)
+    assert decode_page(encode_page(some), 0, 9) == tuple(some)
     plain = tuple(KeyChange(*change[:3]) for change in some)
     assert decode_changes(encode_changes(some), 0, 9) == plain
 
 
-@pytest.mark.parametrize("numbers", [(), (1, 1), (-1, 1, 0), (1, b"", 0), (1, 1, 2**63)])
-def test_invalid_numbers_of_a_key_are_refused(numbers: tuple[object, ...]) -> None:
-    """A page has three for each key."""
+@pytest.mark.parametrize(
+    ("column", "wrong"),
+    [
+        (0, (b"a",)),
+        (0, (b"a", None)),
+        (0, (b"a", bytes(KEY_BYTES_MAXIMUM + 1))),
+        (1, (None, 0)),
+        (1, (None, bytes(VALUE_BYTES_MAXIMUM + 1))),
+        (2, (2, 5)),
+        (2, (5, 10)),
+        (2, (6, 5)),
+        (3, (0, -1)),
+        (4, (0, True)),
+        (4, (0, 2**63)),
+        (5, (0, 2**63)),
+        (5, b"ab"),
+    ],
+    ids=lambda value: str(value)[:20],
+)
+def test_a_page_with_an_invalid_column_is_refused(column: int, wrong: object) -> None:
+    """Also if its revisions are not new, or not in order."""
+    columns: list[object] = [(b"a", b"b"), (None, b""), (5, 5), (0, 3), (0, 1), (0, -7)]
+    assert len(decode_page(cbor.encode(tuple(columns)), 2, 9)) == 2
+    columns[column] = wrong
     with pytest.raises(DecodeError):
-        decode_changes(cbor.encode(((5, b"k", b"v", *numbers),)), 2, 9, with_numbers=True)
+        decode_page(cbor.encode(tuple(columns)), 2, 9)
 
 
 @pytest.mark.parametrize(
@@ -54,6 +74,7 @@ def test_invalid_numbers_of_a_key_are_refused(numbers: tuple[object, ...]) -> No
     [
         7,
         (7,),
+        ((),) * 6,
         ((),),
         ((5,),),
         ((5, b"k"),),
@@ -70,6 +91,8 @@ def test_what_is_not_new_and_in_order_is_refused(value: object) -> None:
     """A watch never sees a change that it had, or that is out of order."""
     with pytest.raises(DecodeError):
         decode_changes(cbor.encode(value), 2, 9)
+    with pytest.raises(DecodeError):
+        decode_page(cbor.encode(value), 2, 9)
 
 
 def test_the_changes_of_the_largest_command_fit_a_message() -> None:

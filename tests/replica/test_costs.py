@@ -15,7 +15,7 @@ import pytest
 
 from raftudp import limits
 from raftudp.consensus.vocabulary import Role
-from raftudp.encoding.changes import decode_changes
+from raftudp.encoding.changes import decode_changes, decode_page
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.feature_level import LEVEL_SUPPORTED, ONE_REVISION
 from raftudp.limits import (
@@ -397,7 +397,7 @@ def test_watches_within_a_large_revision(cluster: MeteredCluster) -> None:
     after = cluster.add_history(map(key, range(MANY)))
     (first,) = each(cluster, w.WatchRequest(w.NEW_CLIENT, b"k", after, 0), 1)
     for page in each(cluster, w.ContinueWatch(0, b"k", first.place, 0), 32):
-        changes = decode_changes(page.changes, after, page.revision, with_numbers=True)
+        changes = decode_page(page.changes, after, page.revision)
         assert [change.key for change in changes[:1]] == [key(LIST_ITEMS_MAXIMUM)]
 
 

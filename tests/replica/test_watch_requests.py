@@ -6,7 +6,7 @@ from unittest import mock
 
 import pytest
 
-from raftudp.encoding.changes import decode_changes
+from raftudp.encoding.changes import decode_changes, decode_page
 from raftudp.encoding.records import decode_command
 from raftudp.feature_level import TRANSACTIONS
 from raftudp.limits import REPEATED_WITHIN_US, SYSTEM_PREFIX, VALUE_BYTES_MAXIMUM, WATCHES_MAXIMUM
@@ -40,9 +40,8 @@ from tests.store.applying import SHORT_HISTORY
 
 def changes_in(answer: Answer) -> list[tuple[bytes, bytes | None, int]]:
     assert isinstance(answer, WatchAnswer | WatchPage)
-    is_page = isinstance(answer, WatchPage)
-    changes = decode_changes(answer.changes, 0, answer.revision, with_numbers=is_page)
-    return [change[:3] for change in changes]
+    decode = decode_page if isinstance(answer, WatchPage) else decode_changes
+    return [change[:3] for change in decode(answer.changes, 0, answer.revision)]
 
 
 def test_a_watch_waits_for_a_key_with_its_prefix() -> None:
@@ -158,9 +157,8 @@ def test_many_watches_of_one_prefix_share_the_work(client: int) -> None:
         store.now_us += 1_000  # they asked at different times
         if number % 100 == 0:
             store.change(Put(b"b", b""))
-    with mock.patch.object(
-        watch_answers, "encode_changes", wraps=watch_answers.encode_changes
-    ) as encode:
+    name = "encode_page" if client else "encode_changes"
+    with mock.patch.object(watch_answers, name, wraps=getattr(watch_answers, name)) as encode:
         answers = store.change(Put(b"a", b"1"))
         assert 1 < len(answers) < 1_000
         answers += store.run_for(0)

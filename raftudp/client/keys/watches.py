@@ -173,9 +173,12 @@ class WatchProgress:
 
 def as_change(change: KeyChange, *, more: bool) -> Change:
     """A change as users get it."""
-    made = new_tuple(Change, (*change[:3], more))
-    is_from_old_replica = not change.version and change.value is not None
-    return made if is_from_old_replica else made.with_numbers(change[3:6])
+    key, value, revision, create_revision, version, lease, _ = change
+    made = new_tuple(Change, (key, value, revision, more))
+    # A new key needs no numbers, and an old replica sends none.
+    if value is None or (version and (create_revision != revision or version > 1 or lease)):
+        return made.with_numbers((create_revision, version, lease))
+    return made
 
 
 def _checks(revision: int) -> list[WatchStep]:

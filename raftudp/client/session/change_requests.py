@@ -28,7 +28,7 @@ from raftudp.client.session.roster import KnownServer, Source
 from raftudp.client.session.timers import Deadlines
 from raftudp.client.session.window import Window
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.encoding.changes import decode_changes
+from raftudp.encoding.changes import decode_changes, decode_page
 from raftudp.errors import ChangesLost, NoAnswer, NotDone
 from raftudp.limits import INTEGER_MAXIMUM, WATCH_WAIT_MS_MAXIMUM
 from raftudp.store.keys.changes import KeyChange, Loss, Place, change_of
@@ -331,7 +331,7 @@ class PendingChanges(PendingRequest):
             case LockTurn():
                 self.finish(Changes((), after, False, is_turn=True))
             case WatchPage(_, Loss.NONE, current, place, data):
-                changes = decode_changes(data, after, current, with_numbers=True)
+                changes = decode_page(data, after, current)
                 self._take(server, changes, place, current, now_us)
             case WatchPage(_, loss, begins_after):
                 self._lacks_changes(server, begins_after, loss)
@@ -344,7 +344,7 @@ class PendingChanges(PendingRequest):
             case WatchAnswer(_, begins_after) if begins_after > after:
                 self._lacks_changes(server, begins_after, Loss.NONE)
             case WatchAnswer(_, _, revision, more, data) if revision >= after:
-                changes = decode_changes(data, after, revision)
+                changes = decode_changes(data, after, revision) if data else ()
                 self._take(server, changes, Place(revision), revision + more, now_us)
             case _:
                 pass
