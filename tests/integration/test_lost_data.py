@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from raftudp import Client, ClientError, NoAnswer, NotDone, OutcomeUnknown
+from raftudp import ChangesLost, Client, ClientError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.client.results import Written
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.revisions import STEP
@@ -131,7 +131,11 @@ def test_two_of_three_replicas_lose_their_data(whose: str, tmp_path: Path) -> No
         after = wait_for_voters(client, *cluster.names, not_as=gone)
         assert {one.cluster.epoch for one in after.values() if one.cluster} == {2}
         assert after[survivor].instance_id == before[survivor].instance_id
+        with pytest.raises(ChangesLost, match="recovered or restored"):
+            next(client.watch(after=before[survivor].commit_index))  # it may be a lost write's
+        watch = client.watch(after=client.list().revision)
         assert client.put("b", "2").revision > before[survivor].commit_index + STEP
+        assert next(watch)[:3] == client.get("b")
         assert [item.key for item in client.list()] == [b"a", b"b"]
         assert (client.epoch, epochs) == (2, [2])
         for name in cluster.names:
