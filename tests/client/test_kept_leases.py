@@ -1,0 +1,212 @@
+"""`client.lease` and the plain calls, on a replica in memory. The tests move the keeper's clock."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack
+from functools import wraps
+from typing import Any
+
+import pytest
+
+from raftudp import AsyncLease, ClientError, InvalidRequest, LeaseNotFound, NoAnswer
+from raftudp.client.keys import leases
+from raftudp.client.requests import Question
+from raftudp.store.keys.commands import GrantLease
+from raftudp.wire.client_messages import RENEWALS_MAXIMUM
+from tests.gateway.memory_store import MemoryClient, MemoryStore
+
+pytestmark = pytest.mark.timeout(120)
+TTL_S = 300
+
+
+class Holder(MemoryClient):
+    """A client whose renewals a test can count and disturb."""
+
+    def __init__(self, store: MemoryStore) -> None:
+        super().__init__(store, 60.0)
+        self.store = store
+        self.now_us = 1
+        self.renewals = 0
+        self.is_cut_off = False
+        self.answer_delay_s = 0
+
+    async def _results_of(self, operations: Sequence[Any], timeout_s: float) -> list[Any]:
+        if not operations or not isinstance(operations[0], Question):
+            return await super()._results_of(operations, timeout_s)
+        self.renewals += len(operations)
+        if self.is_cut_off:
+            return [NoAnswer("no answer", "silent")] * len(operations)
+        results = await super()._results_of(operations, timeout_s)
+        self.now_us += self.answer_delay_s * 1_000_000
+        return results
+
+    async def pass_time(self, seconds: int) -> None:
+        """Move the clock, and let the keeper do what is due."""
+        self.now_us += seconds * 1_000_000
+        self._keeper._wake()
+        for _ in range(30):
+            await asyncio.sleep(0)
+
+
+def with_holder(test: Callable[[Holder], Awaitable[None]]) -> Callable[[], None]:
+    async def main() -> None:
+        async with Holder(MemoryStore()) as client:
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setattr(leases, "boot_us", lambda: client.now_us)
+                await test(client)
+
+    @wraps(test, assigned=("__name__", "__doc__"))
+    def run() -> None:
+        asyncio.run(main())
+
+    del run.__wrapped__  # pytest would look for a fixture
+    return run
+
+
+@with_holder
+async def test_the_plain_calls(client: Holder) -> None:
+    """Each takes the lease or its ID, and fails when the lease has ended."""
+    lease = await client.grant_lease(TTL_S)
+    assert (lease.ttl, lease.keys) == (TTL_S, ()) and await client.leases() == [lease.id]
+    await client.put("b", "1", lease=lease)
+    written = await client.put("a", "1", lease=lease.id)
+    client.store.run(2_000_000)
+    info = await client.lease_info(lease, keys=True)
+    assert (info.keys, info.revision) == ((b"a", b"b"), written.revision)
+    assert info.left_s < TTL_S == (await client.renew_lease(lease.id)).left_s
+    assert TTL_S <= (await client.lease_info(lease)).left_s < TTL_S + 1
+    assert await client.revoke_lease(lease) > written.revision
+    assert await client.list() == await client.leases() == []
+    for call in (client.renew_lease, client.revoke_lease, client.lease_info):
+        with pytest.raises(LeaseNotFound):
+            await call(lease)
+    with pytest.raises(LeaseNotFound):
+        await client.put("a", "1", lease=lease)
+
+
+@with_holder
+async def test_wrong_arguments_are_explained(client: Holder) -> None:
+    """Nothing is sent."""
+    wrong: Any
+    for wrong in (0, -1, 1.5, 0.5, float("nan"), float("inf"), 9_000_000_001, True, "5", None):
+        with pytest.raises(InvalidRequest, match="whole number of seconds"):
+            client.lease(wrong)
+        with pytest.raises(InvalidRequest, match="whole number of seconds"):
+            await client.grant_lease(wrong)
+    for wrong, text in (("1f", "int"), (2**63, "64 bits"), (True, "ID"), (client.lease(), "with")):
+        for call in (client.renew_lease, client.revoke_lease, client.lease_info):
+            with pytest.raises(InvalidRequest, match=text):
+                await call(wrong)
+        with pytest.raises(InvalidRequest, match=text):
+            await client.put("a", "1", lease=wrong)
+    assert await client.leases() == []
+
+
+@with_holder
+async def test_many_leases_share_a_task_and_requests(client: Holder) -> None:
+    """Also if they began at different times."""
+    tasks, kept = len(asyncio.all_tasks()), []
+    async with AsyncExitStack() as blocks:
+        for _ in range(2 * RENEWALS_MAXIMUM):
+            kept.append(await blocks.enter_async_context(client.lease(TTL_S)))
+            client.now_us += 100_000
+        assert len(asyncio.all_tasks()) == tasks + 1
+        for _ in range(TTL_S + 10):
+            await client.pass_time(1)
+        assert client.renewals == 3 * 2 and not any(lease.lost.is_set() for lease in kept)
+    assert await client.leases() == [] and len(asyncio.all_tasks()) == tasks
+    with pytest.raises(LeaseNotFound, match="block has ended"):
+        kept[0].check()
+
+
+@with_holder
+async def test_a_revoked_lease_is_lost_at_the_next_renewal(client: Holder) -> None:
+    """The others live on."""
+    async with client.lease(TTL_S) as lease, client.lease(TTL_S) as other:
+        waiting = asyncio.create_task(lease.lost.wait())
+        await client.revoke_lease(lease)
+        await client.pass_time(TTL_S // 3)
+        assert waiting.done() and other.left_s == TTL_S
+        with pytest.raises(LeaseNotFound, match="revoked"):
+            lease.check()
+
+
+@with_holder
+async def test_failed_renewals_are_repeated_until_the_time_is_over(client: Holder) -> None:
+    """Then the lease stays lost, is not renewed any more, and is still revoked."""
+    async with client.lease(TTL_S) as lease:
+        client.is_cut_off = True
+        await client.pass_time(TTL_S - 2)
+        client.is_cut_off = False
+        await client.pass_time(1)
+        assert lease.left_s == TTL_S
+        client.is_cut_off = True
+        await client.pass_time(TTL_S - 1)
+        assert not lease.lost.is_set()
+        await client.pass_time(1)
+        renewals, client.is_cut_off = client.renewals, False
+        await client.pass_time(1)
+        assert lease.lost.is_set() and client.renewals == renewals
+        with pytest.raises(LeaseNotFound, match="no renewal was confirmed"):
+            lease.check()
+    assert await client.leases() == []
+
+
+@with_holder
+async def test_the_time_counts_from_the_request(client: Holder) -> None:
+    """An answer after the end does not bring the lease back."""
+    async with client.lease(TTL_S) as lease:
+        client.answer_delay_s = 20
+        await client.pass_time(TTL_S // 3)
+        assert lease.left_s == TTL_S - 20
+        await client.pass_time(TTL_S - 30)
+        assert lease.left_s == 0
+
+
+@with_holder
+async def test_a_slow_grant_is_renewed_before_the_block(client: Holder) -> None:
+    """Otherwise the lease would be lost when the block begins."""
+
+    async def delay(operation: Any) -> None:
+        client.now_us += TTL_S * 1_000_000 * isinstance(operation, GrantLease)
+
+    client.before = delay
+    async with client.lease(TTL_S) as lease:
+        assert lease.left_s == TTL_S
+
+
+@with_holder
+async def test_a_cancellation_at_any_moment_leaves_no_lease(client: Holder) -> None:
+    """While it is granted, in the block, and while it is revoked."""
+    entered: list[AsyncLease] = []
+
+    async def hold() -> None:
+        async with client.lease(TTL_S) as lease:
+            entered.append(lease)
+            await client.put("k", "1", lease=lease)
+
+    await hold()
+    for turns in range(30):
+        task = asyncio.create_task(hold())
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        task.cancel()
+        await asyncio.wait([task])
+        await client.put("other", "1")
+        assert await client.leases() == [], turns
+    assert not task.cancelled() and 1 < len(entered) < 30
+
+
+@with_holder
+async def test_closing_the_client_revokes_its_leases(client: Holder) -> None:
+    """Also after its tasks were cancelled, as `asyncio.run` does. Granted leases stay."""
+    granted = await client.grant_lease(TTL_S)
+    async with client.lease(TTL_S) as lease, Holder(client.store) as other:
+        client._keeper._task.cancel()
+        await client.pass_time(1)
+        await client.close()
+        assert lease.lost.is_set() and await other.leases() == [granted.id]
+    with pytest.raises(ClientError, match="closed"):
+        await client.lease().__aenter__()
