@@ -62,7 +62,7 @@ def _by_click(command: click.Command, before: list[str], letters: str) -> list[s
 
 
 def _of_shell(given: ProgramArguments, letters: str) -> list[str]:
-    """Commands, their options, keys and servers. Only the last two need the cluster."""
+    """Commands, their options, and from the cluster keys, servers and leases."""
 
     def look_up(ask: Callable[[Lookups], list[str]]) -> list[str]:
         options = [(name, value and _expanded(value)) for name, value in given.options]
@@ -78,6 +78,7 @@ def _of_shell(given: ProgramArguments, letters: str) -> list[str]:
         letters,
         lambda: look_up(Lookups.names),
         lambda start: look_up(lambda lookups: lookups.keys(start)),
+        leases=lambda: look_up(Lookups.leases),
     )
 
 

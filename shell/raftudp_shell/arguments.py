@@ -49,6 +49,7 @@ class ArgumentKind(Enum):
     TOPIC = "topic"
     FILE = "file"
     LOCK = "lock"
+    LEASE = "lease"
     NUMBER = "number"
 
 
@@ -494,6 +495,15 @@ def _help_wanted(root: Node, words: Sequence[Word]) -> HelpWanted | None:
         ):
             return HelpWanted(position, word.text.removesuffix("?"))
     return None
+
+
+def typed_revision(text: str | None) -> int | None:
+    """The value of `--revision`, if it was given. Raises `WrongUsage`."""
+    if text is None:
+        return None
+    if text.isascii() and text.isdecimal() and len(text) < 19 and int(text):
+        return int(text)
+    raise WrongUsage(f"--revision needs an integer of at least 1, not '{text}'")
 
 
 def takes_value(command: ShellCommand) -> bool:

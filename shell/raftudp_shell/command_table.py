@@ -51,6 +51,12 @@ def _detail(name: str, help_text: str, value: str | None = None) -> CommandOptio
 
 
 _EXACT = _detail("--exact", "with --file: keep a byte-order mark")
+_REVISION = _detail("--revision", "as it was at this revision", "N")
+_DETAILS = _detail("--details", "also show create revision, version and lease")
+_FOR_LEASES = (
+    _detail("--lease", "delete the key when this lease ends", "ID"),
+    _detail("--keep-lease", "keep the key's lease or time to live"),
+)
 _STATUS = ShellCommand(
     ("status",),
     (_NAME._replace(optional=True),),
@@ -112,7 +118,9 @@ _READ = ShellCommand(
     "single_key:read",
     options=(
         CommandOption("--raw", "print the value only, byte for byte"),
-        _detail("--ttl", "also show when it expires"),
+        _detail("--ttl", "also show when it expires, by its time to live or lease"),
+        _REVISION,
+        _DETAILS,
     ),
 )
 _WRITE = ShellCommand(
@@ -125,6 +133,7 @@ _WRITE = ShellCommand(
         _EXACT,
         _detail("--new", "only if the key is absent"),
         _detail("--ttl", "delete it after 30 (seconds), 10m, 2h", "TIME"),
+        *_FOR_LEASES,
     ),
     changes_state=True,
 )
@@ -148,10 +157,42 @@ _LIST = ShellCommand(
         _detail("--keys", "print only the keys, one on each line"),
         _detail("--values", "print only the values, each with a line end"),
         _detail("--count", "print only the number of keys"),
+        _REVISION,
+        _DETAILS,
     ),
 )
 _FORMAT = _detail("--format", "jsonl, json, env, consul or etcd", "FORMAT")
 _FOR_MACHINE = (_EXACT, CommandOption("--raw", "print the result only, byte for byte"))
+_LEASE = Argument("ID", ArgumentKind.LEASE, "a lease, in hexadecimal, as 'lease list' shows it")
+_LEASES = (
+    ShellCommand(("lease",), (), "the same as 'lease list'", "shared_leases"),
+    ShellCommand(
+        ("lease", "grant"),
+        (Argument("TIME", ArgumentKind.NUMBER, "its time to live: 30 (seconds), 10m, 2h"),),
+        "create a lease for 'put --lease'",
+        "shared_leases:grant",
+        options=(CommandOption("--raw", "print only the ID"),),
+        changes_state=True,
+    ),
+    ShellCommand(("lease", "renew"), (_LEASE,), "start its time again", "shared_leases:renew"),
+    ShellCommand(
+        ("lease", "keep-alive"),
+        (_LEASE,),
+        "renew it until Ctrl-C",
+        "shared_leases:keep_alive",
+        is_endless=True,
+    ),
+    ShellCommand(
+        ("lease", "revoke"),
+        (_LEASE,),
+        "end it, and delete its keys",
+        "shared_leases:revoke",
+        options=(_YES,),
+        changes_state=True,
+    ),
+    ShellCommand(("lease", "show"), (_LEASE,), "its times and its keys", "shared_leases:show"),
+    ShellCommand(("lease", "list"), (), "the IDs of all leases", "shared_leases"),
+)
 _MORE = (
     ShellCommand(
         ("export",),
@@ -163,6 +204,7 @@ _MORE = (
             CommandOption("--file", "write to this file", "FILE"),
             _detail(YES, "replace FILE if it exists"),
             _detail("--strip-prefix", "write the keys without PREFIX: app/HOST becomes HOST"),
+            _REVISION,
         ),
     ),
     ShellCommand(
@@ -215,6 +257,16 @@ _MORE = (
         "machine_calls:ask",
         options=(_file("QUERY"), *_FOR_MACHINE, _detail("--stale", "any server may answer")),
     ),
+    *_LEASES,
+    ShellCommand(("level",), (), "the feature level of the cluster", "level"),
+    ShellCommand(
+        ("level", "raise"),
+        (),
+        "allow the newest features; older versions can't run then",
+        "level:raise_level",
+        options=(_YES,),
+        changes_state=True,
+    ),
 )
 """`help` only names these, and abbreviations mean the other commands first."""
 _EXIT = ShellCommand(("exit",), (), "leave the shell, like Ctrl-D", "leave")
@@ -252,6 +304,7 @@ _REST = (
         (_KEY, _value("OLD", "the expected value"), _value("NEW", "the new value")),
         "write NEW if the value is OLD",
         "single_key:compare",
+        options=_FOR_LEASES,
         changes_state=True,
     ),
     ShellCommand(
@@ -346,6 +399,7 @@ _SUGGESTIONS: Final = {
     "cas": "submit compare",
     "ttl": "get KEY --ttl",
     "expire": "put KEY VALUE --ttl TIME",
+    "leases": "lease list",
     "load": "import",
     "release": "unlock",
     "undo": "revert",
@@ -382,6 +436,7 @@ def command_tree(*, with_start: bool) -> Node:
     submit = root.children["submit"]
     submit.synonyms = {name: _ALIASES[name].words[1] for name in ("get", "put", "set", "ls")}
     submit.suggestions = {"rm": "delete", "keys": "list"}
+    root.children["lease"].synonyms = {"ls": "list", "timetolive": "show"}
     root.elsewhere = dict.fromkeys(("raftudp", "raftudp-shell", "kubectl"), _FOR_TERMINAL)
     root.elsewhere["clear"] = "works only at a terminal"
     for name in ("backup", "restore", "init", "inspect", "benchmark"):

@@ -141,6 +141,8 @@ class Console(cmd.Cmd):
         """The completions of `text`, which is the part between the last space and the cursor."""
         line = readline.get_line_buffer()[: readline.get_endidx()]
         lookups = self._context.lookups
-        start, words = complete(self._context.command_tree, line, lookups.names, lookups.keys)
+        start, words = complete(
+            self._context.command_tree, line, lookups.names, lookups.keys, lookups.leases
+        )
         typed = line[start : len(line) - len(text)]
         return [word[len(typed) :] for word in words if word.startswith(typed)]

@@ -1,13 +1,26 @@
-"""How long keys and locks stay, if nobody renews them."""
+"""How long keys, locks and leases stay, if nobody renews them."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from math import ceil
 from typing import Final
 
+from raftudp.client.inspection.json_fields import lease_text, parse_lease
+from raftudp.errors import ClientError, LeaseNotFound
+from raftudp.store.keys.items import Item
+from raftudp_shell.arguments import WrongUsage
+from raftudp_shell.context import CommandContext
+
 _UNITS_S: Final = (("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1))
 MARGIN_NOTE: Final = "the cluster adds 20% to a time to live, because clocks differ"
-"""Without it, 1h12m after `--ttl 1h` looks wrong."""
+"""Without it, 1h12m after `--ttl 1h` looks wrong. A lease has no such margin."""
+_STAYS: Final = (
+    "The key had a lease or a time to live, and now stays. To keep that, use 'put --keep-lease'."
+)
+EXPIRY_HINT_TIMEOUT_S: Final = 0.3
+"""The hint delays a write, so it is left out if the cluster is slower."""
 
 
 def time_left_text(seconds: float) -> str:
@@ -19,3 +32,40 @@ def time_left_text(seconds: float) -> str:
         count, rest = divmod(rest, unit_s)
         text += f"{count}{unit}" if count else ""
     return text or "0s"
+
+
+def expiry_text(item: Item, left_s: float) -> str:
+    """When a key expires, and why. The time of a lease is in whole seconds, as in `etcdctl`."""
+    if item.lease:
+        return f"expires in {time_left_text(int(left_s))}, with its lease {lease_text(item.lease)}"
+    return f"expires in {time_left_text(left_s)}; {MARGIN_NOTE}"
+
+
+def expiry_hint(context: CommandContext, key: bytes) -> str | None:
+    """Call this before an ordinary write. If that ends the key's lease or time to live, it returns
+    a note for afterwards. Scripts don't pay for the question.
+    """
+    with suppress(ClientError):
+        if context.is_terminal and context.client.lifetime(key, timeout=EXPIRY_HINT_TIMEOUT_S):
+            return _STAYS
+    return None
+
+
+def typed_lease(text: str) -> int:
+    """The ID of a lease, as the user has typed it. Raises `WrongUsage`."""
+    try:
+        return parse_lease(text)
+    except ValueError as error:
+        raise WrongUsage(str(error)) from None
+
+
+@contextmanager
+def naming_lease(context: CommandContext, typed: str | None) -> Iterator[None]:
+    """If this lease does not exist, the error names it, and the command that lists the others."""
+    try:
+        yield
+    except LeaseNotFound:
+        raise LeaseNotFound(
+            f"there is no lease {typed}: it may have expired, or was revoked. To see the leases,"
+            f" run:\n{context.to_copy('lease list')}"
+        ) from None

@@ -12,12 +12,14 @@ from raftudp_shell.value_files import paths_beginning
 from raftudp_shell.words import Word, in_double_quotes, quoted, split
 
 Names = Callable[[], Iterable[str]]
-"""The names of the servers."""
+"""The names of the servers, or the IDs of the leases."""
 Keys = Callable[[str], Iterable[str]]
 """Some of the keys that begin with these letters. It returns quickly."""
 
 
-def complete(root: Node, line: str, names: Names, keys: Keys) -> tuple[int, list[str]]:
+def complete(
+    root: Node, line: str, names: Names, keys: Keys, leases: Names = tuple
+) -> tuple[int, list[str]]:
     """The position of the last word of `line`, and its possible completions, quoted if
     necessary.
     """
@@ -25,11 +27,14 @@ def complete(root: Node, line: str, names: Names, keys: Keys) -> tuple[int, list
     word = words[-1] if words and line.endswith(words[-1].raw) else Word("", "", len(line))
     before = [other.text for other in words if other.start < word.start]
     return word.start, [
-        _typed(text, word.raw) for text in next_words(root, before, word.text, names, keys)
+        _typed(text, word.raw)
+        for text in next_words(root, before, word.text, names, keys, leases=leases)
     ]
 
 
-def next_words(root: Node, before: list[str], letters: str, names: Names, keys: Keys) -> list[str]:
+def next_words(
+    root: Node, before: list[str], letters: str, names: Names, keys: Keys, *, leases: Names
+) -> list[str]:
     """The candidates that begin with `letters` and fit after the previous words."""
     try:
         position = locate(root, before, has_more_words=True)
@@ -40,8 +45,9 @@ def next_words(root: Node, before: list[str], letters: str, names: Names, keys: 
     if position.node.children:
         return [name for name in position.node.children if name.startswith(letters.lower())]
     if position.pending is not None:
-        if position.pending.value == "FORMAT":
-            return [name for name in FORMATS if name.startswith(letters)]
+        if position.pending.value in ("FORMAT", "ID"):
+            choices = FORMATS if position.pending.value == "FORMAT" else leases()
+            return [name for name in choices if name.startswith(letters)]
         return paths_beginning(letters) if position.pending.value == "FILE" else []
     found: list[str] = []
     match position.argument and position.argument.kind:
@@ -54,6 +60,8 @@ def next_words(root: Node, before: list[str], letters: str, names: Names, keys: 
         case ArgumentKind.LOCK:
             prefix = LOCK_PREFIX.decode()
             found = [key.removeprefix(prefix) for key in keys(prefix + letters)]
+        case ArgumentKind.LEASE:
+            found = [lease for lease in leases() if lease.startswith(letters)]
         case ArgumentKind.FILE:
             found = paths_beginning(letters)
         case _:

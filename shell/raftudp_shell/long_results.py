@@ -7,9 +7,10 @@ from collections.abc import Iterable, Iterator
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Final
 
-from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.client.inspection.json_fields import JsonObject, item_fields, lease_text, number_fields
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
-from raftudp.client.results import Listing
+from raftudp.client.results import Change, Listing
+from raftudp.errors import Compacted
 from raftudp.limits import LONG_PAGE_BYTES, LONG_PAGE_ITEMS
 from raftudp.store.keys.items import Item
 from raftudp_shell.command_results import TableLayout
@@ -27,48 +28,109 @@ _LOCKS_NOTE: Final = (
 )
 
 
-def read_items(
-    client: Client, prefix: bytes, page: Listing | None = None, *, server: str | None = None
-) -> Iterator[Item]:
-    """The keys that begin with `prefix`, from `page` on, without those of the system. A page is
-    read when it is needed.
+class KeyPages:
+    """The keys that begin with a prefix, without those of the system, at one revision. The first
+    page is read at once, and each other one when it is needed.
     """
-    page = page or client.read_page(prefix, server=server)
-    yield from (item for item in page.items if not is_hidden(item.key, prefix))
-    while page.more:
-        page = client.read_page(
-            prefix,
-            page.items[-1].key,
-            limit=LONG_PAGE_ITEMS,
-            size_bytes=LONG_PAGE_BYTES,
-            server=server,
+
+    def __init__(
+        self,
+        client: Client,
+        prefix: bytes,
+        revision: int | None = None,
+        *,
+        server: str | None = None,
+        is_one_moment: bool = True,
+    ) -> None:
+        """Without `is_one_moment`, each page has the present keys, so the list needs no history."""
+        self._client, self._prefix, self._server = client, prefix, server
+        self._first = client.read_page(prefix, revision=revision, server=server)
+        self._is_one_moment = is_one_moment
+        self.revision: Final = self._first.revision
+        self._last_revision = self.revision
+
+    def __iter__(self) -> Iterator[Item]:
+        page = self._first
+        while True:
+            yield from (item for item in page.items if not is_hidden(item.key, self._prefix))
+            if not page.more:
+                return
+            page = self._page_after(page.items[-1].key)
+            self._last_revision = page.revision
+
+    def _page_after(self, key: bytes) -> Listing:
+        try:
+            return self._client.read_page(
+                self._prefix,
+                key,
+                limit=LONG_PAGE_ITEMS,
+                size_bytes=LONG_PAGE_BYTES,
+                revision=self.revision if self._is_one_moment else None,
+                server=self._server,
+            )
+        except Compacted as error:
+            raise Compacted(
+                f"incomplete: so many keys have changed since revision {self.revision} that the"
+                " replicas no longer have it. Try again with a longer prefix, or write to a file"
+                " and not to a slow program. `raftudp backup` needs no history"
+            ) from error
+
+    @property
+    def warning(self) -> str | None:
+        """After the last page: whether the pages were not all of one revision."""
+        if self._last_revision == self.revision:
+            return None
+        return (
+            f"Warning: the keys are from revisions {self.revision} to {self._last_revision},"
+            " because a replica of version 0.5.0 or older has answered. It can't show one moment."
         )
-        yield from (item for item in page.items if not is_hidden(item.key, prefix))
+
+
+def full_fields(item: Item | Change) -> JsonObject:
+    """A key with all that is known about it."""
+    return item_fields(item) | number_fields(item)
 
 
 def item_texts(
-    prefix: bytes, items: Iterable[Item], layout: TableLayout, owner: str = ""
+    prefix: bytes,
+    items: Iterable[Item],
+    layout: TableLayout,
+    owner: str = "",
+    *,
+    revision: int | None = None,
+    has_details: bool = False,
 ) -> Iterator[str]:
     """How many keys there are, and a table of them. A long table begins before the number is known,
-    so that it comes at the end.
+    so that it comes at the end. Only a terminal gets the `revision`.
     """
     count, has_locks = 0, False
+    created_width = max(len("CREATED"), len(str(revision)))
+
+    def details(changed: object, created: object, version: object, lease: str) -> str:
+        return f"{changed}  {created:>{created_width}}  {version:>7}  {lease:>16}"
 
     def rows() -> Iterator[Row]:
         nonlocal count, has_locks
-        for key, value, revision in items:
+        for item in items:
+            key, value, changed = item
             count += 1
             has_locks = has_locks or key.startswith(LOCK_PREFIX)
-            yield visible(text_of(key)), beginning_of(value), str(revision)
+            numbers = str(changed)
+            if has_details:
+                lease = lease_text(item.lease) if item.lease else "-"
+                numbers = details(changed, item.create_revision, item.version, lease)
+            yield visible(text_of(key)), beginning_of(value), numbers
 
     remaining = rows()
     first = [*islice(remaining, ROWS_PER_PAGE + 1)]
     is_long = len(first) > ROWS_PER_PAGE
     number = f"more than {ROWS_PER_PAGE:,} keys" if is_long else counted(count)
     beginning = f" beginning with '{visible(text_of(prefix))}'" if prefix else ""
-    yield f"{layout.head(f'{owner}{number}{beginning}')}\n"
+    moment = f"  (revision {revision})" if layout.is_terminal and revision is not None else ""
+    yield f"{layout.head(f'{owner}{number}{beginning}')}{moment}\n"
     if first:
-        yield from table_texts(("KEY", "VALUE", "REVISION"), chain(first, remaining), layout)
+        last = details("REVISION", "CREATED", "VERSION", "LEASE") if has_details else "REVISION"
+        yield from table_texts(("KEY", "VALUE", last), chain(first, remaining), layout)
     if layout.is_terminal and is_long:
         yield f"{counted(count)}\n"
     if layout.is_terminal and has_locks and not owner:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from raftudp.client.inspection.json_fields import lease_text
 from raftudp_shell.servers import Servers
 from raftudp_shell.texts import bytes_of, text_of
 
@@ -47,6 +48,10 @@ class Lookups:
             return [*texts, f"{letters}…"] if len(items) == KEYS_MAXIMUM else texts
 
         return self._in_time(ask)
+
+    def leases(self) -> list[str]:
+        """The IDs of the leases."""
+        return self._in_time(lambda: map(lease_text, self._client.leases()))
 
     def _in_time(self, ask: Callable[[], Iterable[str]]) -> list[str]:
         """Return the result of `ask`, or nothing if it takes too long. Only one call runs at a

@@ -105,6 +105,11 @@ def counted(number: int) -> str:
     return "1 key" if number == 1 else f"{number:,} keys" if number else "no keys"
 
 
+def revision_note(revision: int) -> str:
+    """Names the moment that a list, an export or the start of a watch shows."""
+    return f"keys at revision {revision}"
+
+
 def shown_value(value: bytes) -> str:
     """A whole value as text. An empty value is ''."""
     return visible(text_of(value)) if value else "''"

@@ -106,6 +106,20 @@ def time_to_live(program: str, client: Client) -> None:
         process.wait()
 
 
+def earlier_revision(program: str, client: Client) -> None:
+    """The old value, and then the numbers of the new one."""
+    client.delete("colour")
+    old, numbers = ended(program)
+    assert "value=b'red'" in old and numbers.endswith(" 2 0")
+    client.delete("colour")
+
+
+def lease(program: str, client: Client) -> None:
+    """The keys have the lease, and end with the block."""
+    assert ended(program) in (["True True"], ["(b'workers/7/address', b'workers/7/state')"])
+    assert client.list("workers/") == []
+
+
 def lock(program: str, client: Client) -> None:
     """All reports have the token of one holder, and the lock is free afterwards."""
     assert ended(program) == []
@@ -151,6 +165,9 @@ CHECKS: dict[str, Callable[[str, Client], None]] = {
     'client.compare_and_set("a", "1", "2")': calls,
     'expect={"alice": "100", "bob": "0"}': transaction,
     'client.put("workers/7", "10.0.0.7", ttl=30)': time_to_live,
+    "revision=before.revision": earlier_revision,
+    'client.put("workers/7", "10.0.0.7", lease=lease)': lease,
+    "keep_lease=True)": lease,
     'client.lock("nightly", ttl=10, timeout=60)': lock,
     "threading.Thread(target=work": stopped_holder,
     "client.compare()": comparison,

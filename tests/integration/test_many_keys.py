@@ -283,7 +283,8 @@ def test_history_says_how_far_it_reaches(client: Client, capsys: Captured) -> No
         client.put("large", bytes(VALUE_BYTES_MAXIMUM))
     assert shell(client, "put new 1", "put new 2", "compare", "history old --json") == 0
     history = last_object(capsys)
-    assert history["items"] == [{"key": "old", "value": "2", "revision": present}]
+    numbers = {"create_revision": dropped, "version": 2, "lease": None}
+    assert history["items"] == [{"key": "old", "value": "2", "revision": present, **numbers}]
     assert history["begins_after"] >= present
     assert shell(client, "history new --json", f"revert old {dropped}") == 1
     out, error = capsys.readouterr()

@@ -68,7 +68,9 @@ class FakeWatch:
     """A `Watch` that gets these changes, and then Ctrl-C."""
 
     received: list[list[Change]]
-    """The changes of each answer."""
+    """The changes of each answer. The first one has the contents."""
+    revision: int
+    is_starting: bool = False
 
     def __iter__(self) -> Iterator[Change]:
         while any(self.received):
@@ -151,18 +153,22 @@ class FakeCluster:
         self.values[key] = (value, self._change())
         return Written(self.revision, "request")
 
-    def get(self, key: bytes) -> Item | None:
+    def get(self, key: bytes, **_: object) -> Item | None:
         """Read."""
         self._listen()
         return Item(key, *self.values[key]) if key in self.values else None
 
-    def lifetime(self, key: bytes) -> float | None:
+    def lifetime(self, key: bytes, **_: object) -> float | None:
         """Return the whole time to live."""
         return self.times_to_live.get(key)
 
     def lifetimes(self, keys: Iterable[bytes]) -> Iterator[tuple[bytes, float | None]]:
         """The same for many keys."""
         return ((key, self.lifetime(key)) for key in keys)
+
+    def leases(self) -> Sequence[int]:
+        """There is always one."""
+        return [0x1F]
 
     def delete(self, key: bytes) -> Deleted:
         """Delete."""
@@ -203,7 +209,7 @@ class FakeCluster:
         return [Item(key, *self.values[key]) for key in keys][:limit]
 
     def read_page(
-        self, prefix: bytes, after: bytes | None = None, *, server: str | None = None, **_sizes: int
+        self, prefix: bytes, after: bytes | None = None, *, server: str | None = None, **_: object
     ) -> Listing:
         """Up to `page_keys` keys, from any server. Here, all have the same."""
         assert NAMES.get(server) not in self.silent, "it takes long to wait for an answer"
@@ -221,7 +227,7 @@ class FakeCluster:
         items = self.list(prefix)
         changes = [Change(*item, number < len(items)) for number, item in enumerate(items, 1)]
         deletion = Change(prefix + b"new", None, self.revision, False)
-        return nullcontext(FakeWatch([changes, [deletion]]))
+        return nullcontext(FakeWatch([changes, [deletion]], self.revision))
 
     def status(self, *, timeout: float = 1.0) -> list[ServerReport]:
         """The status of all servers."""

@@ -105,7 +105,7 @@ def test_sta_means_status() -> None:
             "put --tll=30 k",
             "'--tll=30' is not an option of 'put', which has --file, --exact, --new,",
         ),
-        ("get --hlep", "'--hlep' is not an option of 'get', which has --raw, --ttl, --help, "),
+        ("get --hlep", "'--hlep' is not an option of 'get', which has --raw, --ttl, --revision, "),
         ("put k v --tll 30", "'--tll' is not an option of 'put'"),
         ("stop ss-1 --yess", "'--yess' is not an option of 'stop'"),
         ("status --live=2", "--live has no value"),

@@ -17,7 +17,9 @@ def offered(line: str, cluster: FakeCluster | None = None) -> list[str]:
     """All completions of the last word of `line`."""
     cluster = cluster or FakeCluster(values=dict(KEYS))
     lookups = context_for(cluster).lookups
-    start, words = complete(command_tree(with_start=True), line, lookups.names, lookups.keys)
+    start, words = complete(
+        command_tree(with_start=True), line, lookups.names, lookups.keys, lookups.leases
+    )
     assert start == len(line) or not line[start].isspace()
     return words
 
@@ -34,6 +36,9 @@ def offered(line: str, cluster: FakeCluster | None = None) -> list[str]:
         ("lea tr ss-1", ["ss-1 "]),
         ("sub r al", ["alpha ", "alpine "]),
         ("store ss-0 alpi", ["alpine "]),
+        ("lease rev", ["revoke "]),
+        ("lease show ", ["000000000000001f "]),
+        ("put a 1 --lease 0", ["000000000000001f "]),
         ("help sub r", ["read "]),
         ("help ", None),
         ("sub w k ", []),

@@ -48,7 +48,7 @@ def test_a_folder_or_pattern_gets_the_command_for_a_prefix(
     store = cluster()
     assert run(store, line) is ExitStatus.DONE
     out, err = capsys.readouterr()
-    assert err.endswith(f", run:\n{advised}\n") if advised else not err
+    assert err.endswith(f", run:\n{advised}\n") if advised else "run:" not in err
     assert not advised or "absent already" not in out
     assert store.values == cluster().values
 
@@ -172,3 +172,23 @@ def test_a_hint_is_left_out_if_the_cluster_fails(
     monkeypatch.setattr(FakeCluster, "list", Mock(side_effect=NoAnswer("no", "slow")))
     assert run(cluster(), "del app/") is ExitStatus.DONE
     assert not capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("line", "is_terminal", "is_told"),
+    [
+        ("put a 2", True, True),
+        ("submit compare a 1 2", True, True),
+        ("put a 2", False, False),
+        ("put a 2 --ttl 5", True, False),
+        ("put b 2", True, False),
+    ],
+)
+def test_a_write_says_that_it_has_made_a_key_stay(
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch, line: str, is_terminal: bool, is_told: bool
+) -> None:
+    """Only at a terminal, because that takes another request."""
+    if is_terminal:
+        monkeypatch.setenv("FORCE_COLOR", "1")
+    assert run(FakeCluster(), "put a 1 --ttl 30", line) is ExitStatus.DONE
+    assert ("now stays" in capsys.readouterr().err) is is_told

@@ -67,6 +67,11 @@ def test_an_unknown_leader_is_null(capsys: Captured) -> None:
     assert printed_json(capsys, FakeCluster(leader=""), "status ss-1")[0]["leader"] is None
 
 
+def numbers(created: int | None) -> dict[str, int | None]:
+    """Those of a key that was written once, or of an absent one."""
+    return {"create_revision": created, "version": created and 1, "lease": None}
+
+
 def test_submit_has_these_fields(capsys: Captured) -> None:
     """Every operation has these five. Reads and deletes also say whether the key existed."""
     written, read, missing, deleted, absent = printed_json(
@@ -76,8 +81,10 @@ def test_submit_has_these_fields(capsys: Captured) -> None:
     )
     assert written == dict(zip(SUBMIT_FIELDS, ("write", "a", "1", 5, "done"), strict=True))
     fields = (*SUBMIT_FIELDS, "found")
-    assert read == dict(zip(fields, ("read", "a", "1", 5, "done", True), strict=True))
-    assert missing == dict(zip(fields, ("read", "b", None, None, "done", False), strict=True))
+    assert read == dict(zip(fields, ("read", "a", "1", 5, "done", True), strict=True)) | numbers(5)
+    assert missing == dict(
+        zip(fields, ("read", "b", None, None, "done", False), strict=True)
+    ) | numbers(None)
     assert deleted == dict(zip(fields, ("delete", "a", None, 6, "done", True), strict=True))
     assert absent == dict(zip(fields, ("delete", "a", None, 7, "done", False), strict=True))
 
@@ -97,17 +104,17 @@ def test_a_list_is_one_object(capsys: Captured) -> None:
     """It has the fields of `submit`, and the keys in `items`."""
     _, _, listed = printed_json(capsys, FakeCluster(), "sub w a 1", "sub w b 2", "sub l a")
     assert {*listed} == {*SUBMIT_FIELDS, "items"}
-    assert listed["key"] == "a"
-    assert listed["items"] == [{"key": "a", "value": "1", "revision": 5}]
+    assert (listed["key"], listed["revision"]) == ("a", 6)
+    assert listed["items"] == [{"key": "a", "value": "1", "revision": 5, **numbers(5)}]
 
 
 def test_store_has_one_object_for_each_server(capsys: Captured) -> None:
-    """`name`, `applied_index` and `items`. If a server does not answer: null and an error."""
+    """With its index, revision and keys. If a server does not answer: null and an error."""
     _, *stores = printed_json(capsys, FakeCluster(silent={"ss-1"}), "sub w a 1", "store")
-    items = [{"key": "a", "value": "1", "revision": 5}]
-    assert stores[0] == {"name": "ss-0", "applied_index": 5, "items": items}
+    items = [{"key": "a", "value": "1", "revision": 5, **numbers(5)}]
+    assert stores[0] == {"name": "ss-0", "applied_index": 5, "revision": 5, "items": items}
     silent = "127.0.0.1:6001 did not answer within 10 s"
-    assert stores[1] == {"name": "ss-1", "applied_index": None, "items": None, "error": silent}
+    assert stores[1] == {"name": "ss-1", **NO_STORE, "error": silent}
     assert stores[2]["name"] == "ss-2"
 
 
@@ -116,7 +123,7 @@ def test_binary_data_is_base64(capsys: Captured) -> None:
     cluster = FakeCluster(values={b"\xff": (b"\x00\xfe", 3)})
     (listed,) = printed_json(capsys, cluster, "sub l")
     assert listed["items"] == [
-        {"key": {"base64": "/w=="}, "value": {"base64": "AP4="}, "revision": 3}
+        {"key": {"base64": "/w=="}, "value": {"base64": "AP4="}, "revision": 3, **numbers(3)}
     ]
 
 
@@ -146,6 +153,7 @@ def test_a_failed_submit_says_its_outcome(
     assert failed.get("request_id") == ("7" if outcome == "unknown" else None)
 
 
+NO_STORE = dict.fromkeys(("applied_index", "revision", "items"))
 NOBODY = {"name": None, "address": None, "term": None}
 NO_SUBMIT = dict.fromkeys(("operation", "key", "value", "revision")) | {"outcome": "not done"}
 
@@ -158,13 +166,13 @@ NO_SUBMIT = dict.fromkeys(("operation", "key", "value", "revision")) | {"outcome
         ('submit write a "b', NO_SUBMIT | {"operation": "write", "key": "a", "value": "b"}),
         ("submit compare a 1", NO_SUBMIT | {"operation": "compare", "key": "a"}),
         ("submit delete", NO_SUBMIT | {"operation": "delete", "found": None}),
-        ("submit read", NO_SUBMIT | {"operation": "read", "found": None}),
+        ("submit read", NO_SUBMIT | {"operation": "read", "found": None, **numbers(None)}),
         ("submit list a b", NO_SUBMIT | {"operation": "list", "key": "a", "items": None}),
         ("submit list", NO_SUBMIT | {"operation": "list", "key": "", "items": None}),
         ("submit", NO_SUBMIT),
         ("submit nonsense a", NO_SUBMIT),
-        ("store ss-1", {"name": "ss-1", "applied_index": None, "items": None}),
-        ("store nobody", {"name": "nobody", "applied_index": None, "items": None}),
+        ("store ss-1", {"name": "ss-1", **NO_STORE}),
+        ("store nobody", {"name": "nobody", **NO_STORE}),
         ("stop ss-1", {"operation": "stop", "name": "ss-1", "outcome": "not done"}),
         ("stop", {"operation": "stop", "name": None, "outcome": "not done"}),
         ("leader transfer", {"operation": "leader transfer", "name": None, "outcome": "not done"}),
@@ -178,6 +186,13 @@ NO_SUBMIT = dict.fromkeys(("operation", "key", "value", "revision")) | {"outcome
             dict.fromkeys(("owner", "token", "found"))
             | {"operation": "unlock", "name": "a", "outcome": "not done"},
         ),
+        ("lease nonsense", {"lease": None}),
+        (
+            "lease grant",
+            dict.fromkeys(("lease", "ttl_s", "left_s"))
+            | {"operation": "lease grant", "outcome": "not done"},
+        ),
+        ("level raise now", {"operation": "level raise", "level": None, "outcome": "not done"}),
         ("nonsense", {}),
         ("help nonsense", {}),
         ("'", {}),

@@ -212,7 +212,7 @@ def test_yes_and_the_id_go_together(capsys: Captured, words: str, wrong: str) ->
 class Recovering(FakeCluster):
     """The second read has another epoch."""
 
-    def get(self, key: bytes) -> Item | None:
+    def get(self, key: bytes, **_: object) -> Item | None:
         """Read."""
         self.epoch = 1 if self.epoch is None else 2
         return super().get(key)

@@ -160,16 +160,16 @@ def test_help_lists_every_command(capsys: Captured) -> None:
 @pytest.mark.parametrize(
     ("line", "shown"),
     [
-        ("sub w ?", "KEY          a key"),
-        ("sub w k ?", "VALUE        the new value"),
+        ("sub w ?", "KEY           a key"),
+        ("sub w k ?", "VALUE         the new value"),
         ("status ?", "ss-1     a server"),
         ("stop ss-2?", "ss-2  a server"),
         (
             "lea ?",
             "<Enter>               the current leader",
         ),
-        ("sub r k ?", "--raw    print the value only, byte for byte\n--ttl    also show"),
-        ("sub r k ?", "\n<Enter>  run the command"),
+        ("sub r k ?", "--raw         print the value only, byte for byte\n--ttl         also show"),
+        ("sub r k ?", "\n<Enter>       run the command"),
         ("help sub w", "KEY                                 a key"),
     ],
 )

@@ -333,7 +333,7 @@ def test_watch_prints_contents_and_changes_until_ctrl_c(capsys: Captured) -> Non
         "b = 2  (revision 6)",
         "new is deleted  (revision 6)",
     ]
-    assert err == ""
+    assert err == "keys at revision 6\n"
     assert status is ExitStatus.DONE
 
 
@@ -371,7 +371,7 @@ def test_a_failed_watch_has_the_same_fields(capsys: Captured) -> None:
 @pytest.mark.parametrize(
     ("line", "error"),
     [
-        ("ls --keys --count", "give only one of --keys, --values and --count"),
+        ("ls --keys --count", "give only one of --keys, --values, --count and --details"),
         ("export --format yaml", "not 'yaml'"),
         ("import f --encoding klingon", "--encoding: 'klingon' is unknown"),
         ("submit x?", "nothing here begins with 'x'"),

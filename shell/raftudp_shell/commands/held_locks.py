@@ -21,7 +21,7 @@ from raftudp_shell.command_results import (
 from raftudp_shell.context import CommandContext
 from raftudp_shell.item_table import table_texts
 from raftudp_shell.lifetimes import time_left_text
-from raftudp_shell.long_results import json_lines, read_items
+from raftudp_shell.long_results import KeyPages, json_lines
 from raftudp_shell.texts import bytes_of, text_of, typed_key, visible
 
 LOCKS_AT_A_TIME: Final = 1_000
@@ -54,7 +54,7 @@ def run(context: CommandContext) -> CommandResult:
     """`locks`."""
     holders = (
         (item.key, holder)
-        for item in read_items(context.client, LOCK_PREFIX)
+        for item in KeyPages(context.client, LOCK_PREFIX, is_one_moment=False)
         if (holder := holder_of(item)) is not None
     )
     locks = _with_times(context, holders)

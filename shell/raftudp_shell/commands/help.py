@@ -51,10 +51,9 @@ def _overview(root: Node, width: int) -> CommandResult:
     commands = [command for command in root.commands() if not command.alias_of]
     rows = [_overview_row(command) for command in commands if command.is_in_overview]
     objects = [{"usage": command.usage, "help": command.description} for command in commands]
-    more = [one.words[0] for one in commands if not one.is_in_overview and one.has_low_priority]
-    return _result(width, rows, (f"More commands: {', '.join(more)}.", *_HINTS))._replace(
-        objects=objects
-    )
+    others = [one for one in commands if not one.is_in_overview and one.has_low_priority]
+    more = dict.fromkeys(one.words[0] for one in others)
+    return _result(width, rows, (f"More: {', '.join(more)}.", *_HINTS))._replace(objects=objects)
 
 
 def _overview_row(command: ShellCommand) -> tuple[str, str]:

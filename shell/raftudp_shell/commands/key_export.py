@@ -5,21 +5,27 @@ from __future__ import annotations
 import os
 import tempfile
 from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from typing import Final
 
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.errors import NotDone, RaftudpError
 from raftudp.store.keys.items import Item
-from raftudp_shell.arguments import WrongUsage
+from raftudp_shell.arguments import WrongUsage, typed_revision
 from raftudp_shell.command_results import CommandResult, FailedCommand, LongResult
 from raftudp_shell.context import CommandContext
 from raftudp_shell.key_files.file_warnings import FileWarnings
 from raftudp_shell.key_files.formats import check_format, format_for, lines_in
 from raftudp_shell.key_hints import star_hint
-from raftudp_shell.long_results import joined, read_items
+from raftudp_shell.long_results import KeyPages, joined
 from raftudp_shell.reserved_keys import check_printable, is_protected
-from raftudp_shell.texts import bytes_of, counted
+from raftudp_shell.texts import bytes_of, counted, revision_note, text_of
 from raftudp_shell.value_files import STANDARD_INPUT
+
+_LEASE: Final = (
+    "the key has a lease. An export has no leases and no times to live, so imported keys stay."
+)
 
 
 def run(
@@ -30,17 +36,23 @@ def run(
     file: str = STANDARD_INPUT,
     yes: str = "",
     strip_prefix: str = "",
+    revision: str | None = None,
 ) -> CommandResult:
-    """`export [PREFIX] [--format FORMAT] [--file FILE] [--yes] [--strip-prefix]`."""
+    """`export [PREFIX] [--format FORMAT] [--file FILE] [--revision N] ...`."""
     check_format(format)
     if strip_prefix and not prefix:
         raise WrongUsage("--strip-prefix needs a prefix, for example: export app/ --strip-prefix")
     start, count = bytes_of(prefix), 0
-    warnings = FileWarnings()
+    at, warnings = typed_revision(revision), FileWarnings()
+    if file == STANDARD_INPUT:
+        check_printable(start)
+    else:
+        path = _path_to_write(context, file, is_confirmed=bool(yes))
+    pages = KeyPages(context.client, start, at)  # after the question, which may take long
 
     def items() -> Iterator[Item]:
         nonlocal count
-        for item in read_items(context.client, start):
+        for item in pages:
             if is_protected(item.key, start):
                 continue
             if strip_prefix and item.key == start:
@@ -48,20 +60,25 @@ def run(
                 continue
             if strip_prefix and item.key.startswith(start + b"/") and not start.endswith(b"/"):
                 warnings.add("the names begin with /. To remove it too, end the prefix with /.")
+            if item.lease:
+                warnings.add(_LEASE, text_of(item.key))
             count += 1
             yield item._replace(key=item.key.removeprefix(start)) if strip_prefix else item
 
-    texts = joined(lines_in(format or format_for(file, warnings), items(), warnings))
+    texts = joined(
+        lines_in(format or format_for(file, warnings), items(), warnings, pages.revision)
+    )
     result = CommandResult()
     if file == STANDARD_INPUT:
-        check_printable(start)
         context.show(LongResult(lambda _: texts, joined(lines_in("jsonl", items())), is_raw=True))
     else:
-        _write_file(context, file, texts, is_confirmed=bool(yes))
+        with _explaining_errors(file):
+            _save(path, texts)
         text = f"done: {counted(count)} exported to {file}"
-        result = CommandResult(text, [{"file": file, "keys": count}])
+        result = CommandResult(text, [{"file": file, "keys": count, "revision": pages.revision}])
     for line in warnings.lines():
         context.say(line)
+    context.say(pages.warning or revision_note(pages.revision))
     if hint := star_hint(context, start, "export", "export"):
         return result._replace(hint=hint)
     if prefix and not count and file == STANDARD_INPUT and not warnings.lines():
@@ -69,16 +86,20 @@ def run(
     return result
 
 
-def _write_file(
-    context: CommandContext, file: str, texts: Iterable[str], *, is_confirmed: bool
-) -> None:
-    try:
+def _path_to_write(context: CommandContext, file: str, *, is_confirmed: bool) -> Path:
+    with _explaining_errors(file):
         path = Path(file).expanduser().resolve()
         if path.is_file():
             context.confirm(f"{file} exists, and will be replaced.", None, is_given=is_confirmed)
         elif path.exists():
             raise NotDone(f"{file} is not a regular file; name another one, or leave out --file")
-        _save(path, texts)
+    return path
+
+
+@contextmanager
+def _explaining_errors(file: str) -> Iterator[None]:
+    try:
+        yield
     except RaftudpError:
         raise
     except (OSError, RuntimeError, ValueError) as error:  # no home directory; a null character
@@ -101,4 +122,4 @@ def _save(path: Path, texts: Iterable[str]) -> None:
 
 def failed_fields(_failed: FailedCommand) -> JsonObject:
     """The JSON fields after an error."""
-    return {"file": None, "keys": None}
+    return {"file": None, "keys": None, "revision": None}

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from raftudp.client.inspection.json_fields import JsonObject, item_fields, text_or_base64
-from raftudp.client.keys.watches import position_from
+from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
 from raftudp.client.results import Change, Listing
 from raftudp.errors import ChangesLost, NotDone
+from raftudp.store.keys.items import Item
 from raftudp_shell.arguments import CommandCall, WrongUsage
 from raftudp_shell.command_results import (
     DONE,
@@ -24,7 +24,8 @@ from raftudp_shell.commands.key_watch import watch_position
 from raftudp_shell.context import CommandContext
 from raftudp_shell.item_table import table_texts
 from raftudp_shell.key_hints import looks_like_folder, prefix_hint
-from raftudp_shell.long_results import with_items
+from raftudp_shell.lifetimes import expiry_hint
+from raftudp_shell.long_results import full_fields, with_items
 from raftudp_shell.reserved_keys import check_printable
 from raftudp_shell.texts import beginning_of, bytes_of, read_command, typed_key, visible
 
@@ -38,7 +39,7 @@ MARGIN_REVISIONS = 64
 class KeyHistory(NamedTuple):
     """What is known about one key."""
 
-    changes: list[Change]
+    changes: Sequence[Change | Item]
     """Oldest first. The present value is the last one, however old it is."""
     begins_after: int
     """Other changes up to this revision are not known."""
@@ -56,10 +57,10 @@ def run(context: CommandContext, key: str) -> CommandResult:
     """`history KEY`."""
     history = _read(context.client, bytes_of(key))
     rows = (
-        ("delete", "", str(revision))
-        if value is None
-        else ("write", beginning_of(value), str(revision))
-        for _, value, revision, _ in history.changes
+        ("delete", "", str(each.revision))
+        if each.value is None
+        else ("write", beginning_of(each.value), str(each.revision))
+        for each in history.changes
     )
 
     def texts(layout: TableLayout) -> Iterable[str]:
@@ -68,7 +69,7 @@ def run(context: CommandContext, key: str) -> CommandResult:
         return table_texts(("CHANGE", "VALUE", "REVISION"), rows, layout)
 
     fields = {"key": text_or_base64(bytes_of(key)), "begins_after": history.begins_after}
-    context.show(LongResult(texts, with_items(fields, map(item_fields, history.changes), {})))
+    context.show(LongResult(texts, with_items(fields, map(full_fields, history.changes), {})))
     is_folder = not history.changes and looks_like_folder(bytes_of(key))
     hint = prefix_hint(context, bytes_of(key), "list", "ls") if is_folder else None
     return CommandResult(history.reach if history.begins_after else None, hint=hint)
@@ -91,36 +92,38 @@ def revert(context: CommandContext, key: str, revision: str) -> CommandResult:
     value, latest = values[int(revision)], history.changes[-1]
     expect = {name: None if latest.value is None else latest.revision}
     put = {} if value is None else {name: value}
+    hint = expiry_hint(context, name) if put else None
     transacted = context.client.transact(expect, put, [] if put else [name])
     if not transacted.done:
         raise NotDone(f"not done: another client has just changed {visible(key)}. {to_see}")
     state = "is deleted" if value is None else f"= {beginning_of(value)}"
     text = Unwrapped(f"done: {key} {state}  (revision {transacted.revision})")
-    return CommandResult(text, [submit_fields("revert", name, value, transacted.revision, DONE)])
+    fields = submit_fields("revert", name, value, transacted.revision, DONE)
+    return CommandResult(text, [fields], hint=hint)
 
 
 def _read(client: Client, key: bytes) -> KeyHistory:
     """The history up to a linearizable read, from the replica that reaches back furthest."""
     check_printable(key)
-    page = client.read_page(key)
+    page = client.read_page(key, limit=1)
     after, margin, changes = 0, 0, []
-    while after < page.applied_index:
+    while after < page.revision:
         try:
             changes = _changes_after(client, key, page, after)
             break
         except ChangesLost as error:
             if error.begins_after is None:
                 raise
-            after = min(error.begins_after + margin, page.applied_index)
+            after = min(error.begins_after + margin, page.revision)
             margin = 2 * margin + MARGIN_REVISIONS
-    present = [Change(*item, False) for item in page.items[:1] if item.key == key]
+    present = [item for item in page.items[:1] if item.key == key]
     return KeyHistory(changes or present, after)
 
 
 def _changes_after(client: Client, key: bytes, page: Listing, after: int) -> list[Change]:
     changes: list[Change] = []
     with client.watch(key, after=watch_position(page, after)) as watch:
-        while position_from(watch.position).revision < page.applied_index:
+        while (watch.revision or 0) < page.revision:
             watch.read()
             changes += [change for change in watch.take_all() if change.key == key]
     return changes

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -23,6 +23,7 @@ from raftudp.limits import (
     LONG_PAGE_ITEMS,
     VALUE_BYTES_MAXIMUM,
 )
+from raftudp.store.keys.items import Item
 from raftudp_shell.arguments import CommandCall, WrongUsage
 from raftudp_shell.command_results import DONE, NOT_DONE, CommandResult, FailedCommand
 from raftudp_shell.context import CommandContext
@@ -74,13 +75,7 @@ def run(
     keys = sorted(key for key in wanted if system or not is_protected(key, b""))
     if left_out := len(wanted) - len(keys):
         context.say(f"Left out: {counted(left_out)} of locks or tokens. --system imports them too.")
-    present = dict(_present_values(context.client, keys))
-    expiring = _expiring(context, [key for key in keys if present[key] == wanted[key]])
-    changes = [
-        ConditionalChange(key, before, wanted[key])
-        for key, before in present.items()
-        if before != wanted[key] or key in expiring
-    ]
+    changes, expiring = _changes(context, keys, wanted, is_deciding=bool(dry_run) or not yes)
     _check_values_exist(context, source, found, changes)
     steps = _steps_that_fit(context, source, changes)
     added = sum(change.before is None for change in changes)
@@ -99,7 +94,11 @@ def run(
         f"Importing {source} {'would' if dry_run else 'will'} change this cluster:", changes
     )
     if expiring:
-        plan += f"\n  Of these, only the time to live is removed from {counted(len(expiring))}."
+        example = shown_name(text_of(min(expiring)))
+        plan += (
+            f"\n  The lease or time to live is removed from {counted(len(expiring))}, such as"
+            f" {example}. Imported keys stay."
+        )
     if dry_run:
         return CommandResult(plan, objects)
     if yes:
@@ -144,9 +143,30 @@ def _check_sizes(prefix: bytes, key: bytes, value: bytes) -> None:
         )
 
 
+def _changes(
+    context: CommandContext,
+    keys: Sequence[bytes],
+    wanted: Mapping[bytes, bytes],
+    *,
+    is_deciding: bool,
+) -> tuple[list[ConditionalChange], set[bytes]]:
+    """The writes for these keys, and the keys that lose a lease or a time to live by them."""
+    present, expiring = _present_values(context.client, keys)
+    # A key that changes is written anyway. Its time to live matters only to someone who decides.
+    existing = (key for key in keys if present[key] is not None and key not in expiring)
+    asked = [key for key in existing if is_deciding or present[key] == wanted[key]]
+    expiring |= _expiring(context, asked)
+    changes = [
+        ConditionalChange(key, before, wanted[key])
+        for key, before in present.items()
+        if before != wanted[key] or key in expiring
+    ]
+    return changes, expiring
+
+
 def _expiring(context: CommandContext, keys: Iterable[bytes]) -> set[bytes]:
-    """The keys with a time to live. Imported keys stay, so these are written although their values
-    are equal. Locks and sign-ins keep their time: they must end.
+    """The keys with a lease or a time to live. Imported keys stay, so these are written also if
+    their values are equal. Locks and sign-ins keep their time: they must end.
     """
     try:
         times = context.client.lifetimes(key for key in keys if not is_protected(key, b""))
@@ -219,20 +239,30 @@ def _data_use(context: CommandContext) -> DataUse | None:
     return data_use(next(iter(answers.values()), None))
 
 
-def _present_values(client: Client, keys: Iterable[bytes]) -> Iterator[tuple[bytes, bytes | None]]:
-    """Each of the sorted keys with its value. Pages between them are skipped."""
-    values: dict[bytes, bytes] = {}
+def _present_values(
+    client: Client, keys: Iterable[bytes]
+) -> tuple[dict[bytes, bytes | None], set[bytes]]:
+    """The value of each of the sorted keys, and the keys with a lease. Pages between them are
+    skipped.
+    """
+    values: dict[bytes, bytes | None] = {}
+    leased: set[bytes] = set()
+    items: dict[bytes, Item] = {}
     last, has_more, wanted_count = b"", True, 0
     for key in keys:
-        while has_more and (key > last or not values):
+        while has_more and (key > last or not items):
             # If most keys of a page were wanted, those after it probably are too.
-            size_bytes = LONG_PAGE_BYTES if 2 * wanted_count > len(values) > 0 else 0
+            size_bytes = LONG_PAGE_BYTES if 2 * wanted_count > len(items) > 0 else 0
             after, wanted_count = max(last, key[:-1]) or None, 0
             page = client.read_page(b"", after, limit=LONG_PAGE_ITEMS, size_bytes=size_bytes)
-            values = {item.key: item.value for item in page.items}
-            last, has_more = max(values, default=last), page.more
-        wanted_count += key in values
-        yield key, values.get(key)
+            items = {item.key: item for item in page.items}
+            last, has_more = max(items, default=last), page.more
+        item = items.get(key)
+        wanted_count += item is not None
+        values[key] = None if item is None else item.value
+        if item is not None and item.lease:
+            leased.add(key)
+    return values, leased
 
 
 def command_to_check(call: CommandCall) -> str:

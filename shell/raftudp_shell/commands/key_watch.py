@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from itertools import chain
 
 from raftudp.client.inspection.json_fields import JsonObject, change_fields
 from raftudp.client.keys.watches import Position
@@ -13,7 +14,7 @@ from raftudp_shell.context import CommandContext
 from raftudp_shell.key_hints import star_hint
 from raftudp_shell.long_results import joined, json_lines
 from raftudp_shell.reserved_keys import check_printable, is_hidden
-from raftudp_shell.texts import bytes_of, shown_value, text_of, visible
+from raftudp_shell.texts import bytes_of, revision_note, shown_value, text_of, visible
 
 
 def run(
@@ -25,17 +26,24 @@ def run(
     left = None if count is None else int(count)
     start, after = bytes_of(prefix), None
     check_printable(start)
-    if hint := star_hint(context, start, "watch", "watch"):
-        context.say(hint)
+    hint = star_hint(context, start, "watch", "watch")
     if changes:
-        page = context.client.read_page(start)
-        after = watch_position(page, page.applied_index)
-        if context.is_terminal:
-            context.show(CommandResult(f"waiting for changes after revision {page.applied_index}"))
+        page = context.client.read_page(start, limit=1)
+        after = watch_position(page, page.revision)
     with context.client.watch(start, after=after) as watched:
-        for change in watched:
-            # Printing each of many changes alone would be slower than writing them.
-            shown = _without_hidden([change, *watched.take_all()], start)[:left]
+        while watched.is_starting:
+            watched.read()
+        contents, revision = watched.take_all(), watched.revision
+        assert revision is not None, "the contents were taken"
+        context.show(CommandResult())  # the wait for an answer is over
+        context.say(
+            f"waiting for changes after revision {revision}" if changes else revision_note(revision)
+        )
+        if hint:
+            context.say(hint)
+        # Printing each of many changes alone would be slower than writing them.
+        for some in chain([contents], ([change, *watched.take_all()] for change in watched)):
+            shown = _without_hidden(some, start)[:left]
             context.show(_result(shown))
             if left is not None and not (left := left - len(shown)):
                 break

@@ -11,7 +11,7 @@ from raftudp.errors import NotDone, OutcomeUnknown
 from raftudp.limits import RESERVED_PREFIX
 from raftudp_shell.command_results import DONE, CommandResult, submit_fields
 from raftudp_shell.context import CommandContext
-from raftudp_shell.long_results import read_items
+from raftudp_shell.long_results import KeyPages
 from raftudp_shell.many_changes import make_changes, summary
 from raftudp_shell.reserved_keys import is_protected
 from raftudp_shell.texts import counted
@@ -44,7 +44,7 @@ def delete_prefix(context: CommandContext, prefix: bytes, *, is_confirmed: bool)
 
 
 def _deletions(context: CommandContext, prefix: bytes) -> Iterator[ConditionalChange]:
-    for item in read_items(context.client, prefix):
+    for item in KeyPages(context.client, prefix, is_one_moment=False):
         if not is_protected(item.key, prefix):
             yield ConditionalChange(item.key, item.value, None)
 

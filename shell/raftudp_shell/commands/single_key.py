@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from raftudp.client.inspection.json_fields import JsonObject
+from typing import Any
+
+from raftudp.client.inspection.json_fields import JsonObject, number_fields
 from raftudp.common.durations import parse_duration
-from raftudp_shell.arguments import CommandCall, WrongUsage
+from raftudp_shell.arguments import CommandCall, WrongUsage, typed_revision
 from raftudp_shell.command_results import (
     DONE,
     NOT_DONE,
@@ -16,7 +18,7 @@ from raftudp_shell.command_results import (
 )
 from raftudp_shell.context import CommandContext
 from raftudp_shell.key_hints import looks_like_folder, prefix_hint
-from raftudp_shell.lifetimes import MARGIN_NOTE, time_left_text
+from raftudp_shell.lifetimes import expiry_hint, expiry_text, naming_lease, typed_lease
 from raftudp_shell.reserved_keys import check_printable
 from raftudp_shell.texts import (
     beginning_of,
@@ -29,24 +31,40 @@ from raftudp_shell.texts import (
 from raftudp_shell.value_files import read_value
 
 
-def read(context: CommandContext, key: str, *, raw: str = "", ttl: str = "") -> CommandResult:
-    """`submit read KEY [--raw] [--ttl]`."""
+def read(
+    context: CommandContext,
+    key: str,
+    *,
+    raw: str = "",
+    ttl: str = "",
+    revision: str | None = None,
+    details: str = "",
+) -> CommandResult:
+    """`submit read KEY [--raw] [--ttl] [--revision N] [--details]`."""
+    at = typed_revision(revision)
+    if at and ttl:
+        raise WrongUsage("give only one of --ttl and --revision: earlier times are not known")
     check_printable(bytes_of(key))
-    item = context.client.get(bytes_of(key))
+    item = context.client.get(bytes_of(key), revision=at)
+    _, value, changed_at = item or (None, None, None)
+    fields = submit_fields("read", bytes_of(key), value, changed_at, DONE)
+    fields |= {**number_fields(item), "found": item is not None}
     if item is None:
-        fields = {**submit_fields("read", bytes_of(key), None, None, DONE), "found": False}
-        text = f"{visible(key)} is absent"
+        text = f"{visible(key)} {f'was absent at revision {at}' if at else 'is absent'}"
         is_folder = looks_like_folder(bytes_of(key))
         hint = prefix_hint(context, bytes_of(key), "list", "ls") if is_folder else None
         if raw:
             return CommandResult(None, [fields], ExitStatus.FAILED, error=text, hint=hint)
         return CommandResult(Unwrapped(text), [fields], hint=hint)
-    fields = submit_fields("read", *item, DONE)
-    text = "" if raw else f"{key} = {shown_value(item.value)}  (revision {item.revision})"
+    numbers = f"revision {item.revision}"
+    if details:
+        lease = f"lease {fields['lease']}" if item.lease else "no lease"
+        numbers += f", create revision {item.create_revision}, version {item.version}, {lease}"
+    text = "" if raw else f"{key} = {shown_value(item.value)}  ({numbers})"
     if ttl and (left_s := context.client.lifetime(item.key)) is not None:
         fields["left_s"] = round(left_s, 3)
-        text += f"  (expires in {time_left_text(left_s)}; {MARGIN_NOTE})"
-    return CommandResult(item.value if raw else Unwrapped(text), [{**fields, "found": True}])
+        text += f"  ({expiry_text(item, left_s)})"
+    return CommandResult(item.value if raw else Unwrapped(text), [fields])
 
 
 def write(
@@ -58,17 +76,32 @@ def write(
     exact: str = "",
     new: str = "",
     ttl: str | None = None,
+    lease: str | None = None,
+    keep_lease: str = "",
 ) -> CommandResult:
     """`submit write KEY VALUE [--new] [--ttl S]`, or with `--file FILE` in place of VALUE."""
-    ttl_s = None if ttl is None else _seconds(ttl)
+    expiry = _expiry(ttl, lease, keep_lease)
     data = given_value(context, value, file, exact)
-    if not new:
-        revision = context.client.put(bytes_of(key), data, ttl=ttl_s).revision
-        return _written("write", key, data, revision)
-    swapped = context.client.compare_and_set(bytes_of(key), None, data, ttl=ttl_s)
+    with naming_lease(context, lease):
+        if not new:
+            hint = None if expiry else expiry_hint(context, bytes_of(key))
+            revision = context.client.put(bytes_of(key), data, **expiry).revision
+            return _written("write", key, data, revision, hint)
+        swapped = context.client.compare_and_set(bytes_of(key), None, data, **expiry)
     if swapped.swapped:
-        return _written("write", key, data, swapped.revision)
+        return _written("write", key, data, swapped.revision, None)
     return _not_written(context, "write", key, data, "exists already. To see its value")
+
+
+def _expiry(ttl: str | None, lease: str | None, keep_lease: str) -> dict[str, Any]:
+    """The option of the client that says when a written key is deleted. Empty if it stays."""
+    if (ttl is not None) + (lease is not None) + bool(keep_lease) > 1:
+        raise WrongUsage("give only one of --ttl, --lease and --keep-lease")
+    if ttl is not None:
+        return {"ttl": _seconds(ttl)}
+    if lease is not None:
+        return {"lease": typed_lease(lease)}
+    return {"keep_lease": True} if keep_lease else {}
 
 
 def given_value(context: CommandContext, typed: str, file: str | None, exact: str) -> bytes:
@@ -87,18 +120,32 @@ def _seconds(text: str) -> float:
         raise WrongUsage(f"--ttl: {error}") from None
 
 
-def compare(context: CommandContext, key: str, old: str, new: str) -> CommandResult:
-    """`submit compare KEY OLD NEW`."""
-    swapped = context.client.compare_and_set(bytes_of(key), bytes_of(old), bytes_of(new))
+def compare(
+    context: CommandContext,
+    key: str,
+    old: str,
+    new: str,
+    *,
+    lease: str | None = None,
+    keep_lease: str = "",
+) -> CommandResult:
+    """`submit compare KEY OLD NEW [--lease ID] [--keep-lease]`."""
+    name, expiry = bytes_of(key), _expiry(None, lease, keep_lease)
+    hint = None if expiry else expiry_hint(context, name)
+    with naming_lease(context, lease):
+        swapped = context.client.compare_and_set(name, bytes_of(old), bytes_of(new), **expiry)
     if swapped.swapped:
-        return _written("compare", key, bytes_of(new), swapped.revision)
+        return _written("compare", key, bytes_of(new), swapped.revision, hint)
     reason = "is absent or has another value. To see it"
     return _not_written(context, "compare", key, bytes_of(new), reason)
 
 
-def _written(operation: str, key: str, value: bytes, revision: int) -> CommandResult:
+def _written(
+    operation: str, key: str, value: bytes, revision: int, hint: str | None
+) -> CommandResult:
     text = Unwrapped(f"done: {key} = {beginning_of(value)}  (revision {revision})")
-    return CommandResult(text, [submit_fields(operation, bytes_of(key), value, revision, DONE)])
+    fields = submit_fields(operation, bytes_of(key), value, revision, DONE)
+    return CommandResult(text, [fields], hint=hint)
 
 
 def _not_written(
@@ -146,4 +193,6 @@ def failed_fields(failed: FailedCommand) -> JsonObject:
     typed = {"write": failed.argument(1), "compare": failed.argument(2)}.get(operation or "")
     key, value = (None if text is None else bytes_of(text) for text in (failed.argument(0), typed))
     fields = submit_fields(operation, key, value, None, failed.outcome)
+    if operation == "read":
+        fields |= number_fields(None)
     return {**fields, "found": None} if operation in ("read", "delete") else fields

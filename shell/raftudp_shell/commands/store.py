@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from typing import Final
 
-from raftudp.client.inspection.json_fields import JsonObject, item_fields
+from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import ServerReport
 from raftudp.errors import NotDone, RaftudpError
 from raftudp.wire.client_messages import StatusAnswer
@@ -18,10 +19,12 @@ from raftudp_shell.command_results import (
     TableLayout,
 )
 from raftudp_shell.context import CommandContext
-from raftudp_shell.long_results import item_texts, json_lines, read_items, with_items
+from raftudp_shell.long_results import KeyPages, full_fields, item_texts, json_lines, with_items
 from raftudp_shell.reserved_keys import check_printable
 from raftudp_shell.servers import named_error, require_answers
 from raftudp_shell.texts import bytes_of, visible
+
+_UNKNOWN: Final = dict.fromkeys(("applied_index", "revision", "items"))
 
 
 def run(context: CommandContext, letters: str | None = None, prefix: str = "") -> CommandResult:
@@ -43,7 +46,7 @@ def run(context: CommandContext, letters: str | None = None, prefix: str = "") -
             error = str(failure)
         errors.append(error)
         text = named_error(report) if report.answer is None else f"{name}: {error}"
-        fields = {"name": name, "applied_index": None, "items": None, "error": error}
+        fields = {"name": name, **_UNKNOWN, "error": error}
         return LongResult(lambda _: [f"{visible(text)}\n"], json_lines([fields]))
 
     with ThreadPoolExecutor(len(reports)) as pool:  # a slow server does not delay the others
@@ -63,14 +66,14 @@ def _store(context: CommandContext, name: str, prefix: bytes, status: StatusAnsw
     if status.cluster is None:
         raise NotDone(f"{name} is empty; 'status' shows more")
     address = context.servers.address(name)
-    page = context.client.read_page(prefix, server=address)
-    items = read_items(context.client, prefix, page, server=address)
-    owner = f"{visible(name)} itself, applied up to index {page.applied_index}: "
-    fields = {"name": name, "applied_index": page.applied_index}
-    json_texts = with_items(fields, map(item_fields, items), {})
-    return LongResult(partial(item_texts, prefix, items, owner=owner), json_texts)
+    items = KeyPages(context.client, prefix, server=address)
+    # A page names a revision, which is no log index. The status was read just before it.
+    owner = f"{visible(name)} itself, applied up to index {status.last_applied}: "
+    fields = {"name": name, "applied_index": status.last_applied, "revision": items.revision}
+    texts = partial(item_texts, prefix, items, owner=owner, revision=items.revision)
+    return LongResult(texts, with_items(fields, map(full_fields, items), {}))
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
     """The JSON fields after an error."""
-    return {"name": failed.argument(0), "applied_index": None, "items": None}
+    return {"name": failed.argument(0), **_UNKNOWN}

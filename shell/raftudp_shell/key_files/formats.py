@@ -51,9 +51,9 @@ def format_for(file: str, warnings: FileWarnings) -> str:
 
 
 def lines_in(
-    name: str, items: Iterable[Item], warnings: FileWarnings | None = None
+    name: str, items: Iterable[Item], warnings: FileWarnings | None = None, revision: int = 0
 ) -> Iterator[str]:
-    """The lines of a file in the format `name`, with their ends."""
+    """The lines of a file in the format `name`, with their ends. Only `etcd` has the revision."""
     dumps = json.dumps
     match name:
         case "env":
@@ -68,7 +68,8 @@ def lines_in(
             return _enclosed("[", map(dumps, pairs), "]")
         case "etcd":
             pairs = ({"key": _base64(one.key), "value": _base64(one.value)} for one in items)
-            return _enclosed('{"header": {}, "kvs": [', map(dumps, pairs), "]}")
+            header = dumps({"revision": revision} if revision else {})
+            return _enclosed(f'{{"header": {header}, "kvs": [', map(dumps, pairs), "]}")
         case _:
             pairs = (
                 {"key": text_or_base64(one.key), "value": text_or_base64(one.value)}

@@ -1,0 +1,147 @@
+"""`lease`: grant, renew, revoke, show and list the leases that keys can share."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable
+from itertools import chain
+from typing import TYPE_CHECKING, Final
+
+from raftudp.client.calls import lease_seconds
+from raftudp.client.inspection.json_fields import (
+    JsonObject,
+    lease_fields,
+    lease_text,
+    text_or_base64,
+)
+from raftudp.client.locks.lock_progress import RENEWALS_PER_TTL, RETRY_US
+from raftudp.client.requests import ConditionalChange
+from raftudp.common.clock import boot_us
+from raftudp.common.durations import parse_duration
+from raftudp.errors import ClientError, LeaseNotFound, NotDone
+from raftudp_shell.arguments import CommandCall, WrongUsage
+from raftudp_shell.command_results import (
+    DONE,
+    CommandResult,
+    FailedCommand,
+    LongResult,
+    TableLayout,
+)
+from raftudp_shell.context import CommandContext
+from raftudp_shell.lifetimes import naming_lease, time_left_text, typed_lease
+from raftudp_shell.long_results import joined, json_lines
+from raftudp_shell.texts import counted, text_of, visible
+
+if TYPE_CHECKING:
+    from raftudp.client.keys import LeaseInfo
+
+PAUSE_S_MAXIMUM: Final = 60.0
+"""Between two renewals. So the revocation of a long lease is noticed too."""
+
+
+def run(context: CommandContext) -> CommandResult:
+    """`lease list`, and `lease` alone."""
+    ids = [*map(lease_text, context.client.leases())]
+
+    def texts(layout: TableLayout) -> Iterable[str]:
+        is_explained = layout.is_terminal and not ids
+        return ["there are no leases\n"] if is_explained else joined(f"{one}\n" for one in ids)
+
+    context.show(LongResult(texts, json_lines({"lease": one} for one in ids)))
+    return CommandResult()
+
+
+def grant(context: CommandContext, duration: str, *, raw: str = "") -> CommandResult:
+    """`lease grant TIME [--raw]`."""
+    try:
+        ttl_s = lease_seconds(parse_duration(duration))
+    except ValueError as error:
+        raise WrongUsage(str(error)) from None
+    lease = context.client.grant_lease(ttl_s)
+    return _done("grant", lease, lease_text(lease.id) if raw else None)
+
+
+def renew(context: CommandContext, lease: str) -> CommandResult:
+    """`lease renew ID`."""
+    with naming_lease(context, lease):
+        return _done("renew", context.client.renew_lease(typed_lease(lease)))
+
+
+def keep_alive(context: CommandContext, lease: str) -> CommandResult:
+    """`lease keep-alive ID`. As in the Python client, the time counts from before each request."""
+    with naming_lease(context, lease):
+        sent_us, info = boot_us(), context.client.renew_lease(typed_lease(lease))
+        text = f"keeping the lease {lease_text(info.id)} alive, until Ctrl-C"
+        context.show(_done("keep-alive", info, text))
+        pause_s = interval_s = min(info.ttl / RENEWALS_PER_TTL, PAUSE_S_MAXIMUM)
+        until_us = sent_us + info.ttl * 1_000_000
+        while True:
+            time.sleep(max(pause_s - (boot_us() - sent_us) / 1_000_000, 0))
+            sent_us = boot_us()
+            try:
+                timeout_s = min(max((until_us - sent_us) / 1_000_000, 1), context.timeout_s)
+                context.client.renew_lease(info.id, timeout=timeout_s)
+                until_us, pause_s = sent_us + info.ttl * 1_000_000, interval_s
+            except LeaseNotFound:
+                raise
+            except ClientError as error:
+                if boot_us() >= until_us:
+                    lost = f"the lease {lease_text(info.id)} was not renewed in time, and may end: "
+                    raise NotDone(lost).because(error) from error
+                pause_s = RETRY_US / 1_000_000
+
+
+def _done(verb: str, lease: LeaseInfo, text: str | None = None) -> CommandResult:
+    usual = f"done: the lease {lease_text(lease.id)} ends in {time_left_text(lease.ttl)}"
+    fields = {"operation": f"lease {verb}", **lease_fields(lease), "outcome": DONE}
+    return CommandResult(text or f"{usual}, unless it is renewed", [fields])
+
+
+def revoke(context: CommandContext, lease: str, *, yes: str = "") -> CommandResult:
+    """`lease revoke ID [--yes]`. Like `del --prefix`, it asks only at a terminal."""
+    lease_id = typed_lease(lease)
+    with naming_lease(context, lease):
+        if context.ask is not None and not yes:
+            _confirm(context, context.client.lease_info(lease_id, keys=True))
+        revision = context.client.revoke_lease(lease_id)
+    name = lease_text(lease_id)
+    text = f"done: the lease {name} is revoked, and its keys are deleted  (revision {revision})"
+    fields = {"operation": "lease revoke", "lease": name, "revision": revision, "outcome": DONE}
+    return CommandResult(text, [fields])
+
+
+def _confirm(context: CommandContext, lease: LeaseInfo) -> None:
+    from raftudp_shell.many_changes import summary
+
+    if deletions := [ConditionalChange(key, b"", None) for key in lease.keys]:
+        context.confirm(summary("This will change the cluster:", deletions), None, is_given=False)
+
+
+def show(context: CommandContext, lease: str) -> CommandResult:
+    """`lease show ID`."""
+    with naming_lease(context, lease):
+        info = context.client.lease_info(typed_lease(lease), keys=True)
+    head = (
+        f"lease {lease_text(info.id)}: granted for {time_left_text(info.ttl)}, ends in"
+        f" {time_left_text(int(info.left_s))}, has {counted(len(info.keys))}\n"
+    )
+    lines = joined(chain([head], (f"{visible(text_of(key))}\n" for key in info.keys)))
+    fields = {**lease_fields(info), "keys": [*map(text_or_base64, info.keys)]}
+    context.show(LongResult(lambda _: lines, json_lines([fields])))
+    return CommandResult()
+
+
+def command_to_check(call: CommandCall) -> str:
+    """The command that shows whether an interrupted one was executed."""
+    return "lease list" if call.command.words[1] == "grant" else f"lease show {call.values[0]}"
+
+
+def failed_fields(failed: FailedCommand) -> JsonObject:
+    """The JSON fields after an error."""
+    verb = failed.words[1] if failed.words[1:] else "list"
+    lease = {"lease": None if verb in ("grant", "list") else failed.argument(0)}
+    times = dict.fromkeys(("ttl_s", "left_s"))
+    if verb in ("list", "show"):
+        return lease if verb == "list" else {**lease, **times, "keys": None}
+    others = {"revision": None} if verb == "revoke" else times
+    return {"operation": f"lease {verb}", **lease, **others, "outcome": failed.outcome}
