@@ -1,5 +1,6 @@
 """All requests to a session, and the limits that are checked before anything is sent."""
 
+from collections import Counter
 from typing import Final, NamedTuple, TypeAlias, assert_never
 
 from raftudp.consensus.vocabulary import Cluster
@@ -384,18 +385,22 @@ def _check_transaction(transaction: Transaction) -> None:
             f"a transaction has at most {TRANSACTION_KEYS_MAXIMUM:,} expectations and changes, not"
             f" {count:,}"
         )
-    changed: set[bytes] = set()
-    for key in (*(key for key, _ in puts), *deletes):
+    changed = [*[key for key, _ in puts], *deletes]
+    if len({*changed}) < len(changed):
+        twice = next(key for key, times in Counter(changed).items() if times > 1)
+        raise InvalidRequest(f"a transaction can change a key only once: {twice!r}")
+    size_bytes = sum([len(value) for _, value in puts])
+    for key in changed:
         _check_key(key)
-        if key in changed:
-            raise InvalidRequest(f"a transaction can change a key only once: {key!r}")
-        changed.add(key)
+        size_bytes += len(key)
     for key, content in expected:
         _check_key(key)
         _check_expectation(content)
-    for _, value in puts:
-        _check_value("value", value)
-    _check_transaction_size(transaction)
+        size_bytes += len(key) + (len(content) if isinstance(content, bytes) else 0)
+    if size_bytes > VALUE_BYTES_MAXIMUM:  # a command has room for twice that, so most need no check
+        for _, value in puts:
+            _check_value("value", value)
+        _check_transaction_size(transaction)
 
 
 def _check_transaction_size(transaction: Transaction | Txn) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterator
 from typing import Final
 
@@ -80,7 +81,10 @@ class KeyValueStore:
 
     def growth_of_put(self, key: bytes, value: bytes) -> int:
         """By how much a write would raise `memory_of`."""
-        return KEY_MEMORY_BYTES + len(key) + len(value) - self.memory_of(key)
+        record = self.records.get(key)
+        if record is None:
+            return KEY_MEMORY_BYTES + len(key) + len(value)
+        return len(value) - len(record) + head_bytes(record)
 
     def get(self, key: bytes) -> Item | None:
         """Return the item of `key`, or None if it is absent."""
@@ -97,30 +101,43 @@ class KeyValueStore:
             return record is None and value is None
         return len(record) - head_bytes(record) == len(value) and record.endswith(value)
 
-    def put(self, key: bytes, value: bytes, index: int, lease: int = 0) -> None:
-        """Set the value of `key`. `index` is the log index of the change."""
-        if self.counts_versions:
-            record = next_record(self.records.get(key), value, index, self.revisions.offset, lease)
-            self._replace(key, record, index, lease)
+    def put(
+        self, key: bytes, value: bytes, index: int, lease: int = 0, record: bytes = b""
+    ) -> None:
+        """Set the value of `key`. `index` is the log index of the change. A `record` is stored in
+        place of the one with the next version.
+
+        Like the native module, this looks for the key's block only once, and makes few calls.
+        """
+        if self._frozen is not None:
+            self._frozen.save_before_change(key)
+        records = self.records
+        position = bisect_right(records.lower_bounds, key) - 1
+        block = records.blocks[position]
+        previous = block.get(key)
+        if not self.counts_versions:
+            record = index.to_bytes(REVISION_BYTES) + value
+        elif not record:
+            record = next_record(previous, value, index, self.revisions.offset, lease)
+        block[key] = record
+        self.changed_at = index
+        self.history.changes.add(key, record, previous or b"")
+        if self.leases.records.size_bytes:
+            self.leases.end(key)
+        if previous is None:
+            records.count_new_key(position, len(key) + len(record))
         else:
-            self._replace(key, index.to_bytes(REVISION_BYTES) + value, index, 0)
+            records.size_bytes += len(record) - len(previous)
+            if previous[0] & LONG_FLAG:
+                if record[0] & LONG_FLAG and not (lease or self.shared_leases.index.size_bytes):
+                    return  # no count changes
+                self._uncount(key, previous)
+        if record[0] & LONG_FLAG:
+            self._count(key, lease)
 
     def write(self, item: KeyValue, index: int) -> None:
         """Set the value of a key and all its numbers."""
-        self._replace(item.key, record_of(index, item), index, item.lease)
-
-    def _replace(self, key: bytes, record: bytes, index: int, lease: int) -> None:
-        if self._frozen is not None:
-            self._frozen.save_before_change(key)
-        previous = self.records.put(key, record) or b""
-        self.history.changes.add(key, record, previous)
-        if self.leases.records.size_bytes:  # saves two calls in most stores
-            self.leases.end(key)
-        self.changed_at = index
-        if previous and previous[0] & LONG_FLAG:
-            self._uncount(key, previous)
-        if record[0] & LONG_FLAG:
-            self._count(key, lease)
+        self.put(item.key, item.value, index, item.lease, record_of(index, item))
 
     def _count(self, key: bytes, lease: int) -> None:
         """The key has got a long record."""

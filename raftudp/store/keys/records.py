@@ -20,6 +20,7 @@ LONG_FLAG: Final = 0x40
 """In the first byte. The history of changes uses the bit above it."""
 _LONG_HEAD: Final = struct.Struct(">QQQQq")
 _NUMBER: Final = struct.Struct(">Q")
+_created_and_version: Final = struct.Struct(">16xQQ").unpack_from
 LONG_HEAD_BYTES: Final = _LONG_HEAD.size
 NUMBERS: Final = struct.Struct(">QQq")
 """The end of a long head: create revision, version and lease."""
@@ -57,7 +58,7 @@ def next_record(previous: bytes | None, value: bytes, index: int, offset: int, l
             return index.to_bytes(REVISION_BYTES) + value
         created, version = index + offset, 0
     elif previous[0] & LONG_FLAG:
-        _, _, created, version, _ = _LONG_HEAD.unpack_from(previous)
+        created, version = _created_and_version(previous)
     else:
         created, version = int.from_bytes(previous[:REVISION_BYTES]), 1
     return _LONG_HEAD.pack(index | _LONG_BIT, index + offset, created, version + 1, lease) + value
