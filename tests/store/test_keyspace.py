@@ -29,7 +29,7 @@ from raftudp.store.keys import commands as k
 from raftudp.store.keys import executor as keyspace
 from raftudp.store.keys import ordered_records
 from raftudp.store.keys.change_log import ChangesMissing
-from raftudp.store.keys.changes import Place
+from raftudp.store.keys.changes import KeyChange, Place
 from raftudp.store.keys.event_reads import read_events
 from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.keys.key_value_store import KeyValueStore
@@ -218,7 +218,7 @@ def test_a_large_range_is_deleted_without_visiting_its_keys() -> None:
     assert cleaned(machine).size_bytes == len(b"".join(kept)) + 1
     with pytest.raises(ChangesMissing):
         changes_of(machine, b"k0000", 2)
-    assert changes_of(machine, b"z", 2) == ([(b"z", b"", 4)], 4)
+    assert changes_of(machine, b"z", 2) == ([KeyChange(b"z", b"", 4)], 4)
 
 
 def test_large_previous_values_do_not_shorten_the_history() -> None:
@@ -252,7 +252,7 @@ def test_watches_get_all_changes_before_a_range_that_is_not_kept() -> None:
     steps = (k.PutKey(b"b", b"", 0, False, False), k.DeleteRange(b"k", b"l"))
     execute(machine, Put(b"a", b""), k.Txn((), steps, ()))
     store = cleaned(machine).store
-    assert changes_of(machine, b"", 2) == ([(b"a", b"", 3)], 3)
+    assert changes_of(machine, b"", 2) == ([KeyChange(b"a", b"", 3)], 3)
     events, place = events_of(store, ALL, Place(2), with_previous=False, bytes_maximum=1_000)
     assert ([event.key for event in events], place) == ([b"a"], Place(3))
     with pytest.raises(ChangesMissing):
