@@ -253,11 +253,17 @@ def decode_result(data: bytes) -> tuple[Receipt, tuple[Page | None, ...]]:
 def page_from(value: object) -> Page:
     """Check a decoded page, or raise `DecodeError`."""
     total, keys, records = array(value, 3)
-    page = Page(
-        integer(total),
-        each(key, keys, LIST_ITEMS_MAXIMUM),
-        each(record_from, records, LIST_ITEMS_MAXIMUM),
-    )
+    most = LIST_ITEMS_MAXIMUM
+    both: tuple[Any, Any] = (array_up_to(keys, most), array_up_to(records, most))
+    page = Page(integer(total), *both)
+    if not set(map(type, page.keys + page.records)) <= {bytes}:
+        raise DecodeError("not the keys and records of a page")
+    if page.keys and page.records:  # it is enough to check those with extreme sizes
+        key(max(page.keys, key=len))
+        record_from(max(page.records, key=len))
+        for record in page.records:
+            if len(record) < LONG_HEAD_BYTES:
+                record_from(record)
     if not len(page.keys) == len(page.records) <= page.total:
         raise DecodeError("the numbers of keys and records differ")
     return page

@@ -199,6 +199,8 @@ def _cut(
     """Splits items into groups whose sizes add up to `room` at most. Each group has at least one
     item, and at most `items_maximum`.
     """
+    if len(items) <= items_maximum and sum(sizes) <= room:
+        sizes = ()  # they are one group
     start = used = 0
     for position, size in enumerate(sizes):
         too_many = position - start == items_maximum
