@@ -18,16 +18,20 @@ if TYPE_CHECKING:
     from raftudp.client.keys.types import LeaseInfo
     from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock, Held, Lock
     from raftudp.client.locks.lock_progress import Holder
+    from raftudp.client.requests import ConditionalChange
     from raftudp.client.results import (
         Administered,
         Change,
         Deleted,
         Dump,
         FeatureLevel,
+        Fetched,
+        Found,
         Items,
         Listing,
         PrefixDeleted,
         Renewed,
+        Reported,
         ServerReport,
         Swapped,
         Transacted,
@@ -36,6 +40,7 @@ if TYPE_CHECKING:
     from raftudp.client.udp_client import Client
     from raftudp.client.watches.mirror import AsyncMirror, Mirror
     from raftudp.client.watches.watch_iterator import AsyncWatch, Watch
+    from raftudp.consensus.vocabulary import Cluster
     from raftudp.diagnosis.reports import Explanation, ServerExplanation
     from raftudp.errors import (
         CallRejected,
@@ -61,6 +66,7 @@ if TYPE_CHECKING:
     from raftudp.machines.protocol import Rejected, StateMachine
     from raftudp.store.keys.items import Item
     from raftudp.version import __version__
+    from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer, StatusAnswer
 
 __all__ = [
     "Administered",
@@ -75,16 +81,22 @@ __all__ = [
     "ChangesLost",
     "Client",
     "ClientError",
+    "Cluster",
     "Compacted",
     "Comparison",
+    "ConditionalChange",
     "ConfigurationError",
     "Deleted",
+    "DiagnosisAnswer",
     "Dump",
     "Explanation",
     "FeatureLevel",
+    "Fetched",
+    "Found",
     "FoundingError",
     "FutureRevision",
     "Held",
+    "HistoryAnswer",
     "Holder",
     "InvalidRequest",
     "Item",
@@ -106,11 +118,13 @@ __all__ = [
     "RecoveryError",
     "Rejected",
     "Renewed",
+    "Reported",
     "ServerDigest",
     "ServerExplanation",
     "ServerReport",
     "SessionExpired",
     "StateMachine",
+    "StatusAnswer",
     "StoreFull",
     "Swapped",
     "Transacted",

@@ -15,7 +15,7 @@ from itertools import zip_longest
 from pathlib import Path
 
 import raftudp
-from raftudp.client.udp_client import ADMINISTRATION_STEPS
+from raftudp.client.udp_client import ADMINISTRATION_STEPS, ONLY_BLOCKING
 
 PAGE = Path(__file__).resolve().parent.parent / "raftudp/docs/reference.md"
 HEAD = """# Python reference
@@ -28,7 +28,15 @@ This page is made from the docstrings, by `python -m tests.api_reference`.
 """
 SECTIONS = {
     "Clients": ("client.udp_client", "client.async_client"),
-    "Results": ("client.results", "store.", "client.inspection.", "diagnosis."),
+    "Results": (
+        "client.results",
+        "client.requests",
+        "consensus.",
+        "wire.",
+        "store.",
+        "client.inspection.",
+        "diagnosis.",
+    ),
     "Leases": ("client.keys.leases", "client.keys.types"),
     "Locks": ("client.locks.",),
     "Watches and mirrors": ("client.watches.",),
@@ -140,7 +148,11 @@ def described(kind: type) -> Iterator[str]:
     yield markdown(ast.get_docstring(definition(kind)) or "")
     found = members(kind)
     steps = {name: found.pop(name) for name in ADMINISTRATION_STEPS if name in found}
+    reads = {name: found.pop(name) for name in ONLY_BLOCKING if name in found}
     yield from listed(found)
+    if reads:
+        yield "#### Reads that only `Client` has"
+        yield from listed(reads)
     if steps:
         yield "#### Steps of administration"
         yield markdown(

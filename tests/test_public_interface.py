@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import builtins
+import collections.abc
+import contextlib
 import inspect
+import re
 
 import raftudp
 from raftudp import AsyncClient, Client
-from raftudp.client.udp_client import ADMINISTRATION_STEPS
+from raftudp.client.udp_client import ADMINISTRATION_STEPS, ONLY_BLOCKING
 from tests import api_reference
 
 
@@ -28,6 +32,19 @@ def test_the_reference_page_is_current() -> None:
 
 def test_both_clients_have_the_same_methods() -> None:
     """With the same arguments and defaults. Only `Client` has the steps of administration."""
-    assert public(Client) - public(AsyncClient) == set(ADMINISTRATION_STEPS)
+    assert public(Client) - public(AsyncClient) == {*ADMINISTRATION_STEPS, *ONLY_BLOCKING}
     for name in public(AsyncClient):
         assert parameters(getattr(Client, name)) == parameters(getattr(AsyncClient, name)), name
+
+
+def test_the_clients_return_only_exported_types() -> None:
+    """Otherwise a program could not name them in its annotations."""
+    standard = {*dir(builtins), *dir(collections.abc), *dir(contextlib), "T"}
+    results = [
+        re.split(" -> |^[a-z_]+: ", declaration)[1:]
+        for client in (Client, AsyncClient)
+        for declaration, _ in api_reference.members(client).values()
+    ]
+    named = {word for result in results for word in re.findall(r"\w+", "".join(result))}
+    assert {"Item", "Cluster", "AsyncWatch"} <= named
+    assert named - standard - set(raftudp.__all__) == set()

@@ -6,8 +6,8 @@ Reading order:
 - `request_table`: each message, its answer, and who gives it; `refusals`: what a refusal means
 - `client_session`: the protocol of one client
 - `leadership`: finds the leader
-- `pending`: requests that wait for an answer. Their kinds are in `questions`, `change_requests` and
-  `administrative_requests`
+- `pending`: requests that wait for an answer. Their kinds are in `questions`, `range_reads`,
+  `change_requests` and `administrative_requests`
 - `window`: when requests are sent and repeated while replicas are busy
 - `writes`: each write runs exactly once; `feature_gate`: writes that older versions do not know
 - `request_transport`: sends requests and receives answers, also those that are too large for one
@@ -15,7 +15,7 @@ Reading order:
 - `fast_path`: a shorter way for one small request
 - `link`: the session with a socket and a clock
 - `udp_client` and `session_thread`: the blocking client; `async_client`: the one for asyncio
-- `client_base` and `calls`: what these two share
+- `client_base` and `calls`: what these two share; `keys`: the calls that other parts build on
 
 `raftudp/administration` adds its own steps to the blocking client. That is `raftudp.Client`.
 """

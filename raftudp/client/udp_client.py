@@ -30,7 +30,6 @@ from raftudp.client.calls import (
 from raftudp.client.client_base import ClientBase
 from raftudp.client.connection.session_thread import ResultQueue, SessionThread
 from raftudp.client.locks.lock_progress import Holder, holder_of, key_of
-from raftudp.client.locks.new_lock import new_lock
 from raftudp.client.requests import (
     Administer,
     ConditionalChange,
@@ -59,7 +58,6 @@ from raftudp.client.results import (
     Written,
 )
 from raftudp.common.clock import monotonic_s, monotonic_us
-from raftudp.congestion.backlog import Backlog
 from raftudp.consensus.vocabulary import Cluster, Membership
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError, NotDone
@@ -113,12 +111,13 @@ T = TypeVar("T")
 
 ADMINISTRATION_STEPS: Final = (
     *("create_cluster", "found_cluster", "recover_epoch", "open_cluster", "skip_command"),
-    *("fetch_backup", "restore_machine", "raise_token", "list_page", "create_all", "change_all"),
-    "lifetimes",
+    *("fetch_backup", "restore_machine", "raise_token", "create_all", "change_all"),
     "ask_for_block",
     *("advance_revision", "grant_leases"),
 )
 """Methods of `Client` that are not for applications. `raftudp.administration` calls them."""
+ONLY_BLOCKING: Final = ("lifetimes", "list_page")
+"""Reads that `AsyncClient` does not have."""
 TRANSACTIONS_TIMEOUT_S: Final = 3.0
 """How long to wait for members whose version is not known."""
 CHANGES_AT_A_TIME: Final = SESSION_OUTSTANDING_MAXIMUM
@@ -318,7 +317,7 @@ class Client(ClientBase):
     def lifetimes(
         self, keys: Iterable[bytes], *, timeout: float | None = None
     ) -> Iterator[tuple[bytes, float | None]]:
-        """Each key with its `lifetime`, faster than one call for each. For the shell."""
+        """Each key with its `lifetime`, faster than one call for each."""
         remaining, timeout_s = iter(keys), calls.call_timeout(timeout, self._timeout_s)
         while some := [*islice(remaining, LIFETIMES_AT_A_TIME)]:
             answers = self._results_of([*map(calls.lifetime, some)], timeout_s)
@@ -504,6 +503,7 @@ class Client(ClientBase):
         """
         from raftudp.client.locks.held_lock import Lock
         from raftudp.client.locks.lock_attempt import LockWanted
+        from raftudp.client.locks.new_lock import new_lock
 
         timeout_s, waits = calls.lock_timeout(timeout, self._timeout_s, wait=wait)
         start = partial(new_lock, name, ttl, owner, hold)
@@ -903,6 +903,8 @@ class Client(ClientBase):
         If some members run a version without transactions, a deletion reads the key first. A write
         between the two is deleted too.
         """
+        from raftudp.congestion.backlog import Backlog
+
         under_way: deque[tuple[ConditionalChange, Operation, ResultQueue]] = deque()
         under_way_bytes, backlog = 0, Backlog(*CHANGES_BYTES_AT_A_TIME)
         has_transactions: bool | None = None

@@ -58,7 +58,7 @@ class Item(KeyNumbers, _ItemFields):
 
     A cluster that was created by version 0.5.0 or older may not count versions yet, and replicas of
     these versions don't report them. Each key then looks like a new one without a lease. See
-    raftudp/docs/keys.md#revisions.
+    raftudp/docs/keys.md#reads.
     """
 
 
