@@ -3,19 +3,42 @@
 from __future__ import annotations
 
 import asyncio
+import subprocess
+import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
 from threading import Event
 
 import pytest
 
-from raftudp import AsyncClient, Compacted, FutureRevision, InvalidRequest, Item, LocalCluster
+from raftudp import (
+    AsyncClient,
+    Client,
+    Compacted,
+    FutureRevision,
+    InvalidRequest,
+    Item,
+    LocalCluster,
+)
 from raftudp.client.keys import blocking
 from raftudp.limits import LIST_ITEMS_MAXIMUM
 from raftudp.store.keys.commands import Range
+from tests.integration.cluster_status import wait_for_voters
+from tests.integration.released_version import BEFORE_RENEWALS_COMMIT, released_source
+from tests.integration.replicas import TIMEOUT_S, clean_environment
+from tests.integration.test_rolling_updates import cluster_of, restart
 
 pytestmark = pytest.mark.timeout(120)
 KEYS = [f"many/{number:04}" for number in range(3 * LIST_ITEMS_MAXIMUM + 1)]
+OLD_CLIENT = """
+import sys
+from raftudp import Client
+with Client(sys.argv[1].split(","), key_file=sys.argv[2]) as client:
+    items = client.list("many/")
+    print(len(items), client.get(items[0].key) == items[0], hasattr(items[0], "version"))
+"""
 
 
 @pytest.fixture(scope="module")
@@ -71,14 +94,33 @@ def test_reads_at_an_earlier_revision(cluster: LocalCluster) -> None:
             client.list(revision=wrong)
 
 
-def test_long_reads_show_one_moment_while_transactions_run(cluster: LocalCluster) -> None:
-    """Each transaction gives the first and the last key the same value."""
-    client, is_done = cluster.client(), Event()
+@contextmanager
+def transactions(client: Client) -> Iterator[None]:
+    """During the block, each transaction gives the first and the last key the same new value."""
+    is_done = Event()
 
     def transact() -> None:
         while not is_done.is_set():
             value = str(client.get(KEYS[0]).revision)
             client.transact(put={KEYS[0]: value, KEYS[-1]: value})
+
+    with ThreadPoolExecutor() as pool:
+        writer = pool.submit(transact)
+        try:
+            yield
+        finally:
+            is_done.set()
+        writer.result()
+
+
+def assert_one_moment(*lists: list[Item]) -> None:
+    for items in lists:
+        assert (len(items), items[0].value) == (len(KEYS), items[-1].value)
+
+
+def test_long_reads_show_one_moment_while_transactions_run(cluster: LocalCluster) -> None:
+    """Whole lists, and pages that are read one by one."""
+    client = cluster.client()
 
     def paged() -> list[Item]:
         page = first = client.read_page("many/")
@@ -93,13 +135,28 @@ def test_long_reads_show_one_moment_while_transactions_run(cluster: LocalCluster
         assert [piece.total for piece in pieces] == [3_001, 2_001, 1_001, 1]
         return [item for piece in pieces for item in piece.items]
 
-    with ThreadPoolExecutor() as pool:
-        writer = pool.submit(transact)
-        try:
-            for _ in range(5):
-                stale = client.list("many/", stale=True)
-                for items in (client.list("many/"), stale, paged(), blocking(in_pieces())):
-                    assert (len(items), items[0].value) == (len(KEYS), items[-1].value)
-        finally:
-            is_done.set()
-        writer.result()
+    with transactions(client):
+        for _ in range(5):
+            assert_one_moment(client.list("many/"), client.list("many/", stale=True))
+            assert_one_moment(paged(), blocking(in_pieces()))
+
+
+def test_lists_during_an_update(tmp_path: Path) -> None:
+    """Clients and replicas of version 0.5.0 and of this one, and then the way back."""
+    source = released_source(tmp_path, BEFORE_RENEWALS_COMMIT)
+    with (
+        cluster_of(source, "disk", tmp_path) as cluster,
+        cluster.client(timeout=TIMEOUT_S) as client,
+    ):
+        wait_for_voters(client, *cluster.names)
+        client.transact(put=dict.fromkeys(KEYS, "0"))
+        for version in (source, None, source):
+            for name in cluster.names if version is not cluster.sources.get("ss-0") else ():
+                restart(cluster, client, name, version)
+            with transactions(client):
+                for _ in range(5):
+                    assert_one_moment(client.list("many/"), client.list("many/", stale=True))
+            assert client.get(KEYS[1], revision=client.list(limit=1).revision) is not None
+            arguments = [sys.executable, "-c", OLD_CLIENT, cluster.servers, str(cluster.key_file)]
+            output = subprocess.check_output(arguments, cwd=source, env=clean_environment())
+            assert output.split() == [b"3001", b"True", b"False"]
