@@ -144,7 +144,9 @@ class Crowd(SimulatedCaller):
         random, latest = self._random, max(self._revision, committed)
         for _ in range(REQUESTS):
             if random.random() < 0.3:
-                yield ListKeys(b"c", random.choice(KEYS), is_one_page=True)
+                after, limit = random.choice((b"", b"", *KEYS)), random.choice((None, None, 5))
+                is_one_page = random.random() < 0.5
+                yield ListKeys(b"c", after, limit, server is not None, server, is_one_page)
                 continue
             fetch = Range(*random.choice(RANGES), random.choice((None, 2)), True)
             revision = random.choice((0, max(0, latest - random.randrange(40))))
@@ -222,13 +224,15 @@ def _check_long_read(answer: TxnAnswer, model: Model) -> None:
 
 
 def _check_list(wanted: ListKeys, listing: Listing, model: Model) -> None:
+    """It has the keys of the revision that it names, also if it had several pages."""
     assert wanted.after is not None
-    index = model.index_at(listing.applied_index)
+    index = model.index_at(listing.revision)
     keys = model.keyspace.between(index, index)[0].keys
-    items = [item[:2] for item in select(keys, wanted.after + b"\0", b"d")]
-    listed = [item[:2] for item in listing.items]
+    selected = select(keys, max(wanted.prefix, wanted.after + b"\0"), b"d")[: wanted.limit]
+    items = [(item.key, item.value, item.version, item.lease) for item in selected]
+    listed = [(item.key, item.value, item.version, item.lease) for item in listing.items]
     if listed != (items[: len(listed)] if listing.more else items):
-        raise Violation("keyspace", f"{wanted} gave {listing}, and not {items}")
+        raise Violation("list", f"{wanted} gave {listed} at {listing.revision}, and not {items}")
 
 
 def _check_loss(after: int, model: Model) -> None:

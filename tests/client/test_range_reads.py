@@ -171,7 +171,10 @@ def test_a_list_continues_while_the_level_rises() -> None:
     world.shuffle()
     first = world.listing(ListKeys(b"k", is_one_page=True))
     assert first.revision == world.machine.last_applied
-    world.machine.apply_level(first.revision + 1, ONE_REVISION)
+    world.execute(Put(b"new", b""))
+    (new,) = world.listing(ListKeys(b"new")).items
+    assert new.create_revision == new.revision
+    world.machine.apply_level(new.revision + 1, ONE_REVISION)
     world.shuffle()
     world.listing(ListKeys(b"k", b"k02", is_one_page=True, revision=first.revision))
     assert world.listing(ListKeys(b"k")).revision > 10**9

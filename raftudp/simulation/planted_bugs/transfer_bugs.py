@@ -5,9 +5,15 @@ from __future__ import annotations
 from raftudp.client.session.range_reads import PendingList
 from raftudp.client.session.roster import Source
 from raftudp.client.session.writes import PendingWrite, Writes
-from raftudp.simulation.planted_bugs.planting import bug, replaces
+from raftudp.replica import range_requests
+from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
 from raftudp.simulation.schedules import transfer_schedules
-from raftudp.wire.client_messages import ListPage
+from raftudp.store.keys.visibility import View
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import Steps
+from raftudp.wire.client_messages import ListPage, RangePage, RangePages
+
+_read = range_requests._read
 
 
 @bug(
@@ -30,3 +36,17 @@ def _append_each_page(self: PendingList, _: Source, page: ListPage, now_us: int)
     """A client adds each page to its list, wherever the page begins."""
     if (read := self._page_of(page)) is not None:
         self._add(read, now_us)
+
+
+@bug(
+    "list-mixes-moments", ["list"], settings=SHORT._replace(seconds=2, rate=20, faults=("crowds",))
+)
+@replaces(range_requests, "_read")
+def _read_present_keys(
+    state: ReplicatedState, view: View, wanted: RangePages, *, counts: bool
+) -> Steps[RangePage]:
+    """Each page of a crowd's list has the keys of the moment at which it is read."""
+    is_affected = not wanted.for_etcd and wanted.fetch.key.startswith(b"c")
+    asked = wanted._replace(revision=0) if is_affected else wanted
+    page = yield from _read(state, view, asked, counts=counts)
+    return page._replace(revision=wanted.revision or page.revision)

@@ -22,7 +22,8 @@ class KeyNumbers:
     def create_revision(self) -> int:
         """The revision at which the key was created."""
         latest: int = self.revision  # type: ignore[attr-defined]  # a field of the named tuple
-        return self._numbers[0] if self._numbers else latest
+        # Below the level ONE_REVISION `latest` is a log index, which may be far below revisions.
+        return min(self._numbers[0], latest) if self._numbers else latest
 
     @property
     def version(self) -> int:
