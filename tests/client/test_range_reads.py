@@ -8,20 +8,20 @@ from random import Random
 
 import pytest
 
-from raftudp.client.requests import ListKeys, Question, ReadRange
-from raftudp.client.results import Listing, RangeKeys
+from raftudp.client.requests import Get, ListKeys, Question, ReadRange
+from raftudp.client.results import Found, Listing, RangeKeys
 from raftudp.client.session.range_reads import STARTS_MAXIMUM, VERY_LONG_READS_MAXIMUM
 from raftudp.encoding.records import decode_command
 from raftudp.errors import Compacted, FutureRevision, NoAnswer, NotDone
 from raftudp.feature_level import KEYSPACE, LEASES, ONE_REVISION
-from raftudp.limits import KEY_BYTES_MAXIMUM
+from raftudp.limits import KEY_BYTES_MAXIMUM, KEY_BYTES_OLD
 from raftudp.store.commands import Operation, Put, Transaction
 from raftudp.store.keys.commands import AdvanceRevision, Compact, Failure, Page, Range
 from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.keys.items import Item
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire import client_messages as wire
-from tests.client.world import MS, World, expect, for_kind
+from tests.client.world import MS, SECOND, World, expect, for_kind, ignores
 from tests.store.applying import CLIENT, SHORT_HISTORY, apply, opening, write
 
 NEW, OLD = "0.6.0", "0.5.0"
@@ -275,11 +275,11 @@ def test_very_long_ranges_wait_for_each_other() -> None:
     assert {len(world.outcome(handle).items) for handle in handles} == {len(KEYS)}
 
 
-@pytest.mark.parametrize("version", [NEW, OLD])
-def test_pages_end_with_keys_of_the_largest_size(version: str) -> None:
+@pytest.mark.parametrize(("version", "size"), [(NEW, KEY_BYTES_MAXIMUM), (OLD, KEY_BYTES_OLD)])
+def test_pages_end_with_keys_of_the_largest_size(version: str, size: int) -> None:
     """The next page then begins with a bound that is one byte longer."""
     world = Changing(version, ONE_REVISION)
-    keys = [b"\xff" * (KEY_BYTES_MAXIMUM - 1) + bytes([last]) for last in range(249, 256)]
+    keys = [b"\xff" * (size - 1) + bytes([last]) for last in range(249, 256)]
     world.machine.page_keys = 1
     for key in keys:
         world.execute(Put(key, b""))
@@ -287,3 +287,15 @@ def test_pages_end_with_keys_of_the_largest_size(version: str) -> None:
     assert not world.listing(ListKeys(b"", keys[-1])).items
     found = expect(world.ask(ReadRange(Range(b"\xff", b"\0", None, False))), RangeKeys)
     assert [item.key for item in found.items] == keys
+
+
+@pytest.mark.parametrize("read", [Get, ListKeys])
+def test_a_busy_replica_is_not_taken_for_an_old_one(read: type[Get | ListKeys]) -> None:
+    """An old one never answers a read of a long key. That is named only when the time is over."""
+    world, wanted = Changing(NEW), read(bytes(KEY_BYTES_OLD + 1))
+    world.change(script=ignores((wire.Read, *READS)))
+    expect(world.ask(wanted, 5 * SECOND), NoAnswer, "over 1,024 bytes", "If ss-0 runs 0.5.0")
+    handle = world.submit(wanted)
+    world.run_for(5 * SECOND)
+    world.change(script=lambda _: None)
+    assert isinstance(world.outcome(handle), Found | Listing)

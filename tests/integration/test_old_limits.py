@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from raftudp import NotDone
+from raftudp import NoAnswer, NotDone
 from raftudp.client.keys.watches import Position
 from raftudp.feature_level import MACHINES, ONE_REVISION
 from raftudp.limits import KEY_BYTES_MAXIMUM, KEY_BYTES_OLD, VALUE_BYTES_MAXIMUM, VALUE_BYTES_OLD
@@ -68,9 +68,11 @@ def test_large_keys_wait_for_the_update(tmp_path: Path) -> None:
         cluster.client(timeout=TIMEOUT_S) as client,
     ):
         wait_for_voters(client, *cluster.names)
-        for call in (client.get, client.list, client.lifetime, lambda key: client.put(key, "")):
-            with pytest.raises(NotDone, match=r"ss-\d runs 0\.5\.0 or older"):
-                call(key + b"k")
+        with pytest.raises(NotDone, match=r"ss-\d runs 0\.5\.0 or older"):
+            client.put(key + b"k", "")
+        for read in (client.get, client.list, client.lifetime):
+            with pytest.raises(NoAnswer, match=r"ss-\d runs 0\.5\.0 or older"):
+                read(key + b"k", timeout=3)
         for name in ("ss-0", "ss-1"):
             restart(cluster, client, name, None)
         client.put(key, value)

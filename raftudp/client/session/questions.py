@@ -24,7 +24,7 @@ from raftudp.client.session.request_transport import Delivery
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.common.quick import new_tuple
 from raftudp.errors import BackupGone, NoAnswer, NotDone
-from raftudp.feature_level import ONE_REVISION
+from raftudp.feature_level import ONE_REVISION, VERSIONS_WITHOUT
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     COMMANDS_PER_REQUEST_MAXIMUM,
@@ -54,8 +54,6 @@ QUESTIONS_AT_A_TIME: Final = 256
 """The first size of a window. Each question is a datagram, and Linux's default buffer holds 500."""
 GETS_AT_A_TIME: Final = 1_024
 """The same for gets, which share datagrams."""
-UNANSWERED_MAXIMUM: Final = 4
-"""It is unlikely that so many copies of a request are lost."""
 
 
 class PendingQuestion(PendingRequest):
@@ -65,6 +63,8 @@ class PendingQuestion(PendingRequest):
     """When the current server was first asked."""
     is_pausing = False
     """Whether the latest message was refused, and the next one waits for the end of a pause."""
+    late_at: KnownServer | None = None
+    """The latest server whose answer was late."""
     _was_refused_for_epoch = False
 
     def __init__(self, submission: Submission, question: Question) -> None:
@@ -155,15 +155,18 @@ class PendingQuestion(PendingRequest):
         """Whether the request names a key that is too long for version 0.5.0."""
         return len(getattr(self._message, "key", b"")) > KEY_BYTES_OLD
 
-    def repeat_unanswered(self, server: KnownServer) -> None:
-        """Ask again, unless the server seems to be too old for the key: it answers all else."""
-        is_ignored = self.tries >= UNANSWERED_MAXIMUM and (server.answered_us or 0) > self.asked_us
-        if is_ignored and server.range_process is None and self._has_long_key:
-            reason, member = RefusalReason.NOT_SUPPORTED, server.name or server.address
-            text = refusal_text(server, reason, member, ONE_REVISION)
-            self.finish(NotDone(f"not done: the key has over {KEY_BYTES_OLD:,} bytes, and {text}"))
-        else:
-            self.repeat()
+    def why_unanswered(self) -> NoAnswer:
+        """An old server ignores a long key, and answers all else. So does one that is only busy."""
+        server = self.late_at
+        is_ignored = server is not None and (server.answered_us or 0) > self.asked_us
+        if server and is_ignored and server.range_process is None and self._has_long_key:
+            return NoAnswer(
+                f"no answer: the key has over {KEY_BYTES_OLD:,} bytes. If"
+                f" {server.name or server.address} runs {VERSIONS_WITHOUT[ONE_REVISION]}, finish"
+                " the update ('status' shows the versions). Otherwise it is busy: try again",
+                "slow",
+            )
+        return super().why_unanswered()
 
     def _pause(self, now_us: int) -> None:
         """Ask again after a pause, and not when the timer of the refused message ends."""
@@ -191,7 +194,8 @@ def expect_answers(
     def ask_again() -> None:
         for question in questions:
             if question.response_timer is timer and not question.is_pausing:
-                question.repeat_unanswered(server)
+                question.late_at = server
+                question.repeat()
 
     tries = max(question.tries for question in questions)
     expect, window = questions[0].requests.response_timers.expect, questions[0].window

@@ -11,12 +11,9 @@ from typing import Any, Final, NamedTuple
 
 from raftudp.client.requests import ListKeys, ReadRange
 from raftudp.client.results import Listing, RangeKeys, Value
+from raftudp.client.session.feature_gate import UNANSWERED_MAXIMUM
 from raftudp.client.session.pending import PendingRequest, Submission
-from raftudp.client.session.questions import (
-    QUESTIONS_AT_A_TIME,
-    UNANSWERED_MAXIMUM,
-    PendingQuestion,
-)
+from raftudp.client.session.questions import QUESTIONS_AT_A_TIME, PendingQuestion
 from raftudp.client.session.refusals import TEXTS
 from raftudp.client.session.request_table import REQUESTS
 from raftudp.client.session.roster import KnownServer, Source
