@@ -16,7 +16,6 @@ from typing import Any
 
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.encoding.records import encode_command
-from raftudp.feature_level import KEYSPACE
 from raftudp.limits import (
     DATAGRAM_BYTES_LOOPBACK,
     DATAGRAMS_PER_WAKEUP,
@@ -43,7 +42,7 @@ from raftudp.store.work import BYTES_PER_KEY
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import decode_answer, decode_request, encode_request
 from raftudp.wire.parts import PartReceiver
-from tests.replica.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster, Node
+from tests.replica.in_memory_cluster import CLUSTER, InMemoryCluster, Node
 from tests.store.applying import opening
 
 KEYS = 1_000_000
@@ -128,7 +127,6 @@ class MeteredCluster:
         self.cluster = InMemoryCluster(size, compaction, data_bytes_maximum, machine, body_bytes)
         self.cluster.create_cluster()
         self.leader = self.cluster.leader()
-        InMemoryClient(self.cluster).command(self.leader, w.RaiseLevel(KEYSPACE))
         self.seen: set[type] = set()
         """The types of all requests, actions and operations that a replica has got."""
         self.results: dict[tuple[Origin, int], Any] = {}
@@ -288,7 +286,7 @@ class MeteredCluster:
         if isinstance(request, w.Write):
             return request, [-int.from_bytes(data[24:32]) for data in request.commands]
         if isinstance(request, w.Read):
-            gets = tuple([w.GetRequest(next(self._numbers), get.key) for get in request.gets])
+            gets = tuple([w.GetRequest(at + next(self._numbers), key) for at, key in request.gets])
             return w.Read(request.stale, gets), [get.request for get in gets]
         number = request.request + next(self._numbers)
         return request._replace(request=number), [number]

@@ -17,7 +17,7 @@ from raftudp import limits
 from raftudp.consensus.vocabulary import Role
 from raftudp.encoding.changes import decode_changes, decode_page
 from raftudp.encoding.keyspace import decode_result, encode_operation
-from raftudp.feature_level import LEVEL_SUPPORTED, ONE_REVISION
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import (
     COMMANDS_PER_REQUEST_MAXIMUM,
     DATAGRAMS_PER_WAKEUP,
@@ -38,7 +38,7 @@ from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
 from raftudp.wire import client_messages as w
 from raftudp.wire.parts import parts_received
-from tests.replica.in_memory_cluster import BODY_BYTES, CLUSTER, InMemoryClient, Node
+from tests.replica.in_memory_cluster import BODY_BYTES, CLUSTER, Node
 from tests.replica.metered_cluster import KEYS, VALUE, Events, MeteredCluster, key, million_keys
 
 pytestmark = pytest.mark.thorough
@@ -50,6 +50,7 @@ MANY = 100_000
 PARTS = TRANSACTION_KEYS_MAXIMUM - 1
 """The transaction itself is a part too."""
 LARGEST = bytes(VALUE_BYTES_MAXIMUM)
+LARGEST_CALL = bytes(limits.CALL_BYTES_MAXIMUM)
 LARGE_KEYS = [b"large/%04d" % number for number in range(COMMANDS_PER_REQUEST_MAXIMUM)]
 LONG_KEYS = [(b"long/%07d" % number).rjust(KEY_BYTES_MAXIMUM, b"m") for number in range(3_000)]
 EVERYTHING = (b"\0", b"\0")
@@ -106,7 +107,7 @@ def cluster(request: pytest.FixtureRequest, start: Start) -> MeteredCluster:
 
 
 def in_trouble(start: Start, callers: int) -> MeteredCluster:
-    cluster = start(callers, are_applications=True, data_bytes_maximum=1_310 * limits.MIB)
+    cluster = start(callers, are_applications=True, data_bytes_maximum=1_831 * limits.MIB)
     cluster.add_keys(LONG_KEYS)
     cluster.ask([w.Backup(0, TOKEN, 0)], [cluster.administrator])
     cluster.execute([c.Put(b"a", b"")])
@@ -220,7 +221,9 @@ def test_most_gets(cluster: MeteredCluster, stale: bool) -> None:
 @row(w.Read, w.PartsArrived)
 def test_gets_of_the_largest_values(cluster: MeteredCluster) -> None:
     """Together they are more than the memory for answers."""
-    gets = tuple(w.GetRequest(0, one) for one in LARGE_KEYS[: 40 // len(cluster.callers) + 1])
+    gets = tuple(
+        w.GetRequest(w.NEW_CLIENT, one) for one in LARGE_KEYS[: 40 // len(cluster.callers) + 1]
+    )
     assert all(one.value == LARGEST for one in each(cluster, w.Read(False, gets), 160))
 
 
@@ -248,8 +251,10 @@ def test_lists(cluster: MeteredCluster) -> None:
     pages = each(cluster, w.List(0, False, b"", key(500_000), LIST_ITEMS_MAXIMUM), 64)
     assert {(len(one.items), one.items[0].key) for one in pages} == {(1_000, key(500_001))}
     assert {len(one.items) for one in each(cluster, w.List(0, True, b"k", None, 1))} == {1}
-    pages = each(cluster, w.List(0, True, b"large", None, 2), 64)
-    assert all(one.items[0].value == LARGEST for one in pages)
+    pages = each(cluster, w.List(w.NEW_CLIENT, True, b"large", None, 2), 64)
+    assert all(one.page.records[0].endswith(LARGEST) for one in pages)
+    refusals = each(cluster, w.List(0, True, b"large", None, 2), 64)
+    assert set(refusals) == {w.RefusalReason.TOO_LARGE}
 
 
 @row(w.ListPages)
@@ -272,7 +277,7 @@ def test_ranges(cluster: MeteredCluster) -> None:
     total = len(cluster.store)
     assert {one.page.total for one in each(cluster, range_of(*EVERYTHING, limit=0))} == {total}
     assert {len(one.page.keys) for one in each(cluster, range_of(*EVERYTHING), 64)} == {1_000}
-    answers = each(cluster, range_of(LARGE_KEYS[0], b""), 64)
+    answers = each(cluster, range_of(LARGE_KEYS[0], b"")._replace(request=w.NEW_CLIENT), 64)
     assert all(one.page.records[0].endswith(LARGEST) for one in answers)
 
 
@@ -299,6 +304,7 @@ def test_series_of_pages_at_an_old_revision(cluster: MeteredCluster) -> None:
     assert {(one.page.total, len(one.page.keys)) for one in firsts} == {(1_001, 1_000)}
 
 
+COMPARED = limits.COMPARED_KEYS_MAXIMUM // (1 + VALUE_BYTES_MAXIMUM // limits.COMPARED_KEY_BYTES)
 READING = {
     "counts": steps(*[k.Range(*EVERYTHING, 0, False)] * PARTS),
     "pages": steps(*[k.Range(b"k", b"l", None, True)] * PARTS),
@@ -306,7 +312,9 @@ READING = {
     "comparisons": k.Txn(tuple(exists(key(211 * n)) for n in range(PARTS)), (), ()),
     "compared keys": k.Txn((exists(key(0), key(limits.COMPARED_KEYS_MAXIMUM)),), (), ()),
     "compared values": k.Txn(
-        (k.Compare(b"large", b"large/1", k.Target.VALUE, k.Relation.EQUAL, LARGEST),), (), ()
+        (k.Compare(b"large", LARGE_KEYS[COMPARED], k.Target.VALUE, k.Relation.EQUAL, LARGEST),),
+        (),
+        (),
     ),
 }
 
@@ -335,7 +343,8 @@ def test_questions_about_leases(start: Start) -> None:
     leases = [lease_name(number) for number in range(1, 5_000)]
     cluster.add_times(leases, HOUR_MS, are_shared=True)
     cluster.add_keys(LONG_KEYS, lease=1)
-    assert {len(one.keys) for one in each(cluster, w.LeaseRequest(0, 1, b""), 64)} == {1_000}
+    pages = each(cluster, w.LeaseRequest(w.NEW_CLIENT, 1, b"\0"), 64)
+    assert {len(one.keys) for one in pages} == {limits.LIST_BYTES_MAXIMUM // KEY_BYTES_MAXIMUM}
     assert all(one.more for one in each(cluster, w.LeasesRequest(0, None)))
     renewal = w.renewal_of(b"".join(leases[: w.RENEWALS_MAXIMUM]))
     assert {ttl_ms for one in each(cluster, renewal) for ttl_ms in one.ttls_ms} == {HOUR_MS}
@@ -434,7 +443,7 @@ def test_all_watches_wake_at_once(start: Start, prefixes: int) -> None:
 def test_watches_of_a_large_change(start: Start) -> None:
     """Prefixes of each length. All get the largest value."""
     cluster = start(CROWD)
-    results = watches(cluster, [LONG_KEYS[0][: 4 * n] for n in range(CROWD)])
+    results = watches(cluster, [LONG_KEYS[0][: 16 * n] for n in range(CROWD)], w.NEW_CLIENT)
     cluster.execute([c.Put(LONG_KEYS[0], LARGEST)])
     assert all(len(one.changes) > VALUE_BYTES_MAXIMUM for one in results())
 
@@ -515,7 +524,8 @@ def test_small_commands_for_large_values(cluster: MeteredCluster) -> None:
 def test_most_times_to_live(start: Start) -> None:
     """With fencing tokens, for which the leader encodes each command again."""
     cluster = start(FEW)
-    keys = LONG_KEYS[:COMMANDS_PER_REQUEST_MAXIMUM]
+    size_bytes = limits.COMMAND_BYTES_MAXIMUM // COMMANDS_PER_REQUEST_MAXIMUM - 64
+    keys = [one[-size_bytes:] for one in LONG_KEYS[:COMMANDS_PER_REQUEST_MAXIMUM]]
     puts = [c.PutLeased(one, b"", HOUR_MS, None, 1) for one in keys]
     assert outcomes(cluster.ask(cluster.writes(puts))) == {Outcome.DONE}
     renewals = [c.RenewLease(one, cluster.store.get(one).revision, HOUR_MS) for one in keys]
@@ -547,7 +557,7 @@ def test_transactions(cluster: MeteredCluster) -> None:
     keys = [key(211 * number) for number in range(TRANSACTION_KEYS_MAXIMUM)]
     for transaction in (
         c.Transaction(tuple((one, VALUE) for one in keys), (), ()),
-        c.Transaction((), tuple((one, bytes(480)) for one in keys), ()),
+        c.Transaction((), tuple((one, bytes(760)) for one in keys), ()),
         c.Transaction((), (), tuple(keys)),
     ):
         assert outcomes(cluster.execute([transaction] * 2)) == {Outcome.DONE}
@@ -563,8 +573,8 @@ def nested(depth: int) -> k.Txn:
 
 
 WRITING = {
-    "puts": steps(*[k.PutKey(key(211 * n), bytes(480), 0, False, False) for n in range(PARTS)]),
-    "kept values": steps(*[assign(one, keeps_value=True) for one in LARGE_KEYS[:15]]),
+    "puts": steps(*[k.PutKey(key(211 * n), bytes(755), 0, False, False) for n in range(PARTS)]),
+    "kept values": steps(*[assign(one, keeps_value=True) for one in LARGE_KEYS[:10]]),
     "deleted ranges": steps(
         *[k.DeleteRange(key(200 * n), key(200 * n + 20)) for n in range(PARTS)]
     ),
@@ -618,7 +628,10 @@ def test_short_commands_of_etcd(start: Start) -> None:
     for operations, failure in (
         ([k.GrantLease(number, HOUR_MS) for number in numbers], k.Failure.NONE),
         ([*map(k.KeepLease, numbers)], k.Failure.NONE),
-        ([k.RestoreKey(one, b"", b"", 1, 1, 1) for one in LARGE_KEYS], k.Failure.DIFFERENT),
+        (
+            [k.RestoreKey(one, b"", b"", 1, 1, 0, HOUR_MS) for one in LARGE_KEYS],
+            k.Failure.DIFFERENT,
+        ),
         ([*map(k.RevokeLease, numbers)], k.Failure.NONE),
         ([k.AdvanceRevision(number << 40) for number in numbers], k.Failure.NONE),
         ([k.Compact(1 << 52)] * len(numbers), k.Failure.FUTURE_REVISION),
@@ -670,7 +683,6 @@ def test_a_huge_lease_whose_keys_were_just_deleted(start: Start) -> None:
 def test_the_rights_on_a_huge_lease(start: Start) -> None:
     """With the most prefixes, and then with an index that is full of deleted keys."""
     cluster = with_huge_lease(start, HOUR_MS)
-    InMemoryClient(cluster.cluster).command(cluster.leader, w.RaiseLevel(ONE_REVISION))
     put = k.Txn((), (k.PutKey(b"own", b"", 1),))
     tenths = tuple(b"n/%04d" % number for number in range(TOKEN_PREFIXES_MAXIMUM))
     results = cluster.execute([put._replace(within=tenths), k.RevokeLease(1, tenths)] * 16)
@@ -771,7 +783,7 @@ class Talkative:
         return bytes(limits.CALL_RESULT_BYTES_MAXIMUM)
 
     def read(self, query: bytes) -> bytes:
-        return LARGEST
+        return LARGEST_CALL
 
     def save(self) -> bytes:
         return b""
@@ -794,9 +806,13 @@ def test_calls_and_queries(start: Start) -> None:
     for _ in range(2):
         assert {len(one.data) for one in cluster.ask([write])} == {64 * limits.KIB}
         cluster.run(6 * SECOND)
-    assert {one.status for one in cluster.execute([c.Call(LARGEST)] * FEW)} == {c.CallStatus.DONE}
-    assert all(one.data == LARGEST for one in each(cluster, w.Ask(0, False, LARGEST), 100))
-    state = LARGEST[: -limits.DIGEST_BYTES]
+    assert {one.status for one in cluster.execute([c.Call(LARGEST_CALL)] * FEW)} == {
+        c.CallStatus.DONE
+    }
+    assert all(
+        one.data == LARGEST_CALL for one in each(cluster, w.Ask(0, False, LARGEST_CALL), 100)
+    )
+    state = LARGEST_CALL[: -limits.DIGEST_BYTES]
     restore = c.RestoreMachine("Talkative", 0, 1, b"", state + hashlib.sha256(state).digest())
     assert {one.data for one in cluster.execute([restore] * FEW)} == {c.RESTORED}
 

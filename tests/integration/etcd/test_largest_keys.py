@@ -11,6 +11,7 @@ from urllib.parse import quote
 import pytest
 
 from raftudp import Client, InvalidRequest, LocalCluster
+from raftudp.client.inspection.json_fields import lease_text
 from raftudp.limits import KEY_BYTES_MAXIMUM, LOCK_PREFIX, VALUE_BYTES_MAXIMUM
 from tests.integration.etcd.clients import Grpc, Json
 from tests.integration.gateway.callers import TIMEOUT_S, Http, gateway_process
@@ -133,7 +134,9 @@ def test_the_api_of_etcd(own: Client, client: Grpc, port: int) -> None:
     assert has(own, NEW, NEW)
 
 
-def test_the_keys_of_a_lease(own: Client, client: Grpc) -> None:
+def test_the_keys_of_a_lease(
+    own: Client, client: Grpc, http: Http, capsys: pytest.CaptureFixture[str]
+) -> None:
     """So many of them fit into no message, so they come in pages."""
     keys = [(b"%04d" % number).ljust(KEY_BYTES_MAXIMUM, b".") for number in range(1_001)]
     lease = own.grant_lease(600).id
@@ -142,3 +145,9 @@ def test_the_keys_of_a_lease(own: Client, client: Grpc) -> None:
         client("Txn", success=puts)
     assert own.lease_info(lease, keys=True).keys == tuple(keys)
     assert client("LeaseTimeToLive", ID=lease, keys=True).keys == keys
+    assert shell(own, f"lease show {lease_text(lease)}") == 0
+    assert capsys.readouterr().out.count(keys[0][4:].decode()) == len(keys)
+    pages = [http(path := f"GET /v1/leases/{lease_text(lease)}?keys")]
+    while pages[-1]["more"]:
+        pages.append(http(f"{path}&after={pages[-1]['keys'][-1]}"))
+    assert [key.encode() for page in pages for key in page["keys"]] == keys
