@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import base64
+import subprocess
+import sys
 from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path
@@ -73,6 +75,18 @@ def test_python(own: Client) -> None:
         with pytest.raises(InvalidRequest, match="at most"):
             own.put(key, value)
     assert own.compare().equal
+
+
+def test_backup_and_restore(own: Client, cluster: LocalCluster, tmp_path: Path) -> None:
+    """The restore adds one key, and replaces one large value by another."""
+    command = [sys.executable, "-m", "raftudp"]
+    options = [str(tmp_path / "backup"), "--key-file", str(cluster.key_file), "--servers"]
+    options.append(",".join(f"{name}={address}" for name, address in cluster.addresses.items()))
+    subprocess.run([*command, "backup", *options], check=True)
+    own.transact(put={KEYS[0]: NEW}, delete=KEYS[1:2])
+    options += ["--marker", str(cluster.marker_file), "--yes", own.cluster_id.hex()]
+    subprocess.run([*command, "restore", *options], check=True)
+    assert has(own, OLD, OLD, OLD)
 
 
 def test_the_shell(own: Client, tmp_path: Path) -> None:
