@@ -414,7 +414,10 @@ class SimulatedClient(SimulatedCaller):
         if isinstance(operation, Put | CompareAndSet) and isinstance(value, Written | Swapped):
             self._last_values = [*self._last_values[-7:], operation.value]
         if isinstance(operation, Put | PutLeased) and isinstance(value, Written):
-            self._known[operation.key] = (operation.value, value.revision)
+            # Now and then it keeps the log index instead, which a lost write may have had.
+            is_index = value.revision % 4 == 0
+            revision = len(self._checks.committed) if is_index else value.revision
+            self._known[operation.key] = (operation.value, revision)
         elif isinstance(operation, Get) and isinstance(value, Found):
             self._known.pop(operation.key, None)
             if value.item is not None:

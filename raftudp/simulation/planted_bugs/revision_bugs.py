@@ -1,0 +1,72 @@
+"""Planted bugs in the revisions that clients see."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.administration.administrative_command import AdministrativeCommand
+from raftudp.administration.cluster_creation import _Creation
+from raftudp.consensus.vocabulary import FIRST_EPOCH
+from raftudp.marker.content import MarkerContent
+from raftudp.replica.keyspace_requests import KeyspaceRequests
+from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
+from raftudp.store.keys.records import index_of
+from raftudp.store.keys.revisions import Revisions
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.wire.client_messages import StatusAnswer
+
+DISASTERS: Final = SHORT._replace(seconds=20, rate=20, faults=("disaster",), uses_keyspace=False)
+UPGRADES: Final = DISASTERS._replace(faults=("disaster", "late-upgrade"))
+_new_content = _Creation._new_content
+
+
+@bug("put-does-not-wait-for-advance", ["revision"], settings=DISASTERS)
+@replaces(KeyspaceRequests, "refusal_of_all")
+def _refuse_nothing(self: KeyspaceRequests) -> None:
+    """After a recovery only etcd's API waits, so plain writes get the revisions of lost ones."""
+
+
+@bug("recovery-keeps-its-level", ["revision"], settings=UPGRADES)
+@replaces(AdministrativeCommand, "_keep_revisions_rising")
+def _raise_nothing(*_: object) -> tuple[str, ...]:
+    """An upgraded cluster is recovered at its old level, where answers have log indexes."""
+    return ()
+
+
+@bug("new-cluster-begins-at-revision-1", ["revision"], settings=DISASTERS)
+@replaces(_Creation, "_new_content")
+def _in_first_epoch(self: _Creation, answers: dict[str, StatusAnswer], _: int = 0) -> MarkerContent:
+    """The cluster that replaces a lost one gives out its revisions again."""
+    return _new_content(self, answers, FIRST_EPOCH)
+
+
+@bug("get-names-a-log-index", ["stale read", "result"], settings=DISASTERS)
+@replaces(Revisions, "of_record")
+def _without_offset(self: Revisions, record: bytes) -> int:
+    """A key has another revision for a get than for etcd's API."""
+    return index_of(record)
+
+
+@bug("write-names-a-future-revision", ["lost write"], settings=SHORT._replace(faults=()))
+@replaces(ReplicatedState, "revision_at")
+def _of_any_entry(self: ReplicatedState, index: int) -> int:
+    """A write without a change names its own entry, so the next read has a lower revision."""
+    return self.store.revisions.of_index(index)
+
+
+@bug("log-index-always-matches", ["result", "lost write", "stale read"], settings=DISASTERS)
+@replaces(Revisions, "is_of")
+def _any_index(self: Revisions, revision: int, record: bytes | None) -> bool:
+    """The log index of a new key meets an expectation, although a lost write may have had it."""
+    return revision in ((0,) if record is None else (self.of_record(record), index_of(record)))
+
+
+@bug(
+    "old-position-not-understood",
+    ["watch", "stuck"],
+    settings=UPGRADES._replace(uses_keyspace=True),
+)
+@replaces(Revisions, "index_of")
+def _subtract_offset(self: Revisions, revision: int) -> int:
+    """A watch that began before the level was raised has a log index as its position."""
+    return max(0, revision - self.offset) if self.since else revision

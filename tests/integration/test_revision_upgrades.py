@@ -1,0 +1,135 @@
+"""Revisions in clusters that version 0.5.0 created."""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from raftudp import Client, NotDone
+from raftudp.feature_level import KEYSPACE, MACHINES, ONE_REVISION
+from tests.integration.cluster_status import wait_for, wait_for_voters
+from tests.integration.commands import raftudp
+from tests.integration.released_version import BEFORE_RENEWALS_COMMIT, released_source
+from tests.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, wait_until
+from tests.integration.test_lost_data import cluster_id, return_empty, states
+from tests.integration.test_rolling_updates import cluster_of, restart
+
+pytestmark = pytest.mark.timeout(300)
+HIGH = 10**13
+OLD_PROGRAM = """
+import sys
+from raftudp import Client
+with Client(sys.argv[1].split(","), key_file=sys.argv[2], timeout=60) as client:
+    client.advance_revision(int(sys.argv[3]), timeout=60)  # as its restore does
+    held = client.put("a", "1").revision
+    with client.present("p", "", ttl=600), client.lock("l", ttl=600), client.watch("a") as watch:
+        print(held, next(watch).revision, flush=True)
+        input()
+        written = client.transact(expect={"a": held}, put={"a": "2"})
+        print(written.done, written.revision, next(watch).revision, client.get("a").revision)
+"""
+
+
+@pytest.fixture
+def source(tmp_path: Path) -> Path:
+    return released_source(tmp_path, BEFORE_RENEWALS_COMMIT)
+
+
+@pytest.fixture
+def cluster(source: Path, tmp_path: Path) -> Iterator[RealCluster]:
+    """Three replicas of version 0.5.0, in memory."""
+    with cluster_of(source, "memory", tmp_path) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def client(cluster: RealCluster) -> Iterator[Client]:
+    with cluster.client(timeout=TIMEOUT_S) as client:
+        wait_for_voters(client, *cluster.names)
+        yield client
+
+
+def upgrade(cluster: RealCluster, client: Client, *names: str) -> None:
+    for name in names:
+        restart(cluster, client, name, None)
+
+
+def recover(cluster: RealCluster, survivor: str, *words: str) -> str:
+    """Returns what the command has told."""
+    options = ("--from", survivor, "--accept-data-loss", "--yes", cluster_id(cluster), *words)
+    done = raftudp(cluster, "recover", *options)
+    assert done.returncode == 0, done.stderr
+    return done.stdout + done.stderr
+
+
+def test_a_put_after_a_recovery_gets_no_revision_of_a_lost_write(
+    cluster: RealCluster, client: Client
+) -> None:
+    """So no transaction overwrites a value that it has never seen. The others are still missing."""
+    upgrade(cluster, client, *cluster.names)
+    wait_until(lambda: client.feature_level() == (MACHINES, ONE_REVISION, (), ()))
+    survivor = next(name for name in cluster.names if name != cluster.leader(client))
+    others = [name for name in cluster.names if name != survivor]
+    cluster.process(survivor).send_signal(signal.SIGSTOP)
+    # Its socket still takes datagrams, so the first ones of these writes may not be lost.
+    lost = [client.put("a", bytes(50_000)).revision for _ in range(300)]
+    for name in others:
+        cluster.kill(name)
+    cluster.process(survivor).send_signal(signal.SIGCONT)
+    recover(cluster, survivor, *(f"--gone={name}" for name in others))
+    with cluster.client(timeout=TIMEOUT_S) as fresh:
+        assert all(item.revision < lost[-1] for item in fresh.list())
+        assert fresh.put("a", "unseen").revision > lost[-1]
+        assert not fresh.transact(expect={"a": lost[-1]}, put={"a": "overwritten"})
+        wait_until(lambda: fresh.feature_level().level == ONE_REVISION)
+
+
+def test_a_recovery_shuts_out_no_old_replica(cluster: RealCluster, client: Client) -> None:
+    """The level stays, also after the upgrade. The revisions advance when it is raised."""
+    upgrade(cluster, client, "ss-0")
+    return_empty(cluster, "ss-1", "ss-2")
+    lost = dict.fromkeys(cluster.names, "quorum-lost")
+    wait_for(client, "quorum lost", lambda seen: states(seen) == lost)
+    assert "because ss-1 and ss-2 run version 0.5.0 or older" in recover(cluster, "ss-0")
+    wait_for_voters(client, *cluster.names)
+    assert client.feature_level() == (MACHINES, ONE_REVISION, ("ss-1", "ss-2"), ())
+    with pytest.raises(NotDone, match=r"ss-\d runs 0\.5\.0 or older"):
+        client.raise_feature_level()
+    upgrade(cluster, client, "ss-1", "ss-2")
+    assert client.put("a", "").revision < 1_000
+    assert client.feature_level().level == MACHINES
+    client.raise_feature_level()
+    assert client.put("a", "").revision > 10**12
+
+
+def test_an_old_program_continues_when_its_revisions_jump(
+    source: Path, cluster: RealCluster, client: Client
+) -> None:
+    """It holds log indexes in an expectation, a watch, a lock and a key that it keeps present."""
+    with subprocess.Popen(
+        [sys.executable, "-c", OLD_PROGRAM, cluster.servers, str(cluster.key_file), str(HIGH)],
+        cwd=source,
+        env=clean_environment(),
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+    ) as program:
+        try:
+            assert program.stdout is not None
+            held, watched = map(int, program.stdout.readline().split())
+            assert held == watched < 1_000
+            upgrade(cluster, client, *cluster.names)
+            wait_until(lambda: client.feature_level().level == KEYSPACE)
+            client.raise_feature_level()
+            done, *revisions = program.communicate("\n", TIMEOUT_S)[0].split()
+        finally:
+            program.kill()
+    item = client.get("a")
+    assert item is not None and item.revision > item.create_revision > HIGH
+    assert (done, revisions) == ("True", [str(item.revision)] * 3)
+    assert client.list() == [item]
