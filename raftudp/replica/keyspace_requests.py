@@ -40,7 +40,7 @@ from raftudp.store.keys.commands import (
 )
 from raftudp.store.keys.range_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, read_page
 from raftudp.store.keys.records import lease_of
-from raftudp.store.keys.revisions import revision_at
+from raftudp.store.keys.revisions import revision_by_clock
 from raftudp.store.keys.shared_leases import lease_id, lease_name
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps, work_of
@@ -115,7 +115,7 @@ class KeyspaceRequests:
             return []
         self._advance_us = now_us + RETRY_US
         # Each earlier epoch may have gone one step ahead of the clock, also in a lost cluster.
-        minimum = revision_at(self._time_of_day_us(), steps=self.epoch)
+        minimum = revision_by_clock(self._time_of_day_us(), steps=self.epoch)
         advance = AdvanceEpoch(minimum, self.epoch)
         return [CommandsProposed(PROPOSAL, [leader_command(advance)])]
 

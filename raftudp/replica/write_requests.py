@@ -59,7 +59,7 @@ from raftudp.store.keys.commands import (
     Txn,
     is_keyspace_operation,
 )
-from raftudp.store.keys.revisions import revision_at
+from raftudp.store.keys.revisions import revision_by_clock
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, REFUSAL_WORK, STEP_WORK, Steps, work_of
 from raftudp.wire.client_messages import (
@@ -296,7 +296,9 @@ class WriteRequests:
         elif type(operation) is PutLeased:
             return self._with_time(data, operation, now_us)
         elif type(operation) is AdvanceRevision:
-            timed = AdvanceRevision(max(operation.minimum, revision_at(self._time_of_day_us())))
+            timed = AdvanceRevision(
+                max(operation.minimum, revision_by_clock(self._time_of_day_us()))
+            )
             return encode_command(decode_command(data)._replace(operation=timed))
         return data
 

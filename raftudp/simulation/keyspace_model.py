@@ -121,10 +121,10 @@ class KeyspaceModel:
                 self.expiries[lease] = index
                 self._end_lease(lease, index)
             case commands.AdvanceEpoch(minimum, epoch) if epoch > self._epoch:
-                self._offset = max(self._offset + (epoch - self._epoch) * 2**20, minimum - index)
+                self._advance(index, minimum, epoch - self._epoch)
                 self._epoch = epoch
-                self.offsets.append((index, self._offset))
-                self.note_moment(index)
+            case commands.AdvanceRevision(minimum):
+                self._advance(index, minimum, 1)
             case _:
                 pass
 
@@ -132,6 +132,11 @@ class KeyspaceModel:
         within, leases = operation.within, {*_leases_of(operation)} - {0}
         keys = [key for key, item in self.keys.items() if item.lease in leases]
         return within is None or all(key.startswith(within) for key in keys)
+
+    def _advance(self, index: int, minimum: int, steps: int) -> None:
+        self._offset = max(self._offset + steps * 2**20, minimum - index)
+        self.offsets.append((index, self._offset))
+        self.note_moment(index)
 
     def _end_lease(self, lease: int, index: int) -> None:
         if self._leases.pop(lease, None) is not None:

@@ -26,7 +26,7 @@ from raftudp.simulation.checks.rising_revisions import Told
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 from raftudp.simulation.keyspace_model import Execution, Items, KeyspaceModel, select
-from raftudp.store.keys.commands import DeletePrefix, KeepLease, Range, Step
+from raftudp.store.keys.commands import AdvanceRevision, DeletePrefix, KeepLease, Range, Step
 
 KEYS: Final = tuple(b"e%d" % number for number in range(6))
 RANGES: Final = ((b"e", b"f"), (b"e1", b"e4"), (b"e2", b""), (b"\0", b"\0"), (b"k", b"l"))
@@ -47,6 +47,8 @@ class Observations:
     highest: dict[bytes, int] = field(default_factory=dict)
     """The highest revision, by the ID of the cluster."""
     checks: list[tuple[Cluster, _Check]] = field(default_factory=list)
+    may_advance: bool = False
+    """Whether a user may still advance the revisions, as `restore --replace` does."""
     told: list[Told] = field(default_factory=list)
     """For the comparison with the revisions of all other clients."""
     stale_renewals: list[Violation] = field(default_factory=list)
@@ -142,6 +144,9 @@ class KeyspaceUser(SimulatedCaller):
             await _suspend()
 
     async def _act(self) -> None:
+        if self._seen.may_advance and self._random.random() < 0.02:
+            self._seen.may_advance = False
+            await self._result_of(AdvanceRevision(2**30), self._timeout_s)
         actions = (self._put, self._transact, self._read, self._use_lease, self._delete_prefix)
         await self._random.choices(actions, (6, 8, 4, 4, 1))[0]()
 

@@ -204,7 +204,8 @@ class World:
         self._lockers: list[Locker] = []
         self._keyspace_users: list[KeyspaceUser] = []
         self.crowds: list[Crowd] = []
-        self._observations = Observations()
+        # The clocks of a run are too early to lift revisions above those of a lost advance.
+        self._observations = Observations(may_advance="disaster" not in self.drawn_faults.faults)
         self._resource = Resource(self.schedule, self.checks)
         self.administrators = Administrators(
             schedule=self.schedule,

@@ -35,7 +35,7 @@ from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.range_reads import read_page
 from raftudp.store.keys.records import KeyValue, key_value_of
-from raftudp.store.keys.revisions import STEP, Revisions, revision_at
+from raftudp.store.keys.revisions import STEP, Revisions, revision_by_clock
 from raftudp.store.keys.visibility import USER_KEYS
 from raftudp.store.slices import Slice
 from raftudp.store.state_machine import ReplicatedState
@@ -331,10 +331,10 @@ def test_the_depth_of_a_transaction_is_limited() -> None:
 
 def test_revisions_advance_whatever_the_clock_says() -> None:
     """A replica that missed a recovery epoch passes its revisions too. They stay below 2^53."""
-    second = Revisions().advanced(500, revision_at(0), 2)
-    third = Revisions().advanced(10, revision_at(0), 3)
+    second = Revisions().advanced(500, revision_by_clock(0), 2)
+    third = Revisions().advanced(10, revision_by_clock(0), 3)
     assert 500 + STEP == second.compacted < third.compacted
-    assert third.advanced(11, revision_at(2**62), 3).compacted == 2**52
+    assert third.advanced(11, revision_by_clock(2**62), 3).compacted == 2**52
 
 
 def test_no_command_compacts_a_negative_revision() -> None:

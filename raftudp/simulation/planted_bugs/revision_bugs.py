@@ -17,6 +17,7 @@ from raftudp.wire.client_messages import StatusAnswer
 
 DISASTERS: Final = SHORT._replace(seconds=20, rate=20, faults=("disaster",), uses_keyspace=False)
 UPGRADES: Final = DISASTERS._replace(faults=("disaster", "late-upgrade"))
+_index_of = Revisions.index_of
 _new_content = _Creation._new_content
 
 
@@ -62,11 +63,11 @@ def _any_index(self: Revisions, revision: int, record: bytes | None) -> bool:
 
 
 @bug(
-    "old-position-not-understood",
-    ["watch", "stuck"],
-    settings=UPGRADES._replace(uses_keyspace=True),
+    "old-position-taken-for-a-revision",
+    ["watch"],
+    settings=SHORT._replace(seconds=10, faults=("crowds", "late-upgrade"), uses_keyspace=True),
 )
 @replaces(Revisions, "index_of")
-def _subtract_offset(self: Revisions, revision: int) -> int:
-    """A watch that began before the level was raised has a log index as its position."""
-    return max(0, revision - self.offset) if self.since else revision
+def _without_old_positions(self: Revisions, revision: int) -> int:
+    """A watch that began before the level was raised has a log index, and gets changes again."""
+    return _index_of(self._replace(since=0), revision)

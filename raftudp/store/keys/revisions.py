@@ -105,7 +105,7 @@ class Revisions(NamedTuple):
         return cls(epoch, offset, floor, compacted, rest[0] if rest else 0, advances)
 
 
-def revision_at(time_of_day_us: int, *, steps: int = 0) -> int:
+def revision_by_clock(time_of_day_us: int, *, steps: int = 0) -> int:
     """A revision that no cluster has reached at this time, because logs grow more slowly. It is
     raised by `steps` times `STEP`.
     """
