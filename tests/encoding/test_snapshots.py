@@ -17,6 +17,7 @@ from raftudp.encoding.snapshots import FORMAT_VERSION, SnapshotDecoder, Snapshot
 from raftudp.errors import DecodeError
 from raftudp.feature_level import KEYSPACE, LEASES, LEVEL_SUPPORTED, MACHINES, ONE_REVISION
 from raftudp.limits import (
+    ADVANCES_KEPT,
     COMMAND_BYTES_MAXIMUM,
     COMMAND_BYTES_OLD,
     INTEGER_MAXIMUM,
@@ -344,6 +345,23 @@ def test_impossible_results_leases_and_revisions_are_refused(records: list[objec
     """Even if the digest is correct."""
     with pytest.raises(DecodeError, match=error):
         decode(records_as((0, FORMAT_VERSION + KEYSPACE, *HEAD[:-1]), *records, PARTS_FIELDS))
+
+
+@pytest.mark.parametrize(
+    ("level", "numbers"),
+    [
+        (KEYSPACE, (1, 0, 0, 0, 1)),
+        (ONE_REVISION, (1, 0, 0, 0)),
+        (ONE_REVISION, (1, 0, 0, 0, 0)),
+        (ONE_REVISION, (1, 0, 0, 0, INDEX + 1)),
+        (ONE_REVISION, (1, 0, 0, 0, 1, 2)),
+        (ONE_REVISION, (1, 0, 0, 0, 1, *(2, 3) * (ADVANCES_KEPT + 1))),
+    ],
+)
+def test_the_record_of_revisions_must_fit_the_level(level: int, numbers: tuple[int, ...]):
+    """From level 6 on it has the index of that level's entry, and a limited number of advances."""
+    with pytest.raises(DecodeError):
+        decode(records_as((0, FORMAT_VERSION + level, *HEAD[:-1]), (9, numbers, 1), PARTS_FIELDS))
 
 
 INVALID = {

@@ -6,9 +6,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftudp.feature_level import KEYSPACE, ONE_REVISION
 from raftudp.limits import ADVANCES_KEPT
+from raftudp.store.commands import Outcome, Put, Transaction
+from raftudp.store.keys.commands import AdvanceRevision
 from raftudp.store.keys.records import next_record
 from raftudp.store.keys.revisions import STEP, Revisions
+from raftudp.store.state_machine import ReplicatedState
+from tests.store.applying import apply, execute, loaded_from, machine_with_session, read_all, write
 
 HIGH = 10**12
 
@@ -73,3 +78,30 @@ def test_the_table_of_advances_is_limited() -> None:
     for index in range(2, ADVANCES_KEPT + 3):
         revisions = revisions.advanced(index, 0, 1)
     assert [index for index, _ in revisions.advances] == [*range(3, ADVANCES_KEPT + 3)]
+
+
+def copy_of(machine: ReplicatedState) -> ReplicatedState:
+    frozen = machine.freeze()
+    slices = read_all(frozen)
+    frozen.release()
+    return loaded_from(slices, frozen.index, frozen.level)
+
+
+def test_replicas_agree_whether_they_loaded_a_snapshot_before_the_level_or_after() -> None:
+    """A snapshot of level 5 has only the latest of its advances."""
+    replayed = machine_with_session()
+    replayed.apply_level(2, KEYSPACE)
+    execute(replayed, AdvanceRevision(HIGH), Put(b"a", b""), AdvanceRevision(2 * HIGH))
+    machines = [replayed, copy_of(replayed)]
+    for machine in machines:
+        machine.apply_level(6, ONE_REVISION)
+        execute(machine, Put(b"b", b""), AdvanceRevision(3 * HIGH))
+    machines.append(copy_of(replayed))
+    for machine in machines:
+        assert [machine.revision_at(index) for index in (7, 8)] == [2 * HIGH + 2, 3 * HIGH]
+        outcomes = [
+            apply(machine, write(sequence, Transaction((expected,), (), ()))).outcome
+            for sequence, expected in enumerate([(b"a", 4), (b"a", HIGH + 1), (b"b", 7)], 10)
+        ]
+        assert outcomes == [Outcome.DONE, Outcome.DONE, Outcome.DIFFERENT]
+    assert len({machine.digest() for machine in machines}) == 1
