@@ -27,6 +27,7 @@ from raftudp.serving.known_caller import KnownCaller
 from raftudp.serving.responses import UNKNOWN, HttpError
 from raftudp.serving.turns import MESSAGE_WORK, work_of
 from raftudp.store.keys.commands import Prefixes
+from raftudp.store.keys.items import Item
 
 RENEWAL_ATTEMPTS_MAXIMUM: Final = 16
 
@@ -156,7 +157,7 @@ class Caller(KnownCaller):
             async with self._gateway.list_slots:
                 page = await self._keys.page(keys, after, SHORT_READ_KEYS - 1, revision)
                 if not page.more:
-                    await self._wait_to_encode(page.found)
+                    await self._wait_to_encode(page.items)
                     return page
             del page  # many callers may wait
         async with long_lists:
@@ -167,12 +168,12 @@ class Caller(KnownCaller):
     ) -> Page:
         async with self._gateway.list_slots:
             page = await self._keys.page(keys, after, limit, revision)
-            await self._wait_to_encode(page.found)
+            await self._wait_to_encode(page.items)
         return page
 
-    async def _wait_to_encode(self, found: list[Versioned]) -> None:
-        size_bytes = sum([len(item.key) + len(item.value) for item, _ in found])
-        await self._connection.share.take(MESSAGE_WORK * work_of(size_bytes, len(found)))
+    async def _wait_to_encode(self, items: list[Item]) -> None:
+        size_bytes = sum([len(item.key) + len(item.value) for item in items])
+        await self._connection.share.take(MESSAGE_WORK * work_of(size_bytes, len(items)))
 
     async def put(self, key: bytes, value: bytes, lifetime: Lifetime) -> Position:
         """Write a key."""

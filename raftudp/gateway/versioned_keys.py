@@ -41,10 +41,10 @@ class Versioned(NamedTuple):
 class Page(NamedTuple):
     """A part of a list."""
 
-    found: list[Versioned]
+    items: list[Item]
     more: bool
-    revision: int
-    """The keys are those of this revision."""
+    position: Position
+    """The keys are those of this moment."""
 
 
 class Lifetime(NamedTuple):
@@ -98,13 +98,13 @@ class VersionedKeys:
     async def _page(
         self, keys: KeySet, after: bytes | None, limit: int, revision: int | None
     ) -> Page:
-        found: list[Versioned] = []
+        found: list[Item] = []
         size = 0
-        async for items, (cluster, read_at) in self.pages(keys, after, limit + 1, revision):
+        async for items, read_at in self.pages(keys, after, limit + 1, revision):
             for item in items:
                 if len(found) == limit or size >= LIST_BYTES_MAXIMUM:
                     return Page(found, True, read_at)
-                found.append(Versioned(item, Position(cluster, item.revision)))
+                found.append(item)
                 size += len(item.key) + len(item.value)
         return Page(found, False, read_at)
 

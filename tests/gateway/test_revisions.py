@@ -8,6 +8,7 @@ import pytest
 
 from raftudp.client.requests import ListKeys
 from raftudp.feature_level import ONE_REVISION
+from raftudp.limits import KEY_BYTES_MAXIMUM
 from raftudp.store.commands import Put
 from tests.gateway.memory_store import MemoryStore, no_fault
 from tests.gateway.world import Answer, Served, World
@@ -37,6 +38,7 @@ def test_the_numbers_of_a_key(http: Served) -> None:
     }
     (item,) = http("GET /v1/keys")["items"]
     assert (item["create_revision"], item["version"], item["lease"]) == (first, 2, None)
+    assert item["etag"] == headers["etag"]
 
 
 def test_a_read_at_an_earlier_revision(http: Served) -> None:
@@ -104,6 +106,15 @@ def test_the_prefixes_of_a_page_show_one_moment(
     http.client.before = change
     page = http("GET /v1/keys", token=world.add_token("app", read=["a/", "c/"]))
     assert contents_of(page) == dict.fromkeys(["a/1", "c/1"], "new" if is_recovered else "old")
+
+
+def test_the_page_after_the_longest_key(http: Served) -> None:
+    """Its link has the prefix and the key, with three characters for each byte."""
+    prefix = "%FF" * (KEY_BYTES_MAXIMUM - 1)
+    for last in "ab":
+        http(f"PUT /v1/keys/{prefix}{last}", last.encode())
+    pages = pages_of(http, "/v1/keys", f"?prefix={prefix}&limit=1")
+    assert [item["value"] for page in pages for item in page["items"]] == ["a", "b"]
 
 
 def test_the_pages_of_locks_show_one_moment(http: Served) -> None:

@@ -10,6 +10,7 @@ from typing import Final, TypeVar
 from starlette.requests import Request
 
 from raftudp.client.keys.watches import Position, position_from
+from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import InvalidRequest
 from raftudp.gateway.caller import Caller, ConditionFailed
 from raftudp.serving.requests import header
@@ -24,6 +25,11 @@ ResultT = TypeVar("ResultT")
 def etag_of(version: Position) -> str:
     """The ETag, with its quotation marks."""
     return f'"{version}"'
+
+
+def etag_template(cluster: Cluster) -> str:
+    """An ETag with `%d` for its revision. For a list, that is faster than `etag_of`."""
+    return etag_of(Position(cluster, 0)).replace('-0"', '-%d"')
 
 
 def version_in(etag: str) -> Position | None:

@@ -11,7 +11,7 @@ from raftudp.client.inspection.json_fields import item_fields, lease_text, numbe
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.request_input import Query, path_after
 from raftudp.gateway.responses import quoted, value_response
-from raftudp.gateway.routes.conditions import Conditions, etag_of
+from raftudp.gateway.routes.conditions import Conditions, etag_of, etag_template
 from raftudp.gateway.routes.once import once
 from raftudp.gateway.routes.pages import page_fields, page_wanted
 from raftudp.gateway.routing import route
@@ -63,9 +63,10 @@ async def _get_or_list(request: Request, caller: Caller) -> Response:
     refuse_unsupported_headers(request, has_etag=False)
     wanted = page_wanted(request)
     page = await caller.list_keys(wanted)
+    etag = etag_template(page.position.cluster)
     items = [
-        {**item_fields(item), "etag": etag_of(version), **number_fields(item)}
-        for item, version in page.found
+        {**item_fields(item), "etag": etag % item.revision, **number_fields(item)}
+        for item in page.items
     ]
     return json_response({"items": items, **page_fields(wanted, page)})
 

@@ -29,7 +29,7 @@ async def _list(request: Request, caller: Caller) -> Response:
     page = await caller.list_locks(wanted)
     locks = [
         lock_fields(item.key.removeprefix(LOCK_PREFIX), holder)
-        for item, _ in page.found
+        for item in page.items
         if (holder := holder_of(item))
     ]
     return json_response({"locks": locks, **page_fields(wanted, page, LOCK_PREFIX)})

@@ -21,11 +21,11 @@ def page_wanted(request: Request) -> PageWanted:
 
 def page_fields(wanted: PageWanted, page: Page, key_prefix: bytes = b"") -> JsonObject:
     """The revision of a page, and how to go on. The caller does not see `key_prefix`."""
-    if not page.more:
-        return {**continued(None), "revision": page.revision}
-    after = page.found[-1].item.key.removeprefix(key_prefix)
-    following = wanted._replace(after=after, revision=page.revision)
-    return {**continued(following._asdict()), "revision": page.revision}
+    revision, following = page.position.revision, None
+    if page.more:
+        after = page.items[-1].key.removeprefix(key_prefix)
+        following = wanted._replace(after=after, revision=revision)._asdict()
+    return {**continued(following), "revision": revision}
 
 
 def continued(parameters: JsonObject | None) -> JsonObject:
