@@ -250,7 +250,7 @@ def test_the_example_of_the_manual(tmp_path: Path) -> None:
 def test_the_shell_watches(tmp_path: Path) -> None:
     """`--json` prints each change at once. Ctrl-C is the normal end, and a closed pipe ends it."""
     with RealCluster(tmp_path, 3) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
-        client.put("a", "1")
+        note = f"keys at revision {client.put('a', '1').revision}\n"
         shell = [sys.executable, "-m", "raftudp_shell", "--servers", cluster.servers]
         shell += ["--key-file", str(cluster.key_file)]
         watching = subprocess.Popen(
@@ -265,7 +265,7 @@ def test_the_shell_watches(tmp_path: Path) -> None:
         client.put("a", "2")
         assert json.loads(watching.stdout.readline())["value"] == "2"
         watching.send_signal(signal.SIGINT)
-        assert watching.communicate(timeout=TIMEOUT_S) == ("", "")
+        assert watching.communicate(timeout=TIMEOUT_S) == ("", note)
         assert watching.returncode == 0
         counted = subprocess.run(
             [*shell, "-c", "watch --count 1", "-c", "get a"],

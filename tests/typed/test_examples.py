@@ -70,3 +70,23 @@ def test_an_example_passes_a_strict_type_checker(
 def test_the_shell_is_typed_too(user_python: Path, tmp_path: Path) -> None:
     """Both packages of the wheel say that they have types."""
     assert errors_in(["import raftudp_shell.entry"], user_python, tmp_path) == ""
+
+
+ASYNC_LEASE = """
+from typing import assert_type
+from raftudp import AsyncClient, AsyncLease, LeaseInfo
+
+async def hold(client: AsyncClient) -> None:
+    async with client.lease(ttl=10) as lease:
+        assert_type(lease, AsyncLease)
+        assert_type(await client.lease_info(lease), LeaseInfo)
+        await client.put("a", "1", lease=await client.grant_lease(5))
+        await client.put("a", "1", lease="1f")
+        await lease.lost.wait()
+"""
+
+
+def test_leases_are_typed_for_asyncio_too(user_python: Path, tmp_path: Path) -> None:
+    """The only error is an ID as text."""
+    (error,) = errors_in([ASYNC_LEASE], user_python, tmp_path).splitlines()
+    assert '"lease" to "put" of "AsyncClient" has incompatible type "str"' in error
