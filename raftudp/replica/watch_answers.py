@@ -104,7 +104,7 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[Found]
     on it.
     """
     store, (intervals, place, with_previous, form, revisions, is_old) = machine.store, search
-    changed_at, applied, current = store.changed_at, machine.last_applied, machine.revision
+    changed_at, current = store.changed_at, machine.revision
     revision_of: Callable[[int], int] = revisions.of_index
     if form is EventsAnswer:
         current, revision_of = store.revision, revisions.offset.__add__
@@ -130,7 +130,7 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[Found]
         events = [StoredEvent(revision_of(event[0]), *event[1:]) for event in events]
     if is_old and (large := _last_too_large(events)):  # it would ask again after a refusal
         return Found(_lacking(form, Loss.DROPPED, large))
-    quiet_until = None if events else applied
+    quiet_until = None if events else changed_at
     if form is EventsAnswer:
         return Found(EventsAnswer(0, Failure.NONE, current, end, tuple(events)), quiet_until)
     changes = list(map(change_of, events))
