@@ -23,7 +23,6 @@ from raftudp.consensus.vocabulary import Cluster, EntryKind
 from raftudp.disk.recovery import StoredInstance
 from raftudp.encoding.records import decode_command
 from raftudp.errors import MachineError
-from raftudp.feature_level import KEYSPACE, LEVEL_SUPPORTED
 from raftudp.limits import VOTERS_MAXIMUM
 from raftudp.marker.content import MarkerState
 from raftudp.simulation import old_version
@@ -43,6 +42,7 @@ from raftudp.simulation.keyspace_users import (
     LeaseKeeper,
     Observations,
 )
+from raftudp.simulation.late_upgrade import LateUpgrade
 from raftudp.simulation.links import Link, Links
 from raftudp.simulation.lockers import Locker, Resource
 from raftudp.simulation.machine_replay import MachineReplay
@@ -172,31 +172,9 @@ class World:
         if keep_all_events:
             self.network.handle_loss = self._lost
             self._recorder = RunRecorder(self.schedule, self.network, self.pods.latest)
-        self._environment = Environment(
-            schedule=self.schedule,
-            random=Random(random.getrandbits(64)),
-            checks=self.checks,
-            note=self._note,
-            make_transport=self._make_transport,
-            crashed=self._crashed,
-            stopped_too_early=self.pods.stopped_too_early,
-            stop_timed_out=self.pods.stop_timed_out,
-            may_lose=self.pods.may_lose,
-            peers=self._peers_of,
-            is_storage_slow="slow-storage" in self.drawn_faults.faults,
-            extra_sync_us=self.extra_sync_us,
-            decode=decode_command if self._keys else lru_cache(DECODED_MAXIMUM)(decode_command),
-            drawn_faults=self.drawn_faults,
-            machine=self._machine,
-            disk_of=self._disk_of,
-            runs_old_version=self._runs_old_version,
-            newest_level=lambda: self._newest_level,
-            is_superseded=self._is_superseded,
-        )
-        is_upgraded_late = "late-upgrade" in self.drawn_faults.faults
-        self._newest_level = KEYSPACE if is_upgraded_late else LEVEL_SUPPORTED
-        self._before_upgrade: list[Cluster] = []
-        """The epochs that version 0.5.0 began."""
+        is_late = "late-upgrade" in self.drawn_faults.faults
+        self._upgrade = LateUpgrade(self.schedule, self.checks, self.pods, is_drawn=is_late)
+        self._environment = self._environment_of_processes(Random(random.getrandbits(64)))
         self._disks: dict[str, Disk | None] = {}
         self._callers: dict[str, SimulatedCaller] = {}
         self._clients: list[SimulatedClient] = []
@@ -216,6 +194,29 @@ class World:
         )
         if "updates" in self.drawn_faults.faults:
             self.pods.outdated.update(name for name in self.pods.wanted if random.random() < 0.6)
+
+    def _environment_of_processes(self, random: Random) -> Environment:
+        return Environment(
+            schedule=self.schedule,
+            random=random,
+            checks=self.checks,
+            note=self._note,
+            make_transport=self._make_transport,
+            crashed=self._crashed,
+            stopped_too_early=self.pods.stopped_too_early,
+            stop_timed_out=self.pods.stop_timed_out,
+            may_lose=self.pods.may_lose,
+            peers=self._peers_of,
+            is_storage_slow="slow-storage" in self.drawn_faults.faults,
+            extra_sync_us=self.extra_sync_us,
+            decode=decode_command if self._keys else lru_cache(DECODED_MAXIMUM)(decode_command),
+            drawn_faults=self.drawn_faults,
+            machine=self._machine,
+            disk_of=self._disk_of,
+            runs_old_version=self._runs_old_version,
+            newest_level=lambda: self._upgrade.level,
+            is_superseded=self._is_superseded,
+        )
 
     def _draw_faults(self, random: Random) -> DrawnFaults:
         return draw_faults(self.settings, self.seed, random)
@@ -239,9 +240,9 @@ class World:
             if any(fault in HARMLESS for fault in self.drawn_faults.faults):
                 self._run_steady_phase(nemesis_random)
             nemesis = self._start_nemesis(nemesis_random, FAULTS)
-            if self._newest_level < LEVEL_SUPPORTED:
-                self._plan_upgrade(Random(f"upgrade {self.seed}"))
-            self.schedule.run_until(self.schedule.now_us + self.settings.seconds * MILLION)
+            safety_us = self.settings.seconds * MILLION
+            self._upgrade.plan(Random(f"upgrade {self.seed}"), safety_us, self.administrators)
+            self.schedule.run_until(self.schedule.now_us + safety_us)
             nemesis.stop()
             self._heal()
             return self._judge()
@@ -255,25 +256,6 @@ class World:
             self.administrators.end_all()
             for user in self._keyspace_users:
                 user.end()
-
-    def _plan_upgrade(self, random: Random) -> None:
-        """Upgrade all processes at one moment of the safety phase. Raise the level at a later one,
-        unless that phase is over.
-        """
-        end_us = self.settings.seconds * MILLION
-        upgrade_us = random.randrange(end_us)
-        self.schedule.after(upgrade_us, self._upgrade)
-        if (raise_us := upgrade_us + random.randrange(end_us // 2)) < end_us:
-            self.schedule.after(raise_us, self.administrators.raise_level)
-
-    def _upgrade(self) -> None:
-        self.administrators.end_all()  # their commands are of the old version too
-        self._before_upgrade = [epoch.cluster for epoch in self.checks.epoch_records]
-        if (marker := self.administrators.marker.content) is not None:
-            self._before_upgrade.append(marker.cluster)
-        self._newest_level = LEVEL_SUPPORTED
-        for process in self.pods.all_running():
-            process.upgrade()
 
     def _run_steady_phase(self, random: Random) -> None:
         """Cause only harmless faults. The leader must stay."""
@@ -524,7 +506,7 @@ class World:
             return True
         if one.cluster.cluster_id != earlier.cluster_id:
             return False  # an old version may have begun a cluster in between with revision 1
-        if "updates" not in faults and one.cluster not in self._before_upgrade:
+        if "updates" not in faults and one.cluster not in self._upgrade.earlier_epochs:
             return True
         record = self.checks.epoch_record(one.cluster)
         assert record is not None, "it has answered"

@@ -1,4 +1,4 @@
-"""Revisions in clusters that version 0.5.0 created."""
+"""Revisions across upgrades from version 0.5.0, recoveries and restores."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from tests.integration.cluster_status import wait_for, wait_for_voters
 from tests.integration.commands import raftudp
 from tests.integration.released_version import BEFORE_RENEWALS_COMMIT, released_source
 from tests.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, wait_until
+from tests.integration.test_backups import on
 from tests.integration.test_lost_data import cluster_id, return_empty, states
 from tests.integration.test_rolling_updates import cluster_of, restart
 
@@ -133,3 +134,26 @@ def test_an_old_program_continues_when_its_revisions_jump(
     assert item is not None and item.revision > item.create_revision > HIGH
     assert (done, revisions) == ("True", [str(item.revision)] * 3)
     assert client.list() == [item]
+
+
+def test_a_watch_and_a_mirror_continue_through_a_restore(tmp_path: Path) -> None:
+    """Of another cluster's backup. The revisions jump, and earlier positions stay valid."""
+    for name in ("other", "ours"):
+        (tmp_path / name).mkdir()
+    file = str(tmp_path / "backup")
+    with RealCluster(tmp_path / "other", 1) as other, other.client(timeout=TIMEOUT_S) as client:
+        client.put("k/new", "2")
+        assert on(other, "backup", file).returncode == 0
+    with RealCluster(tmp_path / "ours", 1) as ours, ours.client(timeout=TIMEOUT_S) as client:
+        before = client.put("k/old", "3").revision
+        with client.watch("k/") as watch, client.mirror("k/") as mirror:
+            assert next(watch).revision == before
+            position = watch.position
+            done = raftudp(ours, "restore", file, "--yes", cluster_id(ours))
+            assert done.returncode == 0, done.stderr
+            changes = [next(watch) for _ in range(2)]
+            wait_until(lambda: dict(mirror) == {b"k/new": b"2"})
+        assert sorted(change[:2] for change in changes) == [(b"k/new", b"2"), (b"k/old", None)]
+        assert min(change.revision for change in changes) > 10**12
+        with client.watch("k/", after=position) as resumed:
+            assert [next(resumed) for _ in range(2)] == changes
