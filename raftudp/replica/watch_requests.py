@@ -244,6 +244,7 @@ class Watches:
             if quiet_until is not None and self._now_us < watch.until_us:
                 watch.after = quiet_until
                 if watch.after < machine.store.changed_at:
+                    yield 1  # a search may have no steps, and this loop must not block
                     continue  # the store has changed between the steps
                 self._let_wait(watch)
                 break

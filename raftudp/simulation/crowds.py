@@ -65,6 +65,7 @@ REQUESTS: Final = 32
 LONG_COMMANDS: Final = 10
 FIRST_KEYS: Final = Range(b"c", b"d", 2, True)
 LONG_READ: Final = Txn((), (FIRST_KEYS,) * 8, ())
+VERY_LONG_READ: Final = Txn((), (FIRST_KEYS,) * 64, ())
 PAUSE_US: Final = 50_000
 """Between two requests of the bystander."""
 SERVED_US: Final = 400_000
@@ -100,6 +101,13 @@ class Crowd(SimulatedCaller):
     def has_finished(self) -> bool:
         """Whether all its requests have ended."""
         return not self._open
+
+    def read_very_long(self, server: str) -> None:
+        """Keep a server busy with one read for many iterations."""
+        read = Question(TxnRequest(0, True, encode_operation(VERY_LONG_READ)), server)
+        now_us = self._schedule.now_us
+        self._open[self._session.submit(read, now_us, now_us + TIMEOUT_US)] = read
+        self._settle()
 
     def rush(self, kind: Rush, server: str | None = None) -> None:
         """Send a few commands and many requests of one kind, unless earlier ones are still open.

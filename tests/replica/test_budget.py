@@ -173,6 +173,19 @@ def test_no_read_sees_half_a_command(name: str) -> None:
     assert all(len(values) == 1 for values in seen)
 
 
+def test_no_page_is_read_from_a_replaced_store() -> None:
+    """That store is being freed. The client asks again."""
+    cluster = small_shares()
+    client, leader = with_old_keys(cluster), cluster.leader()
+    service = leader.replica.service
+    wanted = w.ListPages(1, True, b"key", None, 1_000, 100_000)
+    pages = range_requests.series(service.reads._state_machine, client.origin, wanted)
+    service.large_messages.send_pages(client.origin, 1, pages, cluster.now_us)
+    service.drop_reading()
+    cluster.run(10_000)
+    assert client.take(leader) == []
+
+
 def test_no_page_of_a_list_has_half_a_command() -> None:
     """Pages are read outside the turns."""
     cluster = small_shares()

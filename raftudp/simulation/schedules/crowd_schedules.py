@@ -80,7 +80,7 @@ class CrowdedWorld(ScriptedWorld):
         for writer in writers:
             writer.rush(Rush.COMMANDS)
         self.run_until(lambda: leader.state_machine.is_half_applied)
-        reader.rush(Rush.LONG_READS, address_of(follower.name))
+        reader.read_very_long(address_of(follower.name))
         self.network.mend()
         self.run_until(lambda: self.checks.installed > installed)
 
