@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from operator import call
 from typing import Any, Final, TypeAlias
 
+from raftudp.common.quick import new_tuple
 from raftudp.encoding import cbor
 from raftudp.encoding.fields import array, array_up_to, boolean, each, integer, key, octets
 from raftudp.encoding.fields import stored_value as value_from
@@ -254,16 +255,17 @@ def page_from(value: object) -> Page:
     """Check a decoded page, or raise `DecodeError`."""
     total, keys, records = array(value, 3)
     most = LIST_ITEMS_MAXIMUM
-    both: tuple[Any, Any] = (array_up_to(keys, most), array_up_to(records, most))
-    page = Page(integer(total), *both)
-    if not set(map(type, page.keys + page.records)) <= {bytes}:
-        raise DecodeError("not the keys and records of a page")
-    if page.keys and page.records:  # it is enough to check those with extreme sizes
-        key(max(page.keys, key=len))
-        record_from(max(page.records, key=len))
-        for record in page.records:
-            if len(record) < LONG_HEAD_BYTES:
-                record_from(record)
+    keys, records = array_up_to(keys, most), array_up_to(records, most)
+    page = new_tuple(Page, (integer(total), keys, records))
+    if len(keys) > 1 and set(map(type, keys + records)) == {bytes}:
+        # It is enough to check those with extreme sizes.
+        keys = (max(keys, key=len),)
+        short = [record for record in records if len(record) < LONG_HEAD_BYTES]
+        records = (*short, max(records, key=len, default=b""))
+    for one in keys:
+        key(one)
+    for record in records:
+        record_from(record)
     if not len(page.keys) == len(page.records) <= page.total:
         raise DecodeError("the numbers of keys and records differ")
     return page

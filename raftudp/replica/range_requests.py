@@ -159,14 +159,15 @@ def _read(
     ):
         failure = Failure.COMPACTED
     else:
-        if fetch.limit is None or fetch.limit > state.page_keys:
-            fetch = fetch._replace(limit=state.page_keys) if fetch.end else fetch
+        if fetch.end and (fetch.limit is None or fetch.limit > state.page_keys):
+            fetch = fetch._replace(limit=state.page_keys)
         place = Place(index, wanted.entries or 0)
         try:
             page = yield from read_page(store, fetch, place, view=view, counts=counts)
         except ChangesMissing:
             failure = Failure.COMPACTED
-    return RangePage(wanted.request, failure, revision, current, fetch.key, page, has_indexes, True)
+    fields = (wanted.request, failure, revision, current, fetch.key, page, has_indexes, True)
+    return new_tuple(RangePage, fields)
 
 
 def _as_list(state: ReplicatedState, page: RangePage) -> Steps[ListAnswer | None]:

@@ -58,6 +58,7 @@ from raftudp.wire.client_messages import (
     LifetimeAnswer,
     LifetimeRequest,
     Part,
+    PartsArrived,
     PartsReceived,
     RaiseLevel,
     RangePages,
@@ -259,6 +260,8 @@ class Replica:
                 if incoming.complete and not was_complete:
                     answers += self._take(decode_request(incoming.body()), cluster)
                 return answers
+            case PartsArrived():
+                return []  # only a false answer causes this
             case PartsReceived(transfer, below, missing):
                 outgoing = self._outgoing.get(transfer)
                 if outgoing is None:

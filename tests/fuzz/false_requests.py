@@ -13,6 +13,7 @@ from raftudp.encoding.records import encode_command
 from raftudp.limits import INTEGER_MAXIMUM, PARTS_MAXIMUM, PARTS_MISSING_MAXIMUM
 from raftudp.store.commands import Command, CompareAndSet, Delete, OpenSession, Outcome, Put
 from raftudp.store.keys.changes import KeyChange
+from raftudp.store.keys.commands import Failure, Page, Range
 from raftudp.store.keys.items import Item
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import encode_answer, encode_request
@@ -43,6 +44,8 @@ class FalseRequests:
                 w.ListPages(
                     number(), self._yes(), self._key(), None, 1 + number(999), 1 + number(999)
                 ),
+                w.List(self._asked(), self._yes(), self._key(), None, 1),
+                self._range_pages(),
                 self._parts_arrived(),
                 w.Backup(number(), self._id(), number()),
                 w.WatchRequest(number(), self._key(), number(), random.choice([0, 1, 9_999])),
@@ -61,54 +64,55 @@ class FalseRequests:
 
     def answer(self) -> w.Answer:
         """Any answer except a status, because sessions do not depend on it."""
-        random, number = self._random, self._number
+        random, number, asked = self._random, self._number, self._asked
         reason, hint = random.choice(list(w.RefusalReason)), self._hint()
         return random.choice(
             [
-                w.HelloAnswer(number(), self._id(), hint, self._yes()),
+                w.HelloAnswer(asked(), self._id(), hint, self._yes()),
                 w.WriteAnswer(self._id(), self._several(self._result)),
                 w.WriteRefused(self._id(), number(), reason, hint, self._several(number)),
                 w.ReadAnswer(
                     number(),
-                    self._several(lambda: w.GetResult(number(), self._key(), number())),
+                    self._several(lambda: w.GetResult(asked(), self._key(), number())),
                 ),
                 w.ListAnswer(
-                    number(),
+                    asked(),
                     number(),
                     self._several(lambda: Item(self._key(), b"v", number())),
                     self._yes(),
                 ),
                 w.ListPage(
-                    number(),
+                    asked(),
                     number(),
                     self._several(lambda: Item(self._key(), b"v", number())),
                     self._yes(),
                     self._key() or None,
                     self._yes(),
                 ),
+                self._range_page(),
                 self._parts_arrived(),
-                w.BackupBlock(number(), number(), number(), number(), b"block"),
-                w.WatchAnswer(number(), number(), number(), self._yes(), self._changes()),
-                w.LockTurn(number()),
-                w.RequestRefused(self._several(number), reason, hint),
-                w.ChallengeAnswer(number(), self._id()),
-                w.AdminAnswer(number()),
+                w.BackupBlock(asked(), number(), number(), number(), b"block"),
+                w.WatchAnswer(asked(), number(), number(), self._yes(), self._changes()),
+                w.LockTurn(asked()),
+                w.RequestRefused(self._several(asked), reason, hint),
+                w.ChallengeAnswer(asked(), self._id()),
+                w.AdminAnswer(asked()),
                 w.DiagnosisAnswer(
-                    number(),
+                    asked(),
                     (w.Heard("ss-1", number()),),
                     random.choice(["", "ss-1.example:6000"]),
                     (w.Figure("pause_us", number()),),
                 ),
-                w.DigestAnswer(number(), number(), random.random() < 0.5, self._id(), number()),
+                w.DigestAnswer(asked(), number(), random.random() < 0.5, self._id(), number()),
                 w.HistoryAnswer(
-                    number(),
+                    asked(),
                     number(),
                     number(),
                     (w.LogEntry(number(), "command"),),
                     (w.PastEvent(number(), "Follow", number(), "ss-1", ""),),
                 ),
-                w.AddressAnswer(number(), random.choice(["", "10.0.0.1:6000", "nonsense:1"])),
-                self._part(encode_answer(w.AdminAnswer(number()))),
+                w.AddressAnswer(asked(), random.choice(["", "10.0.0.1:6000", "nonsense:1"])),
+                self._part(encode_answer(w.AdminAnswer(asked()))),
                 self._part(random.randbytes(6)),
                 self._parts_received(),
             ]
@@ -182,6 +186,24 @@ class FalseRequests:
         if self._random.random() < 0.95:
             return self._random.randint(0, 12)
         return self._random.randint(0, greatest)
+
+    def _asked(self) -> int:
+        """A number that a session may have given to a request."""
+        return w.NEW_CLIENT + self._random.randint(0, 12)
+
+    def _range_pages(self) -> w.RangePages:
+        number, yes = self._number, self._yes
+        fetch = Range(self._key(), self._key(), self._random.choice([None, number()]), yes())
+        entries = self._random.choice([None, number()])
+        return w.RangePages(number(), yes(), fetch, number(), entries, yes(), number(999))
+
+    def _range_page(self) -> w.RangePage:
+        number, yes, keys = self._number, self._yes, self._several(self._key)
+        page = Page(len(keys) + number(9), keys, tuple(bytes(9) for _ in keys))
+        failure = self._random.choice([*Failure, *[Failure.NONE] * 20])
+        return w.RangePage(
+            self._asked(), failure, number(), number(), self._key(), page, yes(), yes()
+        )
 
     def _several(self, make):  # type: ignore[no-untyped-def]  # Tuples of any type.
         return tuple(make() for _ in range(self._random.randint(0, 4)))

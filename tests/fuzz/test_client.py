@@ -35,6 +35,7 @@ def test_every_operation_ends_once_whatever_is_answered(seed: int) -> None:
     """
     random = Random(seed)
     world = World(seed=seed)
+    world.change(version=random.choice(["0.5.0", "0.6.0"]))
     processes = [replica.process for replica in world.replicas.values()]
     false_requests = FalseRequests(random, [*processes, b"client-id-000000", b"x" * 16], CLUSTER)
     handles = [
@@ -45,6 +46,7 @@ def test_every_operation_ends_once_whatever_is_answered(seed: int) -> None:
             Put(b"large", bytes(3_000)),
             Get(b"large"),
             ListKeys(b""),
+            ListKeys(b"", b"", is_one_page=True, revision=3),
             Administer(None, Transfer("")),
             Administer("host-1:6000", OpenCluster(CLUSTER)),
         )

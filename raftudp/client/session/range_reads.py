@@ -12,13 +12,14 @@ from typing import Any, Final, NamedTuple
 from raftudp.client.requests import ListKeys, ReadRange
 from raftudp.client.results import Listing, RangeKeys, Value
 from raftudp.client.session.feature_gate import UNANSWERED_MAXIMUM
-from raftudp.client.session.pending import PendingRequest, Submission
+from raftudp.client.session.pending import GROWTH_MAXIMUM, PendingRequest, Submission
 from raftudp.client.session.questions import QUESTIONS_AT_A_TIME, PendingQuestion
 from raftudp.client.session.refusals import TEXTS
 from raftudp.client.session.request_table import REQUESTS
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.client.session.timers import Deadlines
 from raftudp.client.session.window import Window
+from raftudp.common.quick import new_tuple
 from raftudp.encoding.changes import decode_changes
 from raftudp.errors import ClientError, Compacted, FutureRevision, NoAnswer, NotDone
 from raftudp.feature_level import ONE_REVISION, VERSIONS_WITHOUT
@@ -105,8 +106,8 @@ class PendingRange(PendingQuestion):
         """Pages that arrived before the previous one, by their start."""
         self._begin()
 
-    def _window(self, name: str, size: int, **growth: int) -> Window[PendingRequest]:
-        return self.requests.window_for((name, self._wanted.stale), size, **growth)
+    def _window(self, name: str, size: int, growth: int = GROWTH_MAXIMUM) -> Window[PendingRequest]:
+        return self.requests.window_for((name, self._wanted.stale), size, growth)
 
     def _begin(self) -> None:
         self._items: list[Any] = []
@@ -155,10 +156,9 @@ class PendingRange(PendingQuestion):
             size_bytes = 0 if self._first is None else LIST_PAGES_BYTES_MAXIMUM
         else:
             size_bytes = min(max(size_bytes - self._size_bytes, 0), LIST_PAGES_BYTES_MAXIMUM)
-        fetch = Range(self._start, end, limit, keys_only)
-        request = wire.RangePages(
-            self.number, stale, fetch, self._revision, entries, self._for_etcd, size_bytes
-        )
+        fetch = new_tuple(Range, (self._start, end, limit, keys_only))
+        fields = (self.number, stale, fetch, self._revision, entries, self._for_etcd, size_bytes)
+        request = new_tuple(wire.RangePages, fields)
         if server.range_process is not None:
             return request
         return self._for_any_version(request, server, now_us)
@@ -213,7 +213,8 @@ class PendingRange(PendingQuestion):
     def _page_of(self, answer: wire.Answer) -> _Page | None:
         if type(answer) is wire.RangePage:
             _, failure, revision, current, start, (total, keys, records), _, is_last = answer
-            return _Page(start, revision, self._items_of(answer), total, is_last, current, failure)
+            fields = (start, revision, self._items_of(answer), total, is_last, current, failure)
+            return new_tuple(_Page, (*fields, False))
         if type(answer) is wire.RangeAnswer and self._for_etcd:
             _, failure, current, (total, keys, records) = answer
             items, revision = [*map(key_value_of, keys, records)], self._revision or current
@@ -268,7 +269,8 @@ class PendingRange(PendingQuestion):
     def _complete(self, _now_us: int) -> None:
         assert self._first is not None
         items, first = self._items[: self._wanted.fetch.limit], self._first
-        self.finish(RangeKeys(Failure.NONE, self._revision, first.current, items, first.total))
+        fields = (first.failure, self._revision, first.current, items, first.total)
+        self.finish(new_tuple(RangeKeys, fields))
 
     def _failure(self, page: _Page) -> Value | ClientError:
         return RangeKeys(page.failure, page.revision, page.current, (), 0)

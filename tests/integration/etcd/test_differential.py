@@ -17,6 +17,7 @@ from typing import Any
 import grpc
 import pytest
 
+from raftudp.limits import KEY_BYTES_MAXIMUM
 from tests.integration.etcd.clients import Grpc, Json, as_fields
 from tests.integration.etcd.random_requests import FUTURE, LEASES, Fields, RandomRequests
 from tests.integration.etcd.servers import real_etcd
@@ -204,6 +205,23 @@ def test_requests_at_the_limits(etcd_port: int, client: Grpc, name: str, fields:
     with Grpc(etcd_port) as etcd:
         theirs, ours = (each.fields(name, **fields) | {"header": 0} for each in (etcd, client))
     assert ours == theirs
+
+
+def test_the_range_after_a_key_of_the_largest_size(etcd_port: int, port: int) -> None:
+    """Programs page with the last key and a zero byte."""
+    longest = b"paged/".ljust(KEY_BYTES_MAXIMUM, b"a")
+    rest = {"key": longest + b"\0", "range_end": b"paged0"}
+    for each in (etcd_port, port):
+        with Grpc(each) as client, client.stream("Watch") as watch:
+            watch.ask(create_request=rest)
+            for key in (longest, b"paged/b"):
+                client("Put", key=key)
+            assert [item.key for item in client("Range", **rest).kvs] == [b"paged/b"]
+            (response,) = client("Txn", success=[{"request_range": rest}]).responses
+            assert response.response_range.count == 1
+            assert [event.kv.key for event in watch.events(1)] == [b"paged/b"]
+            assert client("DeleteRange", **rest).deleted == 1
+            client("DeleteRange", key=longest)
 
 
 def test_a_key_that_one_transaction_puts_and_deletes(etcd_port: int, port: int) -> None:
