@@ -7,6 +7,7 @@ from __future__ import annotations
 import pytest
 
 from raftudp.client import calls
+from raftudp.client.keys.transactions import put_with_lease
 from raftudp.client.locks.lock_progress import key_of
 from raftudp.client.requests import Get, ListKeys, Operation, Question
 from raftudp.client.results import Found, Listing, Swapped, Transacted, Written
@@ -14,6 +15,7 @@ from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.records import decode_command
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.store.commands import Put, PutLeased
+from raftudp.store.keys.commands import Compare, DeleteRange, Relation, Target, Txn
 from raftudp.store.keys.items import Item
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import (
@@ -42,6 +44,7 @@ from tests.client.world import (
     refuses,
 )
 
+DELETE = DeleteRange(b"first", b"")
 AT_ONCE = 400 * MS
 """A round of questions and the pause before the next; a call waits for seconds."""
 
@@ -408,6 +411,8 @@ def test_a_client_can_write_after_a_lost_quorum() -> None:
         calls.compare_and_set("first", 2, "lost"),
         calls.compare_and_set("first", 2, "lost", ttl=5),
         calls.renew("first", 2, 5),
+        put_with_lease("first", "lost", None, True, 2),
+        Txn((), (Txn((Compare(b"first", b"", Target.CREATE, Relation.EQUAL, 2),), (DELETE,)),)),
     ],
 )
 def test_a_revision_is_not_used_in_a_later_epoch(operation: Operation) -> None:

@@ -65,7 +65,7 @@ from raftudp.store.commands import (
     UseMachine,
     level_of,
 )
-from raftudp.store.keys.commands import KeepLease, is_keyspace_operation
+from raftudp.store.keys.commands import Compare, KeepLease, Target, Txn, is_keyspace_operation
 from raftudp.wire import client_messages as messages
 from raftudp.wire.client_messages import Called, RefusalReason, WriteRefused, WriteResult
 
@@ -863,5 +863,12 @@ def _names_revision(operation: Operation) -> bool:
             return any(isinstance(content, int) and content for _, content in expected)
         case PutLeased() | RenewLease():
             return isinstance(operation.expected, int) and operation.expected > 0
+        case Txn():
+            return any(
+                type(part) is Compare
+                and part.target in (Target.CREATE, Target.MOD)
+                and part.operand
+                for part in operation.parts()
+            )
         case _:
             return False
