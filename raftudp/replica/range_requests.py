@@ -134,12 +134,13 @@ def _view(origin: Origin, wanted: RangePages) -> View:
 def _numbers(state: ReplicatedState, wanted: RangePages) -> tuple[int, int, int]:
     """The current revision, the wanted one, and by how much that is above its log index.
 
-    Below the level `ONE_REVISION`, lists name log indexes. One that began then continues so.
+    Below the level `ONE_REVISION`, lists name log indexes. One that began then continues so, until
+    the next advance: after a recovery, its index may be that of a lost entry.
     """
     store = state.store
     since, current = store.revisions.since, store.revision if wanted.for_etcd else state.revision
     revision = wanted.revision or current
-    is_index = not since or (wanted.entries is not None and revision < since)
+    is_index = not since or (wanted.entries is not None and store.revisions.is_index(revision))
     return current, revision, 0 if is_index and not wanted.for_etcd else store.revisions.offset
 
 

@@ -15,8 +15,8 @@ from raftudp.encoding.records import decode_command
 from raftudp.errors import Compacted, FutureRevision, NoAnswer, NotDone
 from raftudp.feature_level import KEYSPACE, LEASES, ONE_REVISION
 from raftudp.limits import KEY_BYTES_MAXIMUM, KEY_BYTES_OLD
-from raftudp.store.commands import Operation, Put, Transaction
-from raftudp.store.keys.commands import AdvanceRevision, Compact, Failure, Page, Range
+from raftudp.store.commands import Command, Operation, Put, Transaction
+from raftudp.store.keys.commands import AdvanceEpoch, AdvanceRevision, Compact, Failure, Page, Range
 from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.keys.items import Item
 from raftudp.store.state_machine import ReplicatedState
@@ -178,6 +178,16 @@ def test_a_list_continues_while_the_level_rises() -> None:
     world.shuffle()
     world.listing(ListKeys(b"k", b"k02", is_one_page=True, revision=first.revision))
     assert world.listing(ListKeys(b"k")).revision > 10**9
+
+
+def test_a_list_of_log_indexes_does_not_continue_after_a_recovery() -> None:
+    """The recovery raises the level. The index of the first page may be that of a lost entry."""
+    world = Changing(NEW)
+    first = world.listing(ListKeys(b"k", is_one_page=True))
+    world.machine.apply_level(first.revision + 1, ONE_REVISION)
+    apply(world.machine, Command(CLIENT, 0, 0, 0, AdvanceEpoch(10**9, 2)))
+    page = ListKeys(b"k", b"k02", is_one_page=True, revision=first.revision)
+    expect(world.ask(page), Compacted, "Begin again with the first page")
 
 
 def test_writes_to_other_keys_do_not_end_a_list() -> None:

@@ -72,6 +72,10 @@ class Revisions(NamedTuple):
             return not revision
         return revision == self.of_record(record) or revision == index_of(record) < self.since
 
+    def is_index(self, number: int) -> bool:
+        """Whether this is a log index from before `since`, and there was no advance after that."""
+        return number < self.since and self.floor < self.since + self.offset
+
     def of_index(self, index: int) -> int:
         """The revision of a change at this log index."""
         for first, offset in reversed(self.advances):
