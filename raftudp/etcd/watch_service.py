@@ -48,6 +48,8 @@ async def watch(caller: EtcdCaller, stream: MessageStream) -> None:
 class _Watch(FeedReader):
     """One watch of a stream. It is in the feed, or waits for its turn to read by itself."""
 
+    may_change_numbers = False  # so one that starts far in the future can wait in the feed
+
     def __init__(self, watches: _Watches, watch_id: int, request: Proto, current: int) -> None:
         after = request.start_revision - 1 if request.start_revision else current
         super().__init__(watches.feed, (request.key, request.range_end), after)

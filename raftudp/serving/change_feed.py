@@ -18,11 +18,16 @@ from raftudp.errors import ClientError
 from raftudp.serving.key_ranges import KeyRange, RangeIndex
 from raftudp.serving.turns import PIECE_WORK, Share, pieces
 from raftudp.store.keys.changes import KeyChange
+from raftudp.store.keys.revisions import STEP
 
 LATE_BATCHES_MAXIMUM: Final = 64
 READERS_PER_LATE_BATCH: Final = 4
 """A feed that has not caught up after so many batches sends its readers away. Each then needs one
 request to skip the changes of other keys, so a feed with many readers goes on for longer.
+"""
+FAR_REVISIONS: Final = STEP // 2
+"""When the feature level rises, the changes of a prefix may get numbers that are higher by `STEP`
+or more. So a reader is never ahead of its feed across such a distance.
 """
 OVERHEAD_BYTES: Final = 128
 """What a change or a message counts beside its key and values."""
@@ -70,6 +75,9 @@ class Batch:
 
 class FeedReader(ABC):
     """One watch of a caller. A subclass sends its changes, and calls `read` while it is behind."""
+
+    may_change_numbers = True
+    """See `FAR_REVISIONS`."""
 
     def __init__(self, feed: ChangeFeed, key_range: KeyRange, revision: int) -> None:
         self.feed: Final = feed
@@ -185,7 +193,9 @@ class ChangeFeed:
                 return False
             self.revision = self._read_up_to = min(reader.revision, current)
             self._task = asyncio.create_task(self._run())
-        elif reader.revision < self._read_up_to:
+        elif reader.revision < self._read_up_to or (
+            reader.may_change_numbers and reader.revision >= self.revision + FAR_REVISIONS
+        ):
             return False
         if reader.key_range not in self._readers:
             self._readers[reader.key_range] = {}
@@ -214,11 +224,14 @@ class ChangeFeed:
         finally:
             if self._task is asyncio.current_task():
                 self._read_up_to = float("inf")
-                readers = [reader for each in self._readers.values() for reader in each]
-                for piece, work in pieces(readers, lambda _: 2):
-                    await self._share.take(work)
-                    for reader in piece:
-                        reader.fall_behind()
+                await self._send_away(lambda _: True)
+
+    async def _send_away(self, applies: Callable[[FeedReader], bool]) -> None:
+        readers = [reader for each in self._readers.values() for reader in each]
+        for piece, work in pieces(readers, lambda _: 2):
+            await self._share.take(work)
+            for reader in filter(applies, piece):
+                reader.fall_behind()
 
     async def _follow(self) -> None:
         source, late_batches = self._open_source(self.revision), 0
@@ -228,6 +241,8 @@ class ChangeFeed:
             if late_batches > LATE_BATCHES_MAXIMUM + self.reader_count // READERS_PER_LATE_BATCH:
                 return
             self._read_up_to = max(self._read_up_to, read.revision)
+            if read.revision >= self.revision + FAR_REVISIONS:
+                await self._send_away(lambda reader: reader.revision > self.revision)
             await self._give_out(read)
             if self._pause_s is not None and not read.more:
                 await asyncio.sleep(self._pause_s(read))

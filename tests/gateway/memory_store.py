@@ -17,7 +17,7 @@ from raftudp.errors import ClientError
 from raftudp.limits import DATAGRAM_BYTES_LOOPBACK, KIB
 from raftudp.replica.received import Origin, ReceivedRequest
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import Answer, OpenCluster, RecoverEpoch, Request
+from raftudp.wire.client_messages import Answer, OpenCluster, RaiseLevel, RecoverEpoch, Request
 from raftudp.wire.codec import decode_request, encode_answer, encode_request
 from tests.replica.in_memory_cluster import CLUSTER, ELECTION_US, InMemoryCluster
 
@@ -56,6 +56,10 @@ class MemoryStore:
     def write(self, operation: Any) -> None:
         """Execute a command at once."""
         self._writer.execute(operation)
+        self.run(0)
+
+    def raise_level(self, level: int) -> None:
+        self._writer.command(self._node, RaiseLevel(level))
         self.run(0)
 
     def recover(self) -> None:

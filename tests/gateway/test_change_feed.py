@@ -12,6 +12,7 @@ from raftudp.errors import NoAnswer
 from raftudp.serving.change_feed import LATE_BATCHES_MAXIMUM, Batch, ChangeFeed, FeedReader
 from raftudp.serving.turns import ITERATION_WORK, Share, Turns
 from raftudp.store.keys.changes import KeyChange
+from raftudp.store.keys.revisions import STEP
 from tests.client.test_renewals import settle
 
 
@@ -115,6 +116,26 @@ def test_a_slow_reader_leaves_and_joins_again() -> None:
         replicas.change(4, 5)
         await settle()
         assert slow.got == fast.got == [2, 3, 4, 5]
+
+    asyncio.run(main())
+
+
+def test_a_reader_that_is_far_ahead_does_not_join() -> None:
+    """The level has risen. The feed's replica lacks that, and still names changes by log index."""
+
+    async def main() -> None:
+        replicas, feed, _ = started(1)
+        reader = Reader(feed, 1)
+        reader.replicas.change(STEP + 2, more=True)
+        await reader.read(wait=False)
+        replicas.change(2, 3)
+        await settle()
+        assert not reader.is_in_feed
+        replicas.change(STEP + 5)
+        await settle()
+        reader.replicas.change(STEP + 3, STEP + 5)
+        await reader.read(wait=False)
+        assert reader.got == [STEP + 2, STEP + 3, STEP + 5] and reader.is_in_feed
 
     asyncio.run(main())
 
