@@ -108,6 +108,8 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[Found]
     revision_of: Callable[[int], int] = revisions.of_index
     if form is EventsAnswer:
         current, revision_of = store.revision, revisions.offset.__add__
+    if place.after < (known := revisions.first_known):
+        return Found(_lacking(form, Loss.DROPPED, revision_of(known)))
     try:
         if form is WatchAnswer:
             events, reached = yield from read_revisions(store, intervals, place, WATCH_ANSWER_BYTES)

@@ -6,6 +6,7 @@ import pytest
 
 from raftudp.encoding.changes import decode_changes
 from raftudp.feature_level import KEYSPACE, MACHINES, ONE_REVISION
+from raftudp.limits import ADVANCES_KEPT
 from raftudp.store.commands import Delete, Outcome, Put, PutLeased, RenewLease, Transaction
 from raftudp.store.keys import commands as k
 from raftudp.store.keys.revisions import STEP
@@ -119,6 +120,17 @@ def test_a_watch_continues_across_an_advance(client: InMemoryClient, leader: Nod
     answer = only(client.take(follower), w.WatchAnswer)
     (change,) = decode_changes(answer.changes, HIGH + 1, answer.revision)
     assert (change.key, change.revision) == (b"c", HIGH + 2)
+
+
+def test_a_watch_ends_if_its_advance_was_dropped(client: InMemoryClient, leader: Node) -> None:
+    """Its place in the log is not known any more. A guess would skip changes."""
+    client.execute(k.AdvanceRevision(HIGH))
+    start = get(client, b"")[1]
+    client.execute(Put(b"a", b""), *[k.AdvanceRevision(0)] * ADVANCES_KEPT)
+    written = client.result(Put(b"b", b"")).revision
+    lost = client.ask(leader, w.WatchRequest(client.request(), b"", start, 0), w.WatchAnswer)
+    assert lost.begins_after > start + 1
+    assert watch(client, leader, lost.begins_after) == ([(b"b", written)], written)
 
 
 def test_numbers_from_before_the_level_keep_working() -> None:

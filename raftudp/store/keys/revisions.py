@@ -72,6 +72,11 @@ class Revisions(NamedTuple):
             return not revision
         return revision == self.of_record(record) or revision == index_of(record) < self.since
 
+    @property
+    def first_known(self) -> int:
+        """The first log index that can be translated. Earlier advances may have been dropped."""
+        return self.advances[0][0] if len(self.advances) == ADVANCES_KEPT else 0
+
     def is_index(self, number: int) -> bool:
         """Whether this is a log index from before `since`, and there was no advance after that."""
         return number < self.since and self.floor < self.since + self.offset
