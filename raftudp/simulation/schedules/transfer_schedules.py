@@ -83,7 +83,9 @@ def pages_of_two_series(seed: int) -> None:
     Random(seed).shuffle(pages)
     for page in pages:
         session.receive_answer(_LEADER, page, 0)
-    ((_, listing),) = session.take_completions()
+    if not (completions := session.take_completions()):
+        raise Violation("list", "it has not ended, although all pages of a series have arrived")
+    ((_, listing),) = completions
     assert isinstance(listing, Listing)
     listed = b"".join(item.key for item in listing.items)
     if listed not in (b"acdef", b"abcdef"):
