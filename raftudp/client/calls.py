@@ -170,13 +170,14 @@ class HasLeaseId(Protocol):
 LeaseOrId: TypeAlias = HasLeaseId | int
 
 
-def lease_seconds(ttl: object) -> int:
-    """The time to live of a lease. Raises InvalidRequest."""
+def lease_seconds(ttl: object, typed: str | None = None) -> int:
+    """The time to live of a lease. Raises InvalidRequest, which names `typed` if it is given."""
     most_s = SHARED_LEASE_MS_MAXIMUM // 1_000
     if is_number(ttl) and 1 <= ttl <= most_s and ttl == int(ttl):
         return int(ttl)
     raise InvalidRequest(
-        f"the ttl of a lease is a whole number of seconds from 1 to {most_s:,}, not {ttl!r}"
+        f"the ttl of a lease is a whole number of seconds from 1 to {most_s:,},"
+        f" not {typed or ttl!r}"
     )
 
 

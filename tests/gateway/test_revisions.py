@@ -52,7 +52,8 @@ def test_a_read_at_an_earlier_revision(http: Served) -> None:
     listed = http(f"GET /v1/keys?{at}")
     assert contents_of(listed) == {"a": "old", "ab": "other"}
     assert listed["revision"] == written["revision"]
-    assert http(f"GET /v1/keys/a?revision={before}").status == 404
+    absent = http(f"GET /v1/keys/a?revision={before}")
+    assert absent.status == 404 and f"was no key 'a' at revision {before}" in absent["error"]
 
 
 @pytest.mark.parametrize(

@@ -15,8 +15,10 @@ from typing import Any
 import pytest
 
 from raftudp import Client, Compacted
+from raftudp.client.keys.watches import Position
 from raftudp.feature_level import LEVEL_SUPPORTED, MACHINES
 from raftudp.limits import LIST_ITEMS_MAXIMUM
+from raftudp_shell.commands import key_watch
 from raftudp_shell.shell_session import run_shell
 from tests.integration.cluster_status import wait_for_voters
 from tests.integration.released_version import BEFORE_RENEWALS_COMMIT, released_source
@@ -109,6 +111,19 @@ def test_revisions_are_not_taken_for_log_indexes(client: Client, shell: Shell) -
     assert stored["revision"] == third
 
 
+def test_a_watch_that_cannot_continue_advises_a_command(
+    client: Client, shell: Shell, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The shell has no `after`, which the client's own advice names."""
+    page = client.read_page("")
+    assert page.cluster is not None
+    other = Position(page.cluster._replace(cluster_id=bytes(range(16))), page.revision)
+    monkeypatch.setattr(key_watch, "watch_position", lambda *_: str(other))
+    shell("watch --changes", status=1)
+    assert "can't continue" in shell.errors and "`after`" not in shell.errors
+    assert "Run 'watch' again" in shell.errors
+
+
 @pytest.mark.parametrize("command", ["export --format env", "ls --values", "store ss-0"])
 def test_all_pages_show_one_moment(
     client: Client, shell: Shell, monkeypatch: pytest.MonkeyPatch, command: str
@@ -176,6 +191,13 @@ def test_the_life_of_a_lease(client: Client, shell: Shell) -> None:
 def test_wrong_usage(shell: Shell, line: str) -> None:
     """The exit status is 2."""
     shell(line, status=2)
+
+
+@pytest.mark.parametrize("typed", ["0", "1500ms", "9999999d"])
+def test_a_wrong_time_of_a_lease_is_named_as_it_was_typed(shell: Shell, typed: str) -> None:
+    """And not as a number of seconds with a fraction."""
+    shell(f"lease grant {typed}", status=2)
+    assert "whole number of seconds" in shell.errors and f"not '{typed}'" in shell.errors
 
 
 @pytest.mark.parametrize("is_revoked", [False, True])

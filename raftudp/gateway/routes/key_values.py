@@ -34,7 +34,10 @@ def _key(request: Request, query: Query) -> bytes:
 async def _get(request: Request, caller: Caller) -> Response:
     query = Query(request, "key", "revision", "stale")
     key, conditions = _key(request, query), Conditions(request)
-    found = await caller.get(key, revision=query.revision(), stale=query.flag("stale"))
+    revision = query.revision()
+    found = await caller.get(key, revision=revision, stale=query.flag("stale"))
+    if found is None and revision is not None:
+        raise HttpError(404, f"there was no key {quoted(key)} at revision {revision}")
     if found is None:
         raise HttpError(404, f"there is no key {quoted(key)}. GET /v1/keys lists the keys")
     conditions.check_match(found.version)

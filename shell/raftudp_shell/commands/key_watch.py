@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from itertools import chain
 
 from raftudp.client.inspection.json_fields import JsonObject, change_fields
 from raftudp.client.keys.watches import Position
+from raftudp.client.requests import START_AGAIN
 from raftudp.client.results import Change, Listing
+from raftudp.errors import ChangesLost
 from raftudp_shell.arguments import WrongUsage
 from raftudp_shell.command_results import CommandResult, FailedCommand, LongResult
 from raftudp_shell.context import CommandContext
@@ -30,7 +33,7 @@ def run(
     if changes:
         page = context.client.read_page(start, limit=1)
         after = watch_position(page, page.revision)
-    with context.client.watch(start, after=after) as watched:
+    with _advice_for_the_shell(), context.client.watch(start, after=after) as watched:
         while watched.is_starting:
             watched.read()
         contents, revision = watched.take_all(), watched.revision
@@ -48,6 +51,16 @@ def run(
             if left is not None and not (left := left - len(shown)):
                 break
     return CommandResult()
+
+
+@contextmanager
+def _advice_for_the_shell() -> Iterator[None]:
+    """The client's advice names the parameter `after`, which the shell does not have."""
+    try:
+        yield
+    except ChangesLost as error:
+        advice = "Run 'watch' again. Without --changes, it begins with the current keys"
+        raise ChangesLost(str(error).replace(START_AGAIN, advice)) from error
 
 
 def watch_position(page: Listing, revision: int) -> str:

@@ -54,7 +54,7 @@ def run(context: CommandContext) -> CommandResult:
 def grant(context: CommandContext, duration: str, *, raw: str = "") -> CommandResult:
     """`lease grant TIME [--raw]`."""
     try:
-        ttl_s = lease_seconds(parse_duration(duration))
+        ttl_s = lease_seconds(parse_duration(duration), duration)
     except ValueError as error:
         raise WrongUsage(str(error)) from None
     lease = context.client.grant_lease(ttl_s)
