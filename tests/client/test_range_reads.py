@@ -19,6 +19,7 @@ from raftudp.store.commands import Command, Operation, Put, Transaction
 from raftudp.store.keys.commands import AdvanceEpoch, AdvanceRevision, Compact, Failure, Page, Range
 from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.keys.items import Item
+from raftudp.store.keys.range_reads import WINDOW_KEYS
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire import client_messages as wire
 from tests.client.world import MS, SECOND, World, expect, for_kind, ignores
@@ -223,6 +224,21 @@ def test_a_read_does_not_begin_again_for_ever(wanted: ListKeys | ReadRange) -> N
     assert len(world.received(READS)) == 2 * STARTS_MAXIMUM
     page = ListKeys(b"k", b"k02", is_one_page=True, revision=min(world.moments))
     expect(world.ask(page), Compacted, "Begin again with the first page")
+
+
+@pytest.mark.parametrize("is_one_page", [False, True], ids=["list", "long page"])
+def test_a_read_at_a_lost_revision_does_not_begin_again(is_one_page: bool) -> None:
+    """Its first keys are unchanged, so only a later page shows that the revision is lost."""
+    world = Changing(NEW, history=SHORT_HISTORY)
+    world.machine.page_keys = WINDOW_KEYS // 2
+    more = tuple((b"k-%04d" % number, b"") for number in range(2 * WINDOW_KEYS))
+    revision = world.execute(Transaction((), more, ()))
+    changed = world.execute(Put(KEYS[-1], b"1"))
+    while world.machine.history.begins_after < changed:
+        world.execute(Put(b"other", b""))
+    wanted = ListKeys(b"k", b"k", is_one_page=is_one_page, page_bytes=10**6, revision=revision)
+    expect(world.ask(wanted), Compacted, f"revision {revision} was")
+    assert len(world.received(READS)) < STARTS_MAXIMUM
 
 
 def test_an_old_replica_has_no_earlier_revisions() -> None:

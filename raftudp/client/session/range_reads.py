@@ -226,7 +226,10 @@ class PendingRange(PendingQuestion):
 
     def _add(self, page: _Page, now_us: int) -> None:
         if page.failure:
-            can_help = self._first is not None or not self._wanted.revision
+            # A new start gets a new revision, unless the caller has named one. Then it only helps
+            # if another server has answered, which was behind.
+            is_behind = self._first is not None and page.failure is Failure.FUTURE_REVISION
+            can_help = is_behind or not self._wanted.revision
             if can_help and page.failure is not Failure.NOT_ENABLED:
                 self._begin_again()
             else:
