@@ -67,6 +67,8 @@ class RecoverRequested(NamedTuple):
 
     token: Hashable
     cluster: Cluster
+    first_command: bytes = b""
+    """It appends this in the same step, as leader, if the log has the level `ONE_REVISION`."""
 
 
 class MemberRemovalRequested(NamedTuple):

@@ -116,7 +116,7 @@ from raftudp.consensus.vocabulary import (
     SnapshotHead,
     Term,
 )
-from raftudp.feature_level import MACHINES, SKIPS
+from raftudp.feature_level import MACHINES, ONE_REVISION, SKIPS
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     COMMITTED_PER_STEP_MAXIMUM,
@@ -697,8 +697,8 @@ class Server:
                 refusal = leadership_transfer.begin(state, target, now_us)
                 self._answer(token, refusal)
                 self._send_timeout_now()
-            case RecoverRequested(token, cluster):
-                self._answer(token, self._recover(cluster, now_us))
+            case RecoverRequested(token, cluster, first_command):
+                self._answer(token, self._recover(cluster, first_command, now_us))
             case MemberRemovalRequested(token, name):
                 answer = membership_change.request_removal(state, token, name, now_us)
                 if answer is not None:
@@ -871,7 +871,7 @@ class Server:
             refusal, member = self._skip_failed(now_us) or (refusal, member)
         self._outputs.proposals.append(Proposal(token, refusal, member=member))
 
-    def _recover(self, cluster: Cluster, now_us: int) -> Refusal | None:
+    def _recover(self, cluster: Cluster, first_command: bytes, now_us: int) -> Refusal | None:
         """Continue alone in a higher epoch. A repeated request for the same epoch changes
         nothing.
         """
@@ -886,6 +886,11 @@ class Server:
         self._refuse_pending_requests()
         member = Member(state.identity.name, state.address, state.identity.instance_id)
         transitions.adopt_epoch(state, cluster, member, now_us)
+        if first_command and state.log.level >= ONE_REVISION:
+            self._fire_timers(now_us)  # the only member is elected at once
+            if state.role is Role.LEADER:
+                entry = Entry(state.current_term, EntryKind.COMMAND, first_command)
+                replication.append(state, [entry])
         return None
 
     def _install(self, arrived: SnapshotArrived, now_us: int) -> None:

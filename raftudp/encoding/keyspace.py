@@ -110,7 +110,7 @@ _FIELDS: Final[dict[type[Any], _Checks]] = {
     commands.ExpireSharedLease: (_lease, integer),
     commands.Compact: (integer,),
     commands.AdvanceRevision: (_revision,),
-    commands.AdvanceEpoch: (_revision, integer),
+    commands.AdvanceEpoch: (_revision, integer, integer),
     commands.RestoreKey: (
         key,
         lambda value: None if value is None else value_from(value),
@@ -121,6 +121,11 @@ _FIELDS: Final[dict[type[Any], _Checks]] = {
         lambda value: integer(value, LEASE_MS_MAXIMUM, LEASE_MS_MINIMUM),
     ),
 }
+_LAST_OMITTED: Final[dict[type[Any], object]] = {
+    commands.RestoreKey: 0,
+    commands.AdvanceEpoch: None,
+}
+"""The last field of these commands is new in level 6. With this value it is left out."""
 _KINDS: Final = (
     Txn,
     Compare,
@@ -138,7 +143,7 @@ def encode_operation(operation: KeyspaceOperation) -> bytes:
         return cbor.encode(tuple(elements_of(operation)))
     if isinstance(operation, RevokeLease):
         return cbor.encode((operation.lease, *_optional(operation.within)))
-    if type(operation) is commands.RestoreKey and not operation.ttl_ms:
+    if type(operation) in _LAST_OMITTED and operation[-1] == _LAST_OMITTED[type(operation)]:
         return cbor.encode(operation[:-1])  # as in version 0.5.0
     return cbor.encode(operation)
 
@@ -200,8 +205,8 @@ def decode_reading(data: bytes) -> Txn:
 
 def _checked(kind: type[Any], fields: object) -> Any:
     checks = _FIELDS[kind]
-    if kind is commands.RestoreKey and len(array_up_to(fields, len(checks))) < len(checks):
-        checks = checks[:-1]  # it has no time to live
+    if kind in _LAST_OMITTED and len(array_up_to(fields, len(checks))) < len(checks):
+        checks = checks[:-1]
     return kind(*map(call, checks, array(fields, len(checks))))
 
 

@@ -86,7 +86,10 @@ class Administration:
         state_machine: ReplicatedState,
         responses: ResponseBatcher,
         reports: list[RequestReport],
+        advance_for: Callable[[int], bytes],
     ) -> None:
+        """`advance_for` returns the first command of a recovery epoch that begins now."""
+        self._advance_for = advance_for
         self._random_bytes = random_bytes
         self._state_machine = state_machine
         self._responses = responses
@@ -162,7 +165,7 @@ class Administration:
                     return [OpenRequested(token)]
                 return []
             case RecoverEpoch(cluster):
-                return [RecoverRequested(token, cluster)]
+                return [RecoverRequested(token, cluster, self._advance_for(cluster.epoch))]
             case RemoveMember(name) | AddMember(name):
                 self._changing[token] = None
                 is_removal = isinstance(admin.action, RemoveMember)

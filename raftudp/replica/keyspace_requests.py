@@ -114,10 +114,19 @@ class KeyspaceRequests:
         if now_us < self._advance_us:
             return []
         self._advance_us = now_us + RETRY_US
-        # Each earlier epoch may have gone one step ahead of the clock, also in a lost cluster.
-        minimum = revision_by_clock(self._time_of_day_us(), steps=self.epoch)
-        advance = AdvanceEpoch(minimum, self.epoch)
+        advance = AdvanceEpoch(self._first_revision(self.epoch), self.epoch)
         return [CommandsProposed(PROPOSAL, [leader_command(advance)])]
+
+    def advance_for(self, epoch: int) -> bytes:
+        """The command with which this replica begins a recovery epoch. Only it knows which of its
+        entries may not have been committed.
+        """
+        confirmed = self._state_machine.last_applied
+        return leader_command(AdvanceEpoch(self._first_revision(epoch), epoch, confirmed))
+
+    def _first_revision(self, epoch: int) -> int:
+        # Each earlier epoch may have gone one step ahead of the clock, also in a lost cluster.
+        return revision_by_clock(self._time_of_day_us(), steps=epoch)
 
     # ---- commands
 

@@ -152,7 +152,7 @@ class ClientService:
         self.large_messages = LargeMessages(self._responses, body_bytes + spare_bytes, budget)
         self._make_handlers(backups, data_limit, time_of_day_us)
         self.administration = Administration(
-            random_bytes, state_machine, self._responses, self.reports
+            random_bytes, state_machine, self._responses, self.reports, self._keyspace.advance_for
         )
         self._machine_comparison = MachineComparison(state_machine)
         self._rights = ApplicationRights(self._responses, self.reports)

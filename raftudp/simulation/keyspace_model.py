@@ -65,6 +65,8 @@ class KeyspaceModel:
         """The index of the latest renewal of each."""
         self._lease = 0
         """The lease of the key that is being written."""
+        self._keeps_version = False
+        self._written_at: dict[bytes, int] = {}
 
     def enable(self, index: int) -> None:
         """The log has the feature level from here on."""
@@ -80,7 +82,9 @@ class KeyspaceModel:
             created, version = (
                 (counted.create_revision, counted.version) if counted else (revision, 0)
             )
-            self.keys[key] = KeyValue(key, value, created, revision, version + 1, self._lease)
+            version += not self._keeps_version
+            self.keys[key] = KeyValue(key, value, created, revision, version, self._lease)
+            self._written_at[key] = index
         self.events.append((revision, key, self.keys.get(key), before))
         self.note_moment(index)
 
@@ -120,9 +124,11 @@ class KeyspaceModel:
             case commands.ExpireSharedLease(lease, at) if self._leases.get(lease) == at:
                 self.expiries[lease] = index
                 self._end_lease(lease, index)
-            case commands.AdvanceEpoch(minimum, epoch) if epoch > self._epoch:
+            case commands.AdvanceEpoch(minimum, epoch, confirmed) if epoch > self._epoch:
                 self._advance(index, minimum, epoch - self._epoch)
                 self._epoch = epoch
+                if confirmed is not None:
+                    self._write_again(confirmed, index)
             case commands.AdvanceRevision(minimum):
                 self._advance(index, minimum, 1)
             case _:
@@ -137,6 +143,18 @@ class KeyspaceModel:
         self._offset = max(self._offset + steps * 2**20, minimum - index)
         self.offsets.append((index, self._offset))
         self.note_moment(index)
+
+    def _write_again(self, confirmed: int, index: int) -> None:
+        """The keys that were written after an index get a new revision, and keep all else."""
+        for key in self._written_after(confirmed):
+            item = self.keys[key]
+            self._lease, self._keeps_version = item.lease, True
+            self._change(key, index, item.value)
+        self._lease, self._keeps_version = 0, False
+
+    def _written_after(self, index: int) -> list[bytes]:
+        """The keys whose latest write came after this log index."""
+        return sorted(key for key in self.keys if self._written_at[key] > index)
 
     def _end_lease(self, lease: int, index: int) -> None:
         if self._leases.pop(lease, None) is not None:

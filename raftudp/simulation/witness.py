@@ -122,7 +122,10 @@ class Model:
         if isinstance(operation, UseMachine | CompareMachines):
             return
         if isinstance(operation, ExpireSharedLease | AdvanceEpoch):
+            timed = [*self._renewals] if isinstance(operation, AdvanceEpoch) else []
             self.keyspace.execute(index, operation)
+            for key in timed:  # a key that got a new revision begins its time again
+                self._renewals.setdefault(key, index)
             return
         if isinstance(operation, ExpireLease):
             if self._renewals.get(operation.key) == operation.renewed_at:

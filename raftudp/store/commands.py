@@ -171,6 +171,8 @@ def level_of(operation: Operation) -> int:
         return ONE_REVISION
     if type(operation) is RestoreKey and operation.ttl_ms:
         return ONE_REVISION
+    if type(operation) is AdvanceEpoch and operation.confirmed is not None:
+        return ONE_REVISION
     return _LEVELS.get(type(operation), 0)
 
 

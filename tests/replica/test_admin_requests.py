@@ -54,6 +54,7 @@ class Office:
             ReplicatedState(decode_command),
             self.responses,
             self.reports,
+            lambda _: b"",
         )
 
     def challenge(self, now_us: int = 0) -> bytes:

@@ -14,6 +14,7 @@ from typing import Any, TypeVar, get_args
 import pytest
 
 from raftudp import limits
+from raftudp.consensus.inputs import CommandsProposed
 from raftudp.consensus.vocabulary import Role
 from raftudp.encoding.changes import decode_changes, decode_page
 from raftudp.encoding.keyspace import decode_result, encode_operation
@@ -30,6 +31,7 @@ from raftudp.limits import (
 )
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.intake import SMALL_COMMAND_BYTES
+from raftudp.replica.lease_expiry import leader_command
 from raftudp.store import commands as c
 from raftudp.store.commands import Operation, Outcome
 from raftudp.store.keys import commands as k
@@ -649,6 +651,17 @@ def test_the_first_reads_after_a_recovery(start: Start) -> None:
     assert set(each(cluster, range_of(key(0), b""))) == {w.RefusalReason.NOT_READY}
     cluster.execute([c.Put(b"a", b"")])
     assert all(one.revision > before + 9 for one in each(cluster, range_of(key(0), b"")))
+
+
+@row(k.AdvanceEpoch)
+def test_a_recovery_that_has_no_confirmed_key(start: Start) -> None:
+    """The survivor has restarted, and no leader has told it what is committed."""
+    cluster = start(2)
+    cluster.add_keys(names(b"n", MANY))
+    advance = leader_command(k.AdvanceEpoch(0, 2, confirmed=0))
+    cluster.leader.replica._inputs.append(CommandsProposed("revisions", [advance]))
+    cluster.execute([c.Put(b"a", b"")])
+    assert min(item.revision for item in cluster.store.items()) > cluster.store.revisions.floor > 0
 
 
 # ---- the replica's own work

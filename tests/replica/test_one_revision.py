@@ -213,3 +213,29 @@ def test_an_upgrade_after_a_recovery_raises_no_level() -> None:
     raise_level(client, ONE_REVISION)
     assert only(client.execute(Put(b"a", b"")), w.WriteRefused).reason is w.RefusalReason.NOT_READY
     assert client.result(Put(b"a", b"")).revision > STEP
+
+
+def test_unconfirmed_writes_of_the_survivor_get_a_new_revision(client: InMemoryClient) -> None:
+    """The survivor was a leader that was cut off. Its successor gave their revisions to others."""
+    cluster, other = client.replicas, client.replicas.connect()
+    confirmed = client.result(Put(b"confirmed", b"")).revision
+    client.execute(k.GrantLease(7, 900_000))
+    survivor = cluster.leader()
+    cluster.cut_off = {survivor.name}
+    leased = k.Txn((), (k.PutKey(b"leased", b"v", 7),))
+    unconfirmed = (PutLeased(b"timed", b"v", 900_000, None, None), Put(b"a", b"unseen"), leased)
+    other.send(survivor, other.write(survivor, dict(enumerate(unconfirmed, 50))))
+    cluster.run(2 * ELECTION_US)
+    lost = client.result(Put(b"a", b"mine")).revision
+    cluster.cut_off = set(cluster.nodes) - {survivor.name}
+    recover(client, survivor)
+    client.open_session(survivor)
+
+    overwrite = Transaction(((b"a", lost),), ((b"a", b""),), ())
+    assert client.result(overwrite).outcome is Outcome.DIFFERENT
+    store = survivor.replica._state_machine.store
+    items = {item.key: item for item in store.items()}
+    assert items.pop(b"confirmed").revision == confirmed
+    assert {(item.revision, item.version) for item in items.values()} == {(store.revision, 1)}
+    assert (items[b"a"].value, items[b"leased"].lease) == (b"unseen", 7)
+    assert store.leases.get(b"timed") is not None

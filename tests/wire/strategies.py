@@ -269,7 +269,7 @@ commands = st.one_of(
         integers,
         st.builds(c.ExpireLease, keys, integers)
         | st.builds(k.ExpireSharedLease, leases, integers)
-        | st.builds(k.AdvanceEpoch, revisions, integers),
+        | st.builds(k.AdvanceEpoch, revisions, integers, st.none() | integers),
     ),
 )
 

@@ -227,10 +227,14 @@ class AdvanceRevision(NamedTuple):
 
 
 class AdvanceEpoch(NamedTuple):
-    """The same, once after each recovery. Only a leader proposes this, in no session."""
+    """The same, once after each recovery. The survivor or a leader appends it, in no session."""
 
     minimum: int
     epoch: int
+    confirmed: int | None = None
+    """The log index up to which the survivor knew its entries to be committed. Later ones may have
+    the revisions of lost writes. So their keys get the revision of this command.
+    """
 
 
 class RestoreKey(NamedTuple):

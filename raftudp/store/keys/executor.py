@@ -48,7 +48,7 @@ from raftudp.store.keys.commands import (
 from raftudp.store.keys.intervals import Interval
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.range_reads import SEEK_WORK, window_at
-from raftudp.store.keys.records import KeyValue, head_bytes, key_value_of, lease_of
+from raftudp.store.keys.records import KeyValue, head_bytes, index_of, key_value_of, lease_of
 from raftudp.store.keys.shared_leases import FIND_WORK, lease_name
 from raftudp.store.keys.visibility import USER_KEYS, deletable_intervals
 from raftudp.store.work import BYTES_PER_KEY, CHANGE_WORK, STEP_WORK, Steps, finish, work_of
@@ -380,9 +380,8 @@ class KeyspaceExecutor:
                 return self._compact(revision), 0
             case AdvanceRevision(minimum):
                 store.advance_revision(index, minimum, store.revisions.epoch)
-            case AdvanceEpoch(minimum, epoch):
-                if epoch > store.revisions.epoch:  # a leader may propose it twice
-                    store.advance_revision(index, minimum, epoch)
+            case AdvanceEpoch():
+                yield from self._advance_epoch(operation, index)
             case RestoreKey():
                 return self._restore(operation, index), 0
             case Txn():
@@ -408,6 +407,25 @@ class KeyspaceExecutor:
                 yield 2 * SEEK_WORK + LEASED_KEY_WORK * len(keys)
             leases.times.end(name)
         return Failure.NONE, lease.ttl_ms
+
+    def _advance_epoch(self, operation: AdvanceEpoch, index: int) -> Steps[None]:
+        store, (minimum, epoch, confirmed) = self.store, operation
+        if epoch <= store.revisions.epoch:
+            return  # a leader may propose it twice
+        more = confirmed is not None and confirmed < store.changed_at
+        store.advance_revision(index, minimum, epoch)
+        after = None
+        # The history can't say which keys these are, because replicas differ in it.
+        while more and confirmed is not None:
+            keys, records, more = store.records.page(after)
+            yield SEEK_WORK + len(keys)
+            for after, record in zip(keys, records, strict=True):
+                if index_of(record) > confirmed:
+                    own_lease, item = store.leases.get(after), key_value_of(after, record)
+                    store.write(item._replace(mod_revision=store.revision), index)
+                    if own_lease is not None:
+                        store.leases.begin(after, index, own_lease.ttl_ms)
+                    yield work_of(LEASED_KEY_WORK, len(record))
 
     def _compact(self, revision: int) -> Failure:
         store = self.store
