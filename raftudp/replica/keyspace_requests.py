@@ -81,12 +81,18 @@ class KeyspaceRequests:
         self.is_advance_wanted = False
         self._advance_us = 0
         """When an advance may be proposed again."""
+        self._confirmed: dict[int, int] = {}
+        """`AdvanceEpoch.confirmed` by epoch, if this replica is the survivor. It is needed if the
+        recovery must raise the level first.
+        """
 
     def note_status(self, status: ServerStatus) -> None:
         """The server's status has changed."""
         self.epoch = self.epoch if status.cluster is None else status.cluster.epoch
         self._log_level, self._is_leader = status.level, status.role is Role.LEADER
         if status.is_open:
+            if status.level < ONE_REVISION:
+                self._confirmed.pop(self.epoch, None)  # clients see the present revisions now
             self.refusal_of_all()  # the advance need not wait for the first write
 
     def refusal_of_all(self) -> RefusalReason | None:
@@ -114,14 +120,15 @@ class KeyspaceRequests:
         if now_us < self._advance_us:
             return []
         self._advance_us = now_us + RETRY_US
-        advance = AdvanceEpoch(self._first_revision(self.epoch), self.epoch)
+        confirmed = self._confirmed.get(self.epoch) if self._log_level >= ONE_REVISION else None
+        advance = AdvanceEpoch(self._first_revision(self.epoch), self.epoch, confirmed)
         return [CommandsProposed(PROPOSAL, [leader_command(advance)])]
 
     def advance_for(self, epoch: int) -> bytes:
         """The command with which this replica begins a recovery epoch. Only it knows which of its
         entries may not have been committed.
         """
-        confirmed = self._state_machine.last_applied
+        confirmed = self._confirmed.setdefault(epoch, self._state_machine.last_applied)
         return leader_command(AdvanceEpoch(self._first_revision(epoch), epoch, confirmed))
 
     def _first_revision(self, epoch: int) -> int:

@@ -116,7 +116,7 @@ def earlier_revision(program: str, client: Client) -> None:
 
 def lease(program: str, client: Client) -> None:
     """The keys have the lease, and end with the block."""
-    assert ended(program) in (["True True"], ["(b'workers/7/address', b'workers/7/state')"])
+    assert ended(program) == ["(b'workers/7/address', b'workers/7/state')"]
     assert client.list("workers/") == []
 
 
@@ -166,7 +166,7 @@ CHECKS: dict[str, Callable[[str, Client], None]] = {
     'expect={"alice": "100", "bob": "0"}': transaction,
     'client.put("workers/7", "10.0.0.7", ttl=30)': time_to_live,
     "revision=before.revision": earlier_revision,
-    'client.put("workers/7", "10.0.0.7", lease=lease)': lease,
+    '"ready", lease=lease)': lease,
     "keep_lease=True)": lease,
     'client.lock("nightly", ttl=10, timeout=60)': lock,
     "threading.Thread(target=work": stopped_holder,

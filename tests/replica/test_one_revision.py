@@ -215,8 +215,10 @@ def test_an_upgrade_after_a_recovery_raises_no_level() -> None:
     assert client.result(Put(b"a", b"")).revision > STEP
 
 
-def test_unconfirmed_writes_of_the_survivor_get_a_new_revision(client: InMemoryClient) -> None:
+@pytest.mark.parametrize("level", [KEYSPACE, ONE_REVISION])
+def test_unconfirmed_writes_of_the_survivor_get_a_new_revision(level: int) -> None:
     """The survivor was a leader that was cut off. Its successor gave their revisions to others."""
+    client = upgraded(level)
     cluster, other = client.replicas, client.replicas.connect()
     confirmed = client.result(Put(b"confirmed", b"")).revision
     client.execute(k.GrantLease(7, 900_000))
@@ -239,3 +241,18 @@ def test_unconfirmed_writes_of_the_survivor_get_a_new_revision(client: InMemoryC
     assert {(item.revision, item.version) for item in items.values()} == {(store.revision, 1)}
     assert (items[b"a"].value, items[b"leased"].lease) == (b"unseen", 7)
     assert store.leases.get(b"timed") is not None
+
+
+def test_a_level_that_rises_long_after_a_recovery_changes_no_key() -> None:
+    """Clients have seen the revisions since then, and hold locks with them."""
+    client = upgraded(KEYSPACE)
+    survivor, _ = lose_writes(client)
+    recover(client, survivor, raises_level=False)
+    client.open_session(survivor)
+    written = client.result(Put(b"a", b"later")).revision
+    raise_level(client, ONE_REVISION)
+    survivor.replica._update_status()  # as after any event of the core
+    client.execute(Put(b"b", b"starts the advance"))
+    client.replicas.run(ELECTION_US)
+    revision, current = get(client, b"a")
+    assert revision == written < STEP < current
