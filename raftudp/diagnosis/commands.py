@@ -1,7 +1,5 @@
 """Where the user types, and the commands to copy."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Sequence
 from enum import Enum
@@ -89,7 +87,7 @@ class CommandLine(str):
     note = ""
     """What to write in place of its placeholders."""
 
-    def remedy(self, text: str, places: Places) -> Remedy:
+    def remedy(self, text: str, places: Places) -> "Remedy":
         """With the text "To do this". A command that the user's prompt lacks needs a terminal."""
         line = str(self)
         if places.prompt is Prompt.TERMINAL or not self.program:

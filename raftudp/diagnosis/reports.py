@@ -1,7 +1,5 @@
 """What `status()` and `explain()` of a client return."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from raftudp.errors import ClientError

@@ -171,7 +171,9 @@ def look_up_for(family: int) -> LookUp:
 
     def look_up(host: str, port: int) -> list[SocketAddress]:
         wanted = 0 if family == socket.AF_INET6 else family
-        found = socket.getaddrinfo(host, port, wanted, socket.SOCK_DGRAM)
+        # For text, Python first loads the codec for international names, which slows each start.
+        name = host.encode() if host.isascii() else host
+        found = socket.getaddrinfo(name, port, wanted, socket.SOCK_DGRAM)
         addresses: list[SocketAddress] = []
         for found_family, _, _, _, address in found:
             if found_family == socket.AF_INET and family == socket.AF_INET6:

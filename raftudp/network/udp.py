@@ -2,8 +2,6 @@
 treats no error as fatal.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 import struct

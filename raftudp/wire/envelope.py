@@ -12,8 +12,6 @@ builds it once and the receiver parses it once.
 Without keys the body is not encrypted, and the tag is a CRC-32.
 """
 
-from __future__ import annotations
-
 import struct
 from collections import OrderedDict
 from collections.abc import Callable

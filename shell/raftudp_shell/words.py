@@ -6,8 +6,6 @@ that JSON, regular expressions and Windows paths need no quotes. Only `\\ ` is a
 end the word, and a word that begins with `\\"` or `\\'` begins with this character.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final, NamedTuple

@@ -5,8 +5,6 @@ asks the leader for its turn first. If the leader has no queue, a client that do
 pauses once, for longer than the delay of a watch.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from typing import Final, NamedTuple, Protocol

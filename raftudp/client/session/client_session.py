@@ -42,7 +42,6 @@ from raftudp.client.session.lock_endings import ENDING_US, LockEndings, wants_lo
 from raftudp.client.session.member_discovery import MemberDiscovery
 from raftudp.client.session.pending import PendingRequests, Submission
 from raftudp.client.session.questions import GetBatches, PendingGet, PendingQuestion
-from raftudp.client.session.range_reads import PendingList, PendingRange
 from raftudp.client.session.read_ahead import ReadAhead
 from raftudp.client.session.request_table import SCOPES, Scope
 from raftudp.client.session.request_transport import Outgoing, RequestTransport
@@ -179,10 +178,10 @@ class Session:
         match operation:
             case Get():
                 PendingGet(submission, operation, self._gets)
-            case ListKeys():
-                PendingList(submission, operation, self._deadlines)
-            case ReadRange():
-                PendingRange(submission, operation, self._deadlines)
+            case ListKeys() | ReadRange():
+                from raftudp.client.session.range_reads import start_read
+
+                start_read(submission, operation, self._deadlines)
             case Question():
                 PendingQuestion(submission, operation)
             case AskMachine(query, stale):
@@ -383,8 +382,7 @@ class Session:
             for handle in self._deadlines.due(now_us):
                 if handle not in self._deadlines:  # the end of one can end another
                     continue
-                pending = self._requests.by_handle[handle]
-                if not (isinstance(pending, PendingRange) and pending.extend_deadline(now_us)):
+                if not self._requests.by_handle[handle].extend_deadline(now_us):
                     self._expire(handle)
 
     def take_outgoing(self, now_us: int) -> list[Outgoing]:

@@ -116,6 +116,10 @@ class PendingOperation(ABC):
         """Whether the leader must be searched for this request."""
         return self.is_for_leader
 
+    def extend_deadline(self, _now_us: int, /) -> bool:
+        """The caller's time is over. Returns whether the operation has got more."""
+        return False
+
     @abstractmethod
     def give_up(self, why: NoAnswer | None = None) -> None:
         """End with an error. Without `why`, the caller's time is over."""

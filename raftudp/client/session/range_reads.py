@@ -69,6 +69,14 @@ def too_many_changes() -> NoAnswer:
     )
 
 
+def start_read(submission: Submission, wanted: ListKeys | ReadRange, deadlines: Deadlines) -> None:
+    """Add a read to the pending requests of its session."""
+    if isinstance(wanted, ListKeys):
+        PendingList(submission, wanted, deadlines)
+    else:
+        PendingRange(submission, wanted, deadlines)
+
+
 class PendingRange(PendingQuestion):
     """One of etcd's ranges. Each page has the whole timeout.
 

@@ -3,8 +3,6 @@
 A range is given as in etcd: a key and an end. Revisions are those of `store.keys.revisions`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from enum import IntEnum
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, get_args
@@ -120,8 +118,8 @@ class Txn(NamedTuple):
     """etcd's transaction. All comparisons, also nested ones, see the state before it."""
 
     compares: tuple[Compare, ...] = ()
-    success: tuple[Step | Txn, ...] = ()
-    failure: tuple[Step | Txn, ...] = ()
+    success: "tuple[Step | Txn, ...]" = ()
+    failure: "tuple[Step | Txn, ...]" = ()
     within: Prefixes | None = None
     """The transaction fails if one of its `leases` has a key without one of these prefixes. Only
     the outermost one can have them, and only from the level `ONE_REVISION` on.
@@ -157,7 +155,7 @@ class Txn(NamedTuple):
             else:
                 yield step
 
-    def steps(self, succeeds: Callable[[Txn], bool]) -> Iterator[Step]:
+    def steps(self, succeeds: Callable[["Txn"], bool]) -> Iterator[Step]:
         """The steps that are executed. `succeeds` is called for each transaction on the way."""
         for step in self.success if succeeds(self) else self.failure:
             if isinstance(step, Txn):
@@ -267,7 +265,7 @@ KeyspaceOperation: TypeAlias = WithReceipt | PlainPut
 KEYSPACE_OPERATIONS: Final = frozenset(get_args(KeyspaceOperation))
 
 
-def is_keyspace_operation(operation: object) -> TypeIs[KeyspaceOperation]:
+def is_keyspace_operation(operation: object) -> "TypeIs[KeyspaceOperation]":
     """In a tenth of the time of `isinstance`."""
     return type(operation) in KEYSPACE_OPERATIONS
 
