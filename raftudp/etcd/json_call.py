@@ -9,6 +9,7 @@ from collections.abc import Coroutine
 from http import HTTPStatus
 from typing import Any, Final
 
+from google.protobuf.descriptor import Descriptor
 from google.protobuf.json_format import MessageToDict, ParseDict, ParseError
 from google.protobuf.message import Message
 from starlette.requests import ClientDisconnect, Request
@@ -38,6 +39,7 @@ STREAM_OBJECTS_MAXIMUM: Final = 128
 WHOLE_BYTES_MAXIMUM: Final = 4 * KIB
 """A larger response is encoded field by field."""
 _NO_SPACE: Final = re.compile(r"\S")
+_BASE64: Final = re.compile(r"[A-Za-z0-9+/]*+|[A-Za-z0-9_-]*+")
 _DECODER: Final = json.JSONDecoder()
 _HEADERS: Final = [(b"content-type", b"application/json")]
 
@@ -114,7 +116,9 @@ class JsonCall:
     def _message(self, fields: object) -> Proto:
         if not isinstance(fields, dict):
             raise TypeError("it must be a JSON object")
-        return ParseDict(fields, self._kind(), ignore_unknown_fields=True)
+        message = ParseDict(fields, self._kind(), ignore_unknown_fields=True)
+        _check_base64(fields, message.DESCRIPTOR)
+        return message
 
     async def send(self, *responses: Proto) -> None:
         """Send responses. In a stream, this waits while the caller does not read."""
@@ -143,6 +147,27 @@ class JsonCall:
             await self._send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
         body = f"{text}\n".encode() if text else b""
         await self._send({"type": "http.response.body", "body": body, "more_body": bool(body)})
+
+
+def _check_base64(fields: dict[str, Any], kind: Descriptor) -> None:
+    """Raise ValueError as etcd does. protobuf skips other characters, and decodes the rest."""
+    for name, value in fields.items():
+        field = kind.fields_by_name.get(name) or kind.fields_by_camelcase_name.get(name)
+        if field is None or value is None:
+            continue
+        for one in value if isinstance(value, list) else (value,):
+            if field.message_type is not None:
+                _check_base64(one, field.message_type)
+            elif field.type == field.TYPE_BYTES and not _is_base64(one):
+                raise ValueError(f"`{name}` is not base64. Encode it, for example with `base64`")
+
+
+def _is_base64(text: str) -> bool:
+    """Either alphabet is valid, with whole padding or without any, and with line breaks."""
+    text = text.replace("\r", "").replace("\n", "")
+    digits = text.removesuffix("=").removesuffix("=")
+    has_padding = len(digits) < len(text)
+    return bool(_BASE64.fullmatch(digits)) and not (has_padding and len(text) % 4)
 
 
 async def json_of(message: Proto, share: Share) -> str:

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import queue
 import threading
@@ -244,3 +245,34 @@ def test_watch_ids_that_the_caller_has_taken_are_skipped(etcd_port: int, port: i
             watch.send()
             created = [watch.ask(create_request={"key": b"a", "watch_id": n}) for n in (1, 0, 0)]
             assert [response.watch_id for response in created] == [1, 0, 2]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "hello world!",
+        "é",
+        "Y",
+        "YQ",
+        "YQ=",
+        "YQ==",
+        "YQ===",
+        "YQ==YQ==",
+        "-_-_",
+        "+/-_",
+        "YWJj\nYWJj",
+    ],
+)
+def test_json_with_bytes_that_may_not_be_base64(etcd_port: int, port: int, text: str) -> None:
+    """Both refuse them, or store the same. Nested fields count too, and both forms of names."""
+    put = {"key": "YQ==", "value": text}
+    results = []
+    for client in map(Json, (etcd_port, port)):
+        client.fields("DeleteRange", key=b"a")
+        statuses = [
+            client.answer("/v3/kv/put", json.dumps(put))[0],
+            client.answer("/v3/kv/txn", json.dumps({"failure": [{"requestPut": put}]}))[0],
+        ]
+        stored = [item["value"] for item in client.fields("Range", key=b"a").get("kvs", ())]
+        results.append((statuses, stored))
+    assert results[0] == results[1]
