@@ -6,6 +6,7 @@ httptools parses the requests. This module decides when to read, answer and clos
 from __future__ import annotations
 
 import asyncio
+import re
 import select
 import time
 from collections import deque
@@ -36,8 +37,11 @@ CONNECTION: Final = "raftudp.connection"
 _STATUS_LINES: Final = {
     status.value: f"HTTP/1.1 {status.value} {status.phrase}\r\n".encode() for status in HTTPStatus
 }
+_WHOLE_URL: Final = re.compile(rb"[A-Za-z]+://([^/?#]*)/?(.*)")
+_HOST: Final = re.compile(rb"[\w.~%!$&'()*+,;=:\[\]-]*")
 _INVALID: Final = (
-    "the request is not valid HTTP/1.1: write spaces and other special characters in the URL as %XX"
+    "the request is not valid HTTP/1.1: write spaces and other special characters in the URL as"
+    " %XX, and end each line with CR LF"
 )
 
 
@@ -217,7 +221,7 @@ class Connection(asyncio.Protocol):
             raise HttpError(400, _INVALID)
         if parser.should_upgrade():
             return  # see `_parse`
-        path, _, query = _without_host(self._url).partition(b"?")
+        path, _, query = _path_and_query(self._url, headers, version).partition(b"?")
         scope = {
             **self.common_scope,
             "http_version": version,
@@ -492,11 +496,19 @@ def _head_too_large() -> HttpError:
     return HttpError(431, text)
 
 
-def _without_host(url: bytes) -> bytes:
-    """A caller that takes the server for a proxy sends `http://HOST/PATH`."""
-    if url.startswith(b"/"):
-        return url
-    return b"/" + url.partition(b"://")[2].partition(b"/")[2] if b"://" in url else url
+def _path_and_query(url: bytes, headers: list[tuple[bytes, bytes]], version: str) -> bytes:
+    """Check the host of a request (RFC 9112, section 3.2). A caller that takes the server for a
+    proxy sends `http://HOST/PATH`. That host replaces the one in `headers`.
+    """
+    hosts = [value for name, value in headers if name == b"host"]
+    if len(hosts) > 1 or (not hosts and version == "1.1"):
+        raise HttpError(400, f"the request has {len(hosts)} headers Host: send exactly one")
+    if not url.startswith(b"/") and (whole := _WHOLE_URL.fullmatch(url)):
+        headers[:] = [each for each in headers if each[0] != b"host"] + [(b"host", whole[1])]
+        hosts, url = [*hosts, whole[1]], b"/" + whole[2]
+    if not all(map(_HOST.fullmatch, hosts)):
+        raise HttpError(400, "Host is not valid: send a name or an address, and perhaps a port")
+    return url
 
 
 def _host_and_port(address: Any) -> tuple[str, int] | None:

@@ -31,7 +31,8 @@ def header(request: Request, name: bytes) -> str | None:
 
 async def read_body(request: Request, bytes_maximum: int) -> bytes:
     """The whole body. One that is announced as too large is refused before it is read."""
-    if int(header(request, b"content-length") or 0) > bytes_maximum:
+    # The parser limits the number, but not its leading zeros. `int` refuses very many digits.
+    if int((header(request, b"content-length") or "").lstrip("0") or 0) > bytes_maximum:
         raise _too_large(bytes_maximum)
     state = request.scope["state"]
     if "body" not in state:

@@ -224,3 +224,34 @@ def test_a_gateway_without_a_replica_is_live_but_not_ready(http: Served) -> None
     answer = http("GET /readyz")
     assert (http("GET /livez").status, answer.status) == (200, 503)
     assert b"--servers" in answer.body
+
+
+@pytest.mark.parametrize(
+    "head",
+    [
+        b"GET /livez HTTP/1.1\r\n",
+        b"GET /livez HTTP/1.1\r\nHost: localhost\r\nHost: localhost\r\n",
+        b"GET /livez HTTP/1.0\r\nHost: other\r\nHost: localhost\r\n",
+        b"GET /livez HTTP/1.1\r\nHost: localhost/a b\r\n",
+        b"GET http://user@localhost/livez HTTP/1.1\r\nHost: localhost\r\n",
+    ],
+)
+def test_a_request_names_exactly_one_host(http: Served, head: bytes) -> None:
+    """RFC 9112, section 3.2. A proxy could check another one than the server."""
+    answer = http.connect(head + b"\r\n").answer()
+    assert answer.status == 400 and b"Host" in answer.body
+
+
+def test_a_whole_url_in_place_of_a_path(http: Served) -> None:
+    """Its host counts, and not the header. Its query may come right after the host."""
+    assert http("PUT /v1/keys/a", b"secret").status == 200
+    assert http("GET http://localhost/v1/keys/a").body == b"secret"
+    assert http("GET http://localhost?x=/v1/keys/a").body == http("GET /?x=/v1/keys/a").body
+    assert http("GET http://other.example/v1/keys/a").status == 403
+
+
+def test_a_length_with_very_many_digits(http: Served, world: World) -> None:
+    """Python can't convert so many, but they are zeros."""
+    assert http("PUT /v1/keys/a", b"1", {"Content-Length": "0" * 5_000 + "1"}).status == 200
+    assert http("PUT /v1/keys/a", b"2", {"Content-Length": "9" * 5_000}).status == 400
+    assert world.store.value(b"a") == b"1"
