@@ -39,7 +39,7 @@ STREAM_OBJECTS_MAXIMUM: Final = 128
 WHOLE_BYTES_MAXIMUM: Final = 4 * KIB
 """A larger response is encoded field by field."""
 _NO_SPACE: Final = re.compile(r"\S")
-_BASE64: Final = re.compile(r"[A-Za-z0-9+/]*+|[A-Za-z0-9_-]*+")
+_BASE64: Final = re.compile(r"[A-Za-z0-9+/]*|[A-Za-z0-9_-]*")
 _DECODER: Final = json.JSONDecoder()
 _HEADERS: Final = [(b"content-type", b"application/json")]
 
