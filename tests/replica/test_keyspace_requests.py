@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftudp.encoding.keyspace import decode_result, encode_operation
-from raftudp.feature_level import KEYSPACE
+from raftudp.feature_level import KEYSPACE, ONE_REVISION
 from raftudp.limits import KEY_BYTES_OLD, TOKEN_RECORD_PREFIX
 from raftudp.replica.keyspace_requests import RETRY_US, KeyspaceRequests
 from raftudp.replica.log_work import LogWork
@@ -25,6 +25,7 @@ from tests.replica.in_memory_cluster import (
     Node,
     only,
 )
+from tests.replica.test_one_revision import upgraded
 from tests.store.applying import SHORT_HISTORY, execute
 from tests.store.test_keyspace import enabled
 
@@ -103,12 +104,12 @@ def recover(client: InMemoryClient, survivor: Node) -> None:
         client.replicas.run(ELECTION_US)
 
 
-def test_revisions_advance_after_a_recovery(
-    cluster: InMemoryCluster, client: InMemoryClient, leader: Node
-) -> None:
-    """The surviving replica lacks the latest writes. Requests wait until it has passed their
-    revisions, and earlier watches get "compacted".
+def test_revisions_advance_after_a_recovery() -> None:
+    """The surviving replica lacks the latest writes. Below level 6, requests wait until it has
+    passed their revisions. Earlier watches get "compacted".
     """
+    client = upgraded(KEYSPACE)
+    cluster = client.replicas
     survivor = cluster.follower()
     cluster.cut_off.add(survivor.identity.name)
     lost = max(client.result(k.PlainPut(b"a", b"")).revision for _ in range(20))
@@ -121,19 +122,21 @@ def test_revisions_advance_after_a_recovery(
     assert client.ask(survivor, watch, w.EventsAnswer).failure is k.Failure.COMPACTED
 
 
-def test_a_recovery_ends_watches(
-    cluster: InMemoryCluster, client: InMemoryClient, leader: Node
-) -> None:
-    """Their revisions would mean other changes now. A new watch waits until the revisions have
-    advanced, which it causes itself.
+@pytest.mark.parametrize("level", [KEYSPACE, ONE_REVISION])
+def test_a_recovery_ends_watches(level: int) -> None:
+    """Their revisions would mean other changes now. Below level 6, a new watch waits until the
+    revisions have advanced, which it causes itself. Otherwise the recovery has advanced them.
     """
+    client = upgraded(level)
+    cluster, leader = client.replicas, client.replicas.leader()
     watcher = InMemoryClient(cluster)
     watch = w.EventsRequest(1, b"a", b"", Place(leader.replica.last_applied), False, False, 9_000)
     assert not watcher.send(leader, watch)
     cluster.cut_off = set(cluster.nodes) - {leader.name}
     recover(client, leader)
     assert only(watcher.take(leader), w.RequestRefused).reason is w.RefusalReason.OTHER_EPOCH
-    assert client.ask(leader, watch, w.RequestRefused).reason is w.RefusalReason.NOT_READY
+    if level == KEYSPACE:
+        assert client.ask(leader, watch, w.RequestRefused).reason is w.RefusalReason.NOT_READY
     assert client.ask(leader, watch, w.EventsAnswer).failure is k.Failure.COMPACTED
 
 

@@ -24,7 +24,7 @@ from raftudp.limits import (
 )
 from raftudp.simulation.keyspace_model import select
 from raftudp.simulation.witness import Model
-from raftudp.store.commands import Delete, Operation, Outcome, Put, PutLeased
+from raftudp.store.commands import Delete, Operation, Outcome, Put, PutLeased, level_of
 from raftudp.store.keys import commands as k
 from raftudp.store.keys import executor as keyspace
 from raftudp.store.keys import ordered_records
@@ -74,7 +74,7 @@ operations: st.SearchStrategy[Operation] = st.one_of(
     st.builds(k.Txn, st.lists(compares, max_size=1).map(tuple), steps, steps, st.none()),
     st.builds(k.GrantLease, leases.filter(bool), st.just(1_000)),
     st.builds(k.RevokeLease, leases, st.none()),
-    st.builds(k.AdvanceEpoch, st.just(0), st.just(2)),
+    st.builds(k.AdvanceEpoch, st.just(0), st.just(2), st.none() | st.integers(0, 40)),
 )
 programs = st.lists(operations, min_size=8, max_size=25)
 
@@ -90,9 +90,10 @@ def log_of(before_level: list[Operation], after_level: list[Operation]) -> list[
         Entry(1, EntryKind.COMMAND, encode_command(opening(CLIENT))),
         Entry(1, EntryKind.LEVEL, SKIPS),
     ]
+    level = max([KEYSPACE, *map(level_of, after_level)])
     for operation in (*before_level, None, *after_level):
         if operation is None:
-            log.append(Entry(1, EntryKind.LEVEL, KEYSPACE))
+            log.append(Entry(1, EntryKind.LEVEL, level))
         else:
             sequence = 0 if isinstance(operation, k.AdvanceEpoch) else len(log)
             log.append(Entry(1, EntryKind.COMMAND, encode_command(write(sequence, operation))))
