@@ -148,7 +148,7 @@ def test_the_command_gets_a_token_and_gives_its_exit_status(locker: Locker) -> N
         (["n", "--wait", "nan", "true"], 2, "'nan' is not in the range"),
         (["n", "--hold", "-1", "true"], 2, "'-1' is not in the range"),
         (["", "true"], 2, "the name of a lock"),
-        (["n" * 1_100, "true"], 2, "the name of a lock"),
+        (["n" * 4_100, "true"], 2, "the name of a lock"),
     ],
 )
 def test_each_failure_has_its_exit_status(
