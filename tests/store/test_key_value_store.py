@@ -92,6 +92,7 @@ def test_pages_are_slices_of_the_sorted_keys(
 
 
 @given(changes, keys, st.integers(1, 3), st.integers(0, 110))
+@example([(b"a", b""), (b"z", b"")], b"", 3, 0)  # a large key just before the hidden ones
 def test_following_pages_contain_the_whole_list(
     changed: list[tuple[bytes, bytes | None]], prefix: bytes, limit: int, limit_bytes: int
 ):

@@ -70,7 +70,8 @@ def read_page(
     records: list[bytes] = []
     for first, end in view.of_range(fetch.key, fetch.end):
         start = first
-        while start < end and total < wanted and room >= 0:
+        # Also after a key that fills the page alone: the page must say whether another follows.
+        while start < end and total < wanted and total == len(keys):
             items, start = yield from window_at(store, start, end, place, wanted - total)
             total += len(items)
             for key, whole in islice(items, limit - len(keys)):
