@@ -24,7 +24,6 @@ from raftudp import (
 )
 from raftudp.client.keys import blocking
 from raftudp.limits import LIST_ITEMS_MAXIMUM
-from raftudp.store.keys.commands import Range
 from tests.integration.cluster_status import wait_for_voters
 from tests.integration.released_version import BEFORE_RENEWALS_COMMIT, released_source
 from tests.integration.replicas import TIMEOUT_S, clean_environment
@@ -130,15 +129,10 @@ def test_long_reads_show_one_moment_while_transactions_run(cluster: LocalCluster
             items += page.items
         return items
 
-    async def in_pieces() -> list[Item]:
-        pieces = [piece async for piece in client.keys.pages(Range(b"many/", b"many0"))]
-        assert [piece.total for piece in pieces] == [3_001, 2_001, 1_001, 1]
-        return [item for piece in pieces for item in piece.items]
-
     with transactions(client):
         for _ in range(5):
             assert_one_moment(client.list("many/"), client.list("many/", stale=True))
-            assert_one_moment(paged(), blocking(in_pieces()))
+            assert_one_moment(paged())
 
 
 def test_lists_during_an_update(tmp_path: Path) -> None:

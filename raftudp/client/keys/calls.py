@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from typing import Any, Final, TypeAlias, TypeVar
 
@@ -152,27 +152,6 @@ class Keyspace:
         read = ReadRange(ranges.fetch_of(wanted), max(wanted.revision, 0), stale=stale)
         found = await self._read_range(read, timeout)
         return ranges.result_of(wanted, found.current, found.items, found.total)
-
-    async def pages(
-        self,
-        fetch: commands.Range,
-        revision: int = 0,
-        *,
-        size_bytes: int = 0,
-        stale: bool = False,
-        timeout: float | None = None,
-    ) -> AsyncIterator[RangeKeys]:
-        """The keys of a range at one revision, in pieces of about `size_bytes`, or of one answer.
-        Each piece is read when it is asked for, and its `total` counts from its first key on.
-
-        Raises Compacted if the history loses the revision in between.
-        """
-        read = ReadRange(fetch, revision, None, stale, None, size_bytes)
-        while True:
-            yield (found := await self._read_range(read, timeout))
-            if (rest := ranges.rest_of(read.fetch, found.items, found.total)) is None:
-                return
-            read = read._replace(fetch=rest, revision=found.revision, entries=0)
 
     async def _read_range(self, read: ReadRange, timeout: float | None) -> RangeKeys:
         found = await self.call(read, RangeKeys, timeout)
