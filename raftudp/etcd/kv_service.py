@@ -4,15 +4,13 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftudp.client.keys import (
     Compacted,
     FutureRevision,
     Range,
     RangeResult,
-    StepResult,
-    TxnResult,
     ranges,
 )
 from raftudp.etcd import failures
@@ -20,8 +18,17 @@ from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.key_ranges import NO_END
 from raftudp.etcd.messages import Proto, pb
+from raftudp.etcd.range_service import (
+    PART_WORK,
+    SMALL_TRANSACTION_PARTS,
+    Earlier,
+    Responses,
+    fill_item,
+    key_of,
+    range_of,
+    read_many,
+)
 from raftudp.limits import ETCD_OPERATIONS_MAXIMUM, KEY_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
-from raftudp.serving.turns import CALL_WORK, Share, pieces, work_of
 from raftudp.store.keys import commands
 from raftudp.store.keys.commands import (
     Compare,
@@ -35,13 +42,7 @@ from raftudp.store.keys.commands import (
     Target,
     Txn,
 )
-from raftudp.store.keys.records import KeyValue
 
-SMALL_TRANSACTION_PARTS: Final = 16
-PART_WORK: Final = 4
-
-_Earlier: TypeAlias = dict[Range, RangeResult | Failure | None]
-"""The reads of a transaction at earlier revisions. None until they are made."""
 _NO_KEYS: Final = commands.Range(b"", b"", 0)
 _OPERANDS: Final = ("version", "create_revision", "mod_revision", "value", "lease")
 """The field of a comparison for each of etcd's targets."""
@@ -49,14 +50,10 @@ _OPERANDS: Final = ("version", "create_revision", "mod_revision", "value", "leas
 
 async def read_range(caller: EtcdCaller, request: Proto) -> Proto:
     """KV.Range."""
-    part = _range(request)
+    part = range_of(request)
     caller.may_read(part.key, part.end)
     if part.end and part.limit != 1:
-        async with caller.origin.large_calls:
-            result = await caller.shared.reads.range(part, stale=request.serializable)
-            response = caller.response(pb.RangeResponse, result.revision)
-            await _fill_range(response, result, caller.share)
-            return response
+        return await read_many(caller, part, stale=request.serializable)
     result = await caller.shared.reads.range(part, stale=request.serializable)
     response = caller.response(pb.RangeResponse, result.revision)
     response.more, response.count = result.more, result.total
@@ -75,7 +72,7 @@ async def put(caller: EtcdCaller, request: Proto) -> Proto:
             return caller.response(pb.PutResponse, written.revision)
         result = await caller.space.txn(Txn((), steps), within=within)
     response = caller.response(pb.PutResponse, result.revision)
-    _Responses(result, {}, caller.share).fill_put(response, request)
+    Responses(result, {}, caller.share).fill_put(response, request)
     return response
 
 
@@ -86,7 +83,7 @@ async def delete_range(caller: EtcdCaller, request: Proto) -> Proto:
     with caller.audited("delete-range" if request.range_end else "delete", *_named(steps)):
         result = await caller.space.txn(Txn((), steps))
     response = caller.response(pb.DeleteRangeResponse, result.revision)
-    await _Responses(result, {}, caller.share).fill_delete(response, request)
+    await Responses(result, {}, caller.share).fill_delete(response, request)
     return response
 
 
@@ -103,7 +100,7 @@ async def _transact(caller: EtcdCaller, request: Proto, step_work: int) -> Proto
     """A large transaction waits for a turn before each of its steps."""
     if step_work:
         await caller.share.take(step_work)
-    earlier: _Earlier = {}
+    earlier: Earlier = {}
     txn = _transaction(request, earlier)
     _refuse_duplicates([txn])
     parts = [*txn.parts()]
@@ -119,7 +116,7 @@ async def _transact(caller: EtcdCaller, request: Proto, step_work: int) -> Proto
     else:
         result = await caller.space.txn(txn)
     response = caller.response(pb.TxnResponse, result.revision)
-    await _Responses(result, earlier, caller.share).fill_txn(response, request)
+    await Responses(result, earlier, caller.share).fill_txn(response, request)
     return response
 
 
@@ -143,40 +140,9 @@ async def compact(caller: EtcdCaller, request: Proto) -> Proto:
 # -- requests -------------------------------------------------------------------------------------
 
 
-def _key(request: Proto) -> bytes:
-    key: bytes = request.key
-    if not key:
-        raise EtcdError(*failures.EMPTY_KEY)
-    # The range after a key begins with that key and a zero byte.
-    most = KEY_BYTES_MAXIMUM + bool(getattr(request, "range_end", b""))
-    if len(key) > most:  # the client checks it too, but the audit log would have it
-        raise EtcdError(*failures.TOO_LARGE)
-    return key
-
-
-def _range(request: Proto) -> Range:
-    key = _key(request)
-    if not (0 <= request.sort_order <= 2 and 0 <= request.sort_target <= 4):
-        raise EtcdError(*failures.INVALID_SORT)
-    return Range(
-        key,
-        request.range_end,
-        limit=max(request.limit, 0),
-        revision=max(request.revision, 0),
-        keys_only=request.keys_only,
-        count_only=request.count_only,
-        sort_by=Target(request.sort_target),
-        descending=request.sort_order == pb.SortOrder.DESCEND,
-        min_mod_revision=request.min_mod_revision,
-        max_mod_revision=request.max_mod_revision,
-        min_create_revision=request.min_create_revision,
-        max_create_revision=request.max_create_revision,
-    )
-
-
 def _put(request: Proto) -> tuple[Step, ...]:
     """The previous value is read by a step before the change."""
-    key = _key(request)
+    key = key_of(request)
     step = PutKey(key, request.value, request.lease, request.ignore_value, request.ignore_lease)
     if step.keeps_value and step.value:
         raise EtcdError(*failures.VALUE_PROVIDED)
@@ -186,13 +152,13 @@ def _put(request: Proto) -> tuple[Step, ...]:
 
 
 def _delete(request: Proto) -> tuple[Step, ...]:
-    step = DeleteRange(*ranges.bounds(_key(request), request.range_end))
+    step = DeleteRange(*ranges.bounds(key_of(request), request.range_end))
     return (commands.Range(*step), step) if request.prev_kv else (step,)
 
 
-def _read(request: Proto, earlier: _Earlier) -> Step:
+def _read(request: Proto, earlier: Earlier) -> Step:
     """A command can't read at an earlier revision. It only learns whether that read has failed."""
-    wanted = _range(request)
+    wanted = range_of(request)
     outcome = earlier.setdefault(wanted, None) if wanted.revision else None
     if outcome is None:
         return ranges.fetch_of(wanted)
@@ -200,7 +166,7 @@ def _read(request: Proto, earlier: _Earlier) -> Step:
 
 
 def _comparison(request: Proto) -> Compare:
-    key = _key(request)
+    key = key_of(request)
     if not (0 <= request.target < len(_OPERANDS) and 0 <= request.result < len(Relation)):
         raise EtcdError(Code.INVALID_ARGUMENT, "raftudp: a comparison has an unknown kind")
     target, operand = Target(request.target + 1), getattr(request, _OPERANDS[request.target])
@@ -225,7 +191,7 @@ def _count_parts(request: Proto, room: int) -> int:
     return count
 
 
-def _transaction(request: Proto, earlier: _Earlier) -> Txn:
+def _transaction(request: Proto, earlier: Earlier) -> Txn:
     return Txn(
         tuple(map(_comparison, request.compare)),
         tuple([step for each in request.success for step in _steps(each, earlier)]),
@@ -233,7 +199,7 @@ def _transaction(request: Proto, earlier: _Earlier) -> Txn:
     )
 
 
-def _steps(request: Proto, earlier: _Earlier) -> tuple[Step | Txn, ...]:
+def _steps(request: Proto, earlier: Earlier) -> tuple[Step | Txn, ...]:
     match request.WhichOneof("choice"):
         case "request_range":
             return (_read(request.request_range, earlier),)
@@ -311,77 +277,3 @@ def _named(parts: Iterable[Compare | Step]) -> Iterator[bytes]:
 
 def _size(parts: Iterable[Compare | Step]) -> int:
     return sum(len(part.key) + len(part.value) for part in parts if isinstance(part, PutKey))
-
-
-# -- responses ------------------------------------------------------------------------------------
-
-
-def fill_item(message: Proto, item: KeyValue) -> None:
-    """Set the fields of a KeyValue."""
-    message.key = item.key
-    message.value = item.value
-    message.create_revision = item.create_revision
-    message.mod_revision = item.mod_revision
-    message.version = item.version
-    message.lease = item.lease
-
-
-async def _fill_range(response: Proto, result: RangeResult, share: Share) -> None:
-    await _add_items(response.kvs, result.items, share)
-    response.more, response.count = result.more, result.total
-
-
-class _Responses:
-    """Follows a request through the steps that were executed for it, once."""
-
-    def __init__(self, result: TxnResult, earlier: _Earlier, share: Share) -> None:
-        self._outcomes = iter(result.outcomes)
-        self._steps: Iterator[StepResult] = iter(result.steps)
-        self._earlier = earlier
-        self._share = share
-
-    async def fill_txn(self, response: Proto, request: Proto) -> None:
-        """Fill a TxnResponse."""
-        response.succeeded = next(self._outcomes)
-        branch = request.success if response.succeeded else request.failure
-        if len(branch) > SMALL_TRANSACTION_PARTS:
-            await self._share.take(PART_WORK * len(branch))
-        for each in branch:
-            inner = response.responses.add()
-            match each.WhichOneof("choice"):
-                case "request_range":
-                    await self._fill_read(inner.response_range, _range(each.request_range))
-                case "request_put":
-                    self.fill_put(inner.response_put, each.request_put)
-                case "request_delete_range":
-                    await self.fill_delete(inner.response_delete_range, each.request_delete_range)
-                case _:
-                    inner.response_txn.header.revision = 0
-                    await self.fill_txn(inner.response_txn, each.request_txn)
-
-    def fill_put(self, response: Proto, request: Proto) -> None:
-        """Fill a PutResponse."""
-        if request.prev_kv and (previous := next(self._steps).items):
-            fill_item(response.prev_kv, previous[0])
-        response.header.revision = next(self._steps).revision
-
-    async def fill_delete(self, response: Proto, request: Proto) -> None:
-        """Fill a DeleteRangeResponse."""
-        if request.prev_kv:
-            await _add_items(response.prev_kvs, next(self._steps).items, self._share)
-        response.header.revision, _, response.deleted = next(self._steps)
-
-    async def _fill_read(self, response: Proto, wanted: Range) -> None:
-        step = next(self._steps)
-        result = self._earlier[wanted] if wanted.revision else ranges.result_of(wanted, *step)
-        assert isinstance(result, RangeResult), "otherwise the command has failed"
-        response.header.revision = step.revision
-        await _fill_range(response, result, self._share)
-
-
-async def _add_items(messages: Proto, items: Sequence[KeyValue], share: Share) -> None:
-    for piece, work in pieces(items, lambda item: work_of(len(item.value))):
-        if work > CALL_WORK:  # less than that is a part of each answer
-            await share.take(work)
-        for item in piece:
-            fill_item(messages.add(), item)
