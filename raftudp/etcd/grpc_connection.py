@@ -21,6 +21,7 @@ from jh2.settings import SettingCodes, Settings
 from raftudp.etcd.failures import TIMED_OUT, Code, EtcdError
 from raftudp.etcd.frames import FRAME_BYTES_MAXIMUM, Frames
 from raftudp.etcd.messages import Proto, pb
+from raftudp.etcd.streams import Encoded
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     ETCD_CALLS_MAXIMUM,
@@ -216,7 +217,11 @@ class GrpcCall:
 
 
 def _framed(response: Proto) -> bytes:
-    message: bytes = response.SerializeToString()
+    if type(response) is Encoded:
+        message = b"".join(response.parts)
+        response.parts.clear()
+    else:
+        message = response.SerializeToString()
     return _PREFIX.pack(0, len(message)) + message
 
 

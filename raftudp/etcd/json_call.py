@@ -19,7 +19,7 @@ from starlette.types import Send
 from raftudp.etcd import failures
 from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.messages import Proto, pb
-from raftudp.etcd.streams import until_first_ends
+from raftudp.etcd.streams import Encoded, until_first_ends
 from raftudp.limits import (
     ETCD_HEAD_BYTES_MAXIMUM,
     HTTP_JSON_BYTES_MAXIMUM,
@@ -123,7 +123,11 @@ class JsonCall:
     async def send(self, *responses: Proto) -> None:
         """Send responses. In a stream, this waits while the caller does not read."""
         for response in responses:
-            text = await json_of(response, self._share)
+            message = response
+            if type(response) is Encoded:
+                message = response.kind.FromString(b"".join(response.parts))
+                response.parts.clear()
+            text = await json_of(message, self._share)
             if self._is_stream:
                 await self._send_part(f'{{"result": {text}}}')
             else:

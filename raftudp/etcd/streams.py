@@ -4,9 +4,18 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Coroutine
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from raftudp.etcd.messages import Proto
+
+
+class Encoded(NamedTuple):
+    """A response that is encoded already. Many responses can share a part."""
+
+    kind: Proto
+    """The class of the message."""
+    parts: list[bytes]
+    """Together they are the message. Sending empties the list, to free each part early."""
 
 
 class MessageStream(Protocol):
@@ -18,7 +27,7 @@ class MessageStream(Protocol):
     async def receive(self) -> list[Proto]:
         """Wait for requests. The list is empty when the caller has sent its last one."""
 
-    async def send(self, *responses: Proto) -> None:
+    async def send(self, *responses: Proto | Encoded) -> None:
         """Send responses. This waits while the caller does not read. Only one task may send."""
 
 
