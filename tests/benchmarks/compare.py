@@ -45,7 +45,6 @@ def parts(options: argparse.Namespace) -> dict[str, tuple[str, Callable[[], str]
     log = (50_000, 10, 2) if quick else (10_000_000, options.log_seconds, 10)
     servers = (3, 5) if quick else (3, 5, 7)
     rounds, seconds = f"--rounds={options.rounds}", f"--seconds={options.seconds}"
-    requests = f"--total={round(5_000 * options.seconds)}"
     locking = f"--seconds={4 * options.seconds}"
     links = ["backup-30"] if quick else []
     stress = ["watches", "nested", "--scale=0.1"] if quick else []
@@ -55,11 +54,7 @@ def parts(options: argparse.Namespace) -> dict[str, tuple[str, Callable[[], str]
         "programs": ("Used from Python programs", lambda: peers.measure_programs(*runs)),
         "coordination": ("Transactions, leases and watches", lambda: coordination.measure(*runs)),
         "locks": ("Contended locks", lambda: printed_by("lock_handover", locking)),
-        "gateway": (
-            "Through the HTTP gateway",
-            lambda: printed_by("gateway_rates", rounds, seconds),
-        ),
-        "etcd-api": ("Through etcd's API", lambda: printed_by("etcd_api", rounds, requests)),
+        "etcd-api": ("Through etcd's API", lambda: printed_by("etcd_api", rounds, seconds)),
         "links": ("On real links", lambda: printed_by("links", "--without-goals", *links)),
         "start": ("Start-up time", lambda: start_up.measure(starts)),
         "failover": ("Fail-over", lambda: failover.measure(*kills)),

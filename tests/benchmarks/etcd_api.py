@@ -1,109 +1,227 @@
-"""Compares `raftudp etcd` with etcd by etcd's load generator. It takes about two minutes.
+"""Compares `raftudp etcd` and `raftudp http` with etcd. It takes about five minutes.
 
-    python -m tests.benchmarks.etcd_api
+    python -m tests.benchmarks.etcd_api                              all rows
+    python -m tests.benchmarks.etcd_api writers http --rounds 1      rows whose names begin so
 
-`etcd`, `etcdctl` and `etcd-benchmark` must be on the PATH. Both have three replicas with disks.
-All reads are of one key, so those that arrive together at `raftudp etcd` share one request.
+`etcd`, `etcdctl` and `etcd-benchmark` must be on the PATH.
+
+On loopback, raftudp sends datagrams of 60,000 bytes, which no network carries. So everything runs
+in a network namespace with an MTU of 1,500, and the replicas have an ordinary address there. That
+needs `unshare` and `ip`, and root if the system allows no user namespaces.
 """
 
 from __future__ import annotations
 
-import re
+import os
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from statistics import median
+from typing import NamedTuple, NoReturn
 
-from raftudp import LocalCluster
+from raftudp.serving.access.management import add_token, rights_from
 from raftudp_shell.signals import ending_by_signals
-from tests.benchmarks.etcd_members import etcd_generator
-from tests.benchmarks.figures import Spread, ratio, table
-from tests.benchmarks.measuring import AbsentError, in_turn, parser_for
-from tests.benchmarks.sides import Etcd
-from tests.integration.etcd.clients import Grpc
-from tests.integration.etcd.servers import OPEN, server
+from tests.benchmarks import api_loads as loads
+from tests.benchmarks.api_loads import Generated, Result, Target
+from tests.benchmarks.etcd_members import etcd_program, program
+from tests.benchmarks.figures import ratio, table
+from tests.benchmarks.http_load import etcd_request, gateway_request, http_load
+from tests.benchmarks.measuring import AbsentError, in_turn, processor_s, tell
+from tests.benchmarks.sides import Etcd, Raftudp, comparison_parser, output_of
+from tests.integration.etcd.servers import OPEN, tcp_ports
 
-LOADS = {
-    "writes": ("put", "--key-size=16", "--val-size=64", "--key-space-size=10000"),
-    "linearizable reads": ("range", "benchmark-000000"),
-}
-CLIENTS = ("--conns=64", "--clients=64")
-ONE = "one `raftudp etcd`"
+HOST = "10.99.0.1"
+NETWORK = f"ip link set lo mtu 1500 up && ip address add {HOST}/32 dev lo"
+PAUSE_S, PAUSES_MAXIMUM = 0.2, 10
+IDLE_SHARE = 0.25
+"""Both sides count as idle if they use less of a processor during a pause."""
 
-
-def rate(endpoints: str, words: Sequence[str], total: int) -> float:
-    command = [etcd_generator(), f"--endpoints={endpoints}", *CLIENTS, *words, f"--total={total}"]
-    told = subprocess.run(command, capture_output=True, text=True, check=True).stdout
-    assert "Error distribution" not in told, told
-    return float(re.findall(r"Requests/sec:\s+(\S+)", told)[-1])
+PUT = ("put", "--key-size=16", "--val-size=64", "--key-space-size=10000")
+TRANSACTION = ("txn-put", *PUT[1:])
+GET = ("range", "benchmark-000000")
 
 
-def watch_delays_ms(port: int) -> list[float]:
-    """From the start of a put to its event, in a quiet cluster."""
-    delays = []
-    with Grpc(port) as client, client.stream("Watch") as stream:
-        stream.ask(create_request={"key": b"watched"})
-        for _ in range(50):
-            time.sleep(0.07)
-            began_s = time.monotonic()
-            client("Put", key=b"watched")
-            stream.events(1)
-            delays.append((time.monotonic() - began_s) * 1_000)
-    return delays
+class Row(NamedTuple):
+    """One load."""
+
+    name: str
+    title: str
+    run: Callable[[Target, float], Result]
+    """Measures for about so many seconds."""
+    goal: float
+    keys: int = 0
+    """So many of `loads.key` must exist."""
+
+
+def _range(keys: int) -> tuple[str, ...]:
+    return "range", loads.key(0).decode(), loads.key(keys).decode()
+
+
+RATES = (
+    Row("writers-64", "64 writers", Generated(PUT, 64, 64), 1.3),
+    Row("readers-64", "64 readers of one key", Generated(GET, 64, 64), 1.3),
+    Row("readers-different", "64 readers of different keys *", loads.read_keys, 1.3, loads.KEYS),
+    Row("writers-500", "500 writers on 5 connections", Generated(PUT, 500, 5), 1.3),
+    Row("transactions", "64 writers of transactions", Generated(TRANSACTION, 64, 64), 1.2),
+    Row("ranges", "16 readers of 100 keys", Generated(_range(100), 16, 16), 1.2, 100),
+    Row("one-writer", "one writer", Generated(PUT, 1, 1), 0.8),
+    Row("one-reader", "one reader", Generated(GET, 1, 1), 0.8),
+    Row("http-put", "HTTP gateway, 32 writers *", partial(http_load, "PUT", 32), 1),
+    Row("http-get", "HTTP gateway, 32 readers of one key *", partial(http_load, "GET", 32), 1),
+)
+"""The goal is the lowest ratio of the rates."""
+COSTS = (
+    Row("watches-create", "creating 1,000 watches *", loads.create_watches, 1.5),
+    Row("watches-event", "one put of 100 kB to 1,000 watchers *", loads.put_to_watchers, 1.5),
+    # This is the last row, so that its keys are not in the store for the others.
+    Row("large-range", "a range of 100,000 keys", Generated(_range(100_000), 1, 1), 1.5, 100_000),
+)
+"""The goal is the highest ratio of the processor times."""
+
+
+class Measured(NamedTuple):
+    """The rounds of one row."""
+
+    row: Row
+    ours: list[Result]
+    theirs: list[Result]
+
+    def processor_times(self, units_per_s: float) -> list[str]:
+        """Of our server, of our replicas, and of etcd's members."""
+        columns = (
+            [result.server_s for result in self.ours],
+            [result.replicas_s for result in self.ours],
+            [result.total_s for result in self.theirs],
+        )
+        return [f"{median(column) * units_per_s:,.0f}" for column in columns]
+
+    def rate_cells(self) -> list[str]:
+        ours, theirs = ([each.rate_per_s for each in side] for side in (self.ours, self.theirs))
+        share = ratio(ours, theirs)
+        rates = [f"{median(side):,.0f}" for side in (ours, theirs)]
+        goal = self._goal(is_met=share.median >= self.row.goal)
+        return [self.row.title, *rates, share.text(2), goal, *self.processor_times(1e6)]
+
+    def cost_cells(self) -> list[str]:
+        share = ratio([each.total_s for each in self.ours], [each.total_s for each in self.theirs])
+        goal = self._goal(is_met=share.median <= self.row.goal)
+        return [self.row.title, *self.processor_times(1e3), share.text(2), goal]
+
+    def _goal(self, *, is_met: bool) -> str:
+        return f"{self.row.goal:g}, {'met' if is_met else 'missed'}"
 
 
 @contextmanager
-def sides(log_level: str) -> Iterator[dict[str, list[str]]]:
-    """The addresses of each side."""
-    with ExitStack() as stack:
-        etcd = stack.enter_context(Etcd())
-        cluster = stack.enter_context(LocalCluster(3, has_disks=True))
-        cluster.client().put("benchmark-000000", "v" * 64)
-        ports = [
-            stack.enter_context(server(cluster, *OPEN, "--log-level", log_level)) for _ in "ab"
+def targets(host: str, log_level: str) -> Iterator[tuple[Target, Target]]:
+    """raftudp and etcd."""
+    with Etcd() as etcd, Raftudp(on_disk=True, host=host) as side:
+        with side.cluster.client() as client:
+            client.put("benchmark-000000", loads.VALUE)
+            token = add_token(client, "load", rights_from([""], [""], []))
+        grpc_port, http_port = tcp_ports(2)
+        servers = [
+            side.start_server("etcd", grpc_port, *OPEN, f"--log-level={log_level}"),
+            side.start_server("http", http_port, f"--log-level={log_level}"),
         ]
-        addresses = [f"127.0.0.1:{port}" for port in ports]
-        yield {"etcd": [etcd.where[1]], ONE: addresses[:1], "two servers": addresses}
+
+        def leader_port() -> int:
+            return int(etcd.where[1].rpartition(":")[2])
+
+        request = partial(gateway_request, token)
+        ours = Target(lambda: grpc_port, lambda: http_port, request, servers, side.processes())
+        yield ours, Target(leader_port, leader_port, etcd_request, [], etcd.processes())
 
 
-def measure(rounds: int, total: int, log_level: str) -> str:
-    """A table of rates, and a table of the delays of events."""
-    etcd_generator()  # if it is missing, start nothing
-    rates, delays = [], []
-    with sides(log_level) as addresses:
-        for load, words in LOADS.items():
-            measured: dict[str, list[float]] = {side: [] for side in addresses}
-            for _, side in in_turn(rounds, list(addresses)):
-                measured[side].append(rate(",".join(addresses[side]), words, total))
-            theirs = measured.pop("etcd")
-            shares = [ratio(ours, theirs).text(2) for ours in measured.values()]
-            rates.append([load, Spread.of(theirs).text(0), *shares])
-        for side in ("etcd", ONE):
-            port = int(addresses[side][0].rpartition(":")[2])
-            delays.append([side, Spread.of(watch_delays_ms(port)).text(1)])
-    about = (
-        f"etcd's load generator with 64 clients; {rounds} rounds of {total:,} requests. All reads"
-        " are of one key. `raftudp etcd` joins equal reads that arrive together, so reads of"
-        " different keys are slower."
-    )
-    heads = ["load", "etcd, per second", f"ratio with {ONE}", "with two"]
-    watches = table(["server", "from the start of a put to its event, ms"], delays)
-    return f"{about}\n\n{table(heads, rates)}\n\n{watches}"
+def wait_until_idle(*sides: Target) -> None:
+    """What is left from one measurement, such as ending its watches, must not count in the next."""
+    processes = [process for side in sides for process in (*side.servers, *side.replicas)]
+    for _ in range(PAUSES_MAXIMUM):
+        before_s = processor_s(processes)
+        time.sleep(PAUSE_S)
+        if processor_s(processes) - before_s < IDLE_SHARE * PAUSE_S:
+            return
+
+
+def measure(row: Row, ours: Target, theirs: Target, rounds: int, seconds: float) -> Measured:
+    measured = Measured(row, [], [])
+    sides = [("raftudp", ours, measured.ours), ("etcd", theirs, measured.theirs)]
+    for _, target, _ in sides:
+        loads.fill(target, row.keys)
+    for _, (name, target, results) in in_turn(rounds, sides):
+        wait_until_idle(ours, theirs)
+        results.append(result := row.run(target, seconds))
+        used = f"{result.server_s * 1e6:,.0f} + {result.replicas_s * 1e6:,.0f} us"
+        tell(f"{row.name}, {name}: {result.rate_per_s:,.1f} a second, {used}")
+    return measured
+
+
+def report(measured: Sequence[Measured], conditions: str) -> str:
+    """The section of the results."""
+    parts = [conditions]
+    if rates := [each.rate_cells() for each in measured if each.row in RATES]:
+        heads = ["load", "raftudp, per second", "etcd", "ratio", "goal: at least"]
+        parts.append(table([*heads, "server, us", "replicas, us", "etcd, us"], rates))
+    if costs := [each.cost_cells() for each in measured if each.row in COSTS]:
+        heads = ["processor time of", "server, ms", "replicas, ms", "etcd, ms"]
+        parts.append(table([*heads, "ratio", "goal: at most"], costs))
+    return "\n\n".join(parts)
+
+
+def conditions_text(host: str, log_level: str, rounds: int, seconds: float) -> str:
+    version = output_of([etcd_program(), "--version"]).split()[2]
+    packets = "Packets have at most 1,500 bytes." if host == HOST else f"Replicas are on {host}."
+    return f"""\
+Compared with etcd {version}. Each side has three members on disks. {packets}
+Rounds: {rounds}, of about {seconds:g} s for each side.
+
+- The load comes from etcd's own generator. It can't make the loads with a star, so both sides get
+  those from a small client in Python.
+- etcd's callers go to its leader, without authentication. Ours go to one `raftudp etcd` or one
+  `raftudp http`, which checks their rights and has the log level `{log_level}`. The HTTP gateway is
+  compared with etcd's JSON gateway.
+- Reads are linearizable. A transaction has one put. The watches are on ten connections.
+- Processor time is that of one call: in our server, in our three replicas together, and in etcd's
+  three members together."""
+
+
+def run_in_own_network() -> NoReturn:
+    """Replace this process by the same command in a network namespace. Raises AbsentError."""
+    advice = "give --host=127.0.0.1 to measure with the large datagrams of loopback"
+    unshare = [program("unshare", advice=advice), "--user", "--map-root-user", "--net", "sh", "-c"]
+    trial = subprocess.run([*unshare, NETWORK], capture_output=True, text=True, check=False)
+    if trial.returncode:
+        raise AbsentError(f"no network namespace ({trial.stderr.strip()}): be root, or {advice}")
+    command = [sys.executable, "-m", "tests.benchmarks.etcd_api", *sys.argv[1:]]
+    os.execv(unshare[0], [*unshare, f'{NETWORK} && exec "$@"', "sh", *command, f"--host={HOST}"])
 
 
 def main() -> None:
-    parser = parser_for(__doc__)
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--total", type=int, default=20_000, help="requests in each run")
+    parser = comparison_parser(__doc__)
+    parser.set_defaults(rounds=5, seconds=1.5)
+    known = ", ".join(row.name for row in (*RATES, *COSTS))
+    parser.add_argument("rows", nargs="*", help=f"beginnings of these names: {known}")
     parser.add_argument("--log-level", default="info", help="`warning` has no audit lines")
+    parser.add_argument("--host", help="use no namespace, and give the replicas this address")
     options = parser.parse_args()
-    with ending_by_signals():
-        try:
-            print(measure(options.rounds, options.total, options.log_level))
-        except AbsentError as error:
-            sys.exit(f"not measured: {error}")
+    for name in options.rows:
+        if not any(row.name.startswith(name) for row in (*RATES, *COSTS)):
+            parser.error(f"no row begins with {name!r}. The rows are: {known}")
+    if options.rounds < 1 or options.seconds < 0.1:
+        parser.error("--rounds must be at least 1, and --seconds at least 0.1")
+    rows = [row for row in (*RATES, *COSTS) if row.name.startswith(tuple(options.rows or [""]))]
+    if options.host is None:
+        run_in_own_network()
+    conditions = conditions_text(options.host, options.log_level, options.rounds, options.seconds)
+    with ending_by_signals(), targets(options.host, options.log_level) as (ours, theirs):
+        measured = [measure(row, ours, theirs, options.rounds, options.seconds) for row in rows]
+    print(report(measured, conditions))
 
 
 if __name__ == "__main__":
-    main()
+    try:
+        main()
+    except AbsentError as error:
+        sys.exit(f"not measured: {error}")

@@ -22,10 +22,18 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import NamedTuple, Self
 
+from raftudp.serving.access.token_file import create_token_file
 from tests.benchmarks.etcd_members import etcd_generator, etcd_program, find_leader, member_command
 from tests.benchmarks.figures import ROOT, Figure
 from tests.benchmarks.measuring import AbsentError, children_s, parser_for, processor_s
-from tests.integration.replicas import RealCluster, clean_environment, free_ports
+from tests.integration.etcd.servers import accepts
+from tests.integration.replicas import (
+    RealCluster,
+    clean_environment,
+    free_ports,
+    replica_environment,
+    until_timeout,
+)
 
 KEYS = 10_000
 TIMEOUT_S = 300.0
@@ -178,12 +186,13 @@ class Raftudp(Side):
         replicas: int = 3,
         is_pure_python: bool = False,
         source: Path = ROOT,
+        host: str = "127.0.0.1",
     ) -> None:
         super().__init__()
         self._source = source
         names = [f"ss-{place}" for place in range(replicas)]
         disks = {name: self.directory / f"data-{name}" for name in names} if on_disk else None
-        self.cluster = RealCluster(self.directory, replicas, disks=disks)
+        self.cluster = RealCluster(self.directory, replicas, disks=disks, host=host)
         self._settings = {"RAFTUDP_NATIVE": "0"} if is_pure_python else {}
         self.cluster.environment.update(self._settings)
         self.cluster.sources = dict.fromkeys(names, source)
@@ -191,7 +200,29 @@ class Raftudp(Side):
     def start(self) -> None:
         self.cluster.__enter__()
 
+    def start_server(self, command: str, port: int, *options: str) -> int:
+        """Start `raftudp etcd` or `raftudp http`. Returns its process. Raises AbsentError."""
+        create_token_file(self.directory / "token")
+        words = [sys.executable, "-m", "raftudp", command, *self.where, *options]
+        words += [f"--listen=127.0.0.1:{port}", f"--token-file={self.directory}/token"]
+        with (self.directory / f"{command}-api.log").open("w") as log:
+            server = subprocess.Popen(
+                words,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                text=True,
+                cwd=self._source,
+                env=replica_environment(),
+                start_new_session=True,
+            )
+        self._processes.append(server)
+        if not any(accepts(port) for _ in until_timeout()):
+            raise AbsentError(f"`raftudp {command}` did not start: it needs the extra `{command}`")
+        return server.pid
+
     def stop(self) -> None:
+        super().stop()
         self.cluster.end()
 
     @property

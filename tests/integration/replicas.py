@@ -80,8 +80,10 @@ class RealCluster:
         drawn_faults: DrawnFaults | None = None,
         options: Sequence[str] = (),
         disks: Mapping[str, Path] | None = None,
+        host: str = "127.0.0.1",
     ) -> None:
-        """`disks`: the data directories of the replicas that have one."""
+        """`disks`: the data directories of the replicas that have one. `host`: their address."""
+        self._host = host
         self.directory = directory
         self._disks = {} if disks is None else disks
         self.environment: dict[str, str] = {}
@@ -95,7 +97,7 @@ class RealCluster:
         self._ports = dict(zip(self.names, ports, strict=False))
         public = ports[replicas:] if drawn_faults is not None else ports
         self.addresses = {
-            name: f"127.0.0.1:{port}" for name, port in zip(self.names, public, strict=False)
+            name: f"{host}:{port}" for name, port in zip(self.names, public, strict=False)
         }
         self.http = dict(zip(self.names, free_ports(replicas, socket.SOCK_STREAM), strict=True))
         """The HTTP port of each replica on the loopback address."""
@@ -169,7 +171,7 @@ class RealCluster:
         assert self._relay is None, "the relay has ports for the first members only"
         (port,), (http,) = free_ports(1), free_ports(1, socket.SOCK_STREAM)
         self._ports[name], self.http[name] = port, http
-        self.addresses[name] = f"127.0.0.1:{port}"
+        self.addresses[name] = f"{self._host}:{port}"
         self.names.append(name)
         self.start(name)
 
@@ -185,7 +187,7 @@ class RealCluster:
             self._processes[name] = subprocess.Popen(
                 [
                     *(sys.executable, "-m", "raftudp", "serve", "--name", name),
-                    *("--listen", f"127.0.0.1:{self._ports[name]}", "--servers"),
+                    *("--listen", f"{self._host}:{self._ports[name]}", "--servers"),
                     *(servers or self.servers, "--marker", str(self.marker_file)),
                     *("--key-file", str(self.key_file), "--log-format", "json"),
                     *("--http", f"127.0.0.1:{self.http[name]}", *options),

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import re
 import subprocess
-import sys
 from abc import abstractmethod
 
-from raftudp.serving.access.token_file import create_token_file
 from tests.benchmarks.etcd_members import program
-from tests.benchmarks.figures import ROOT
 from tests.benchmarks.measuring import AbsentError
 from tests.benchmarks.sides import Etcd, Raftudp, Side
-from tests.integration.etcd.servers import OPEN, accepts, tcp_ports
-from tests.integration.replicas import replica_environment, until_timeout
+from tests.integration.etcd.servers import OPEN, tcp_ports
+from tests.integration.replicas import until_timeout
 
 SYNCS = "fsync,fdatasync"
 
@@ -81,28 +78,7 @@ class RaftudpSystem(Raftudp, System):
 
     def start(self) -> None:
         super().start()
-        create_token_file(self.directory / "token")
-        command = [sys.executable, "-m", "raftudp", "etcd", *self.where, *OPEN]
-        command += [f"--listen=127.0.0.1:{self.ports[0]}", f"--token-file={self.directory}/token"]
-        with (self.directory / "etcd-api.log").open("w") as log:
-            server = subprocess.Popen(
-                command,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                text=True,
-                cwd=ROOT,
-                env=replica_environment(),
-                start_new_session=True,
-            )
-        self._processes.append(server)
-        self.api_process = server.pid
-        if not any(accepts(self.ports[0]) for _ in until_timeout()):
-            raise AbsentError("`raftudp etcd` did not start: it needs the extra `etcd`")
-
-    def stop(self) -> None:
-        Side.stop(self)
-        super().stop()
+        self.api_process = self.start_server("etcd", self.ports[0], *OPEN)
 
     def terms(self, role: str) -> list[tuple[int, int]]:
         event = {"candidate": "timeout", "leader": "become_leader"}[role]

@@ -1,0 +1,22 @@
+"""The comparison of the two servers with etcd, at a small scale."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+from tests.integration.etcd.servers import program
+from tests.integration.replicas import ROOT
+
+
+def test_the_selected_rows_are_measured() -> None:
+    """The loads that need no generator run on both sides. Each gets a row with its goal."""
+    program("etcd")
+    command = [sys.executable, "-m", "tests.benchmarks.etcd_api", "http-get", "watches-event"]
+    command += ["--host=127.0.0.1", "--rounds=1", "--seconds=0.3"]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    rows = [line for line in done.stdout.splitlines() if ", met " in line or ", missed " in line]
+    assert [row.split("|")[1].strip() for row in rows] == [
+        "HTTP gateway, 32 readers of one key *",
+        "one put of 100 kB to 1,000 watchers *",
+    ], done.stderr
