@@ -16,7 +16,7 @@ from raftudp.limits import (
 )
 from raftudp.serving.authentication import Authenticator
 from raftudp.serving.certificate import Certificate
-from raftudp.serving.quota import Quota
+from raftudp.serving.quota import Memory, Quota
 from raftudp.serving.settings import ServerSettings
 from raftudp.serving.turns import Turns
 
@@ -42,6 +42,8 @@ class ApiServer:
         self.urgent_turns = Turns()
         """For renewals of locks, probes, and what running requests depend on."""
         self.body_quota = Quota(HTTP_BUFFER_BYTES_MAXIMUM, "bytes of large bodies")
+        self.body_memory = Memory(HTTP_BUFFER_BYTES_MAXIMUM)
+        """For requests that are not small."""
         self.written_bytes: Counter[str] = Counter()
         """By the name of the token, since the start. It shows who has filled the store."""
         self.stopping = asyncio.Event()

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections import Counter
+import asyncio
+from collections import Counter, OrderedDict
 from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import count
 
 from raftudp.serving.responses import HttpError
 from raftudp.serving.settings import NO_LIMITS, TokenLimits
@@ -68,3 +70,85 @@ class Quota:
         self._by_token[token_name] -= amount
         if not self._by_token[token_name]:
             del self._by_token[token_name]
+
+
+class Memory:
+    """Bytes for large requests or answers. If too few are free, callers wait in order.
+
+    Nobody waits while it has any, so callers can't block each other for ever. A small one may pass
+    those that wait, but only with bytes that the first of them will not need.
+    """
+
+    def __init__(self, maximum: int) -> None:
+        self.maximum = maximum
+        self.used = 0
+        self._waiting: OrderedDict[Reservation, tuple[int, asyncio.Future[None]]] = OrderedDict()
+        self._holders: set[Reservation] = set()
+        self._arrivals = count()
+
+    @property
+    def waiting_count(self) -> int:
+        """How many callers wait."""
+        return len(self._waiting)
+
+    def _has_room(self, more_bytes: int, arrival: int) -> bool:
+        if self.used + more_bytes > self.maximum:
+            return False
+        for first, (needed, _) in self._waiting.items():
+            if arrival > first.arrival:
+                later = sum([one.size for one in self._holders if one.arrival > first.arrival])
+                return later + more_bytes + needed <= self.maximum
+            break
+        return True
+
+    def _set(self, reservation: Reservation, size: int) -> None:
+        self.used += size - reservation.size
+        reservation.size = size
+        (self._holders.add if size else self._holders.discard)(reservation)
+
+    def _admit(self) -> None:
+        while self._waiting:
+            first, (needed, turn) = next(iter(self._waiting.items()))
+            if not turn.cancelled():
+                if self.used + needed > self.maximum:
+                    return
+                self._set(first, needed)
+                turn.set_result(None)
+            del self._waiting[first]
+
+
+class Reservation:
+    """One caller's part of a `Memory`. It must `release` it, also if it is cancelled."""
+
+    def __init__(self, memory: Memory) -> None:
+        self._memory = memory
+        self.size = 0
+        self.arrival = next(memory._arrivals)
+
+    def resize(self, size: int) -> bool:
+        """Have this many bytes from now on, if that is possible without waiting."""
+        memory, more_bytes = self._memory, size - self.size
+        if more_bytes > 0 and not memory._has_room(more_bytes, self.arrival):
+            return False
+        memory._set(self, size)
+        memory._admit()
+        return True
+
+    def release(self) -> None:
+        """Give all bytes back."""
+        self.resize(0)
+
+    async def wait_for(self, size: int) -> None:
+        """Give all bytes back, and wait for this many. More than the maximum means all."""
+        memory = self._memory
+        self.release()
+        size, self.arrival = min(size, memory.maximum), next(memory._arrivals)
+        if self.resize(size):
+            return
+        turn = asyncio.get_running_loop().create_future()
+        memory._waiting[self] = size, turn
+        try:
+            await turn
+        finally:
+            memory._waiting.pop(self, None)
+            memory._admit()
