@@ -396,7 +396,7 @@ HTTP_WATCHES_MAXIMUM = 1_024
 HTTP_LOCK_WAITS_MAXIMUM = 1_024
 HTTP_LOCK_WAIT_S_MAXIMUM = 3_600
 HTTP_TRANSFER_TIMEOUT_S = 30
-"""For the head of a request, for its body, and for a caller that has stopped reading."""
+"""For the head of a request, and for a caller that has stopped sending its body or reading."""
 HTTP_IDLE_TIMEOUT_S = 75
 """Longer than the 60 s of many proxies, so that they don't use a connection that is closing."""
 TOKEN_RECORD_PREFIX = SYSTEM_PREFIX + b"tokens/"

@@ -25,7 +25,6 @@ _ADVICE: Final = {
     b"content-range": _WHOLE,
     b"x-update-range": _WHOLE,
     b"content-encoding": "send the body uncompressed. To store compressed bytes, omit the header",
-    b"transfer-encoding": "send the body uncompressed",
     b"x-http-method-override": _METHOD,
     b"x-http-method": _METHOD,
     b"x-method-override": _METHOD,
@@ -33,7 +32,6 @@ _ADVICE: Final = {
 _HARMLESS: Final = {
     (b"content-encoding", b"identity"),
     (b"content-encoding", b"utf-8"),  # a common mistake of callers, which means the same
-    (b"transfer-encoding", b"chunked"),
 }
 _IGNORED_BY_READS: Final = {b"if-none-match", b"if-modified-since", b"if-range", b"range"}
 """Caches and browsers send these. The whole, current answer is correct for them (RFC 9110)."""

@@ -6,10 +6,10 @@ httptools parses the requests. This module decides when to read, answer and clos
 from __future__ import annotations
 
 import asyncio
-import re
 import select
+import socket
+import struct
 import time
-from collections import deque
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
@@ -29,6 +29,16 @@ from raftudp.limits import (
     HTTP_TRANSFER_TIMEOUT_S,
 )
 from raftudp.serving.application import Application
+from raftudp.serving.request_heads import (
+    Headers,
+    check_head,
+    head_too_large,
+    invalid_request,
+    through_empty_line,
+    version_of,
+    with_cr_lf,
+)
+from raftudp.serving.requests import HAS_WHOLE_BODY
 from raftudp.serving.responses import HttpError
 from raftudp.serving.turns import CALL_WORK, Share
 
@@ -37,12 +47,11 @@ CONNECTION: Final = "raftudp.connection"
 _STATUS_LINES: Final = {
     status.value: f"HTTP/1.1 {status.value} {status.phrase}\r\n".encode() for status in HTTPStatus
 }
-_WHOLE_URL: Final = re.compile(rb"[A-Za-z]+://([^/?#]*)/?(.*)")
-_HOST: Final = re.compile(rb"[\w.~%!$&'()*+,;=:\[\]-]*")
-_INVALID: Final = (
-    "the request is not valid HTTP/1.1: write spaces and other special characters in the URL as"
-    " %XX, and end each line with CR LF"
-)
+_FRAMING_BYTES_MAXIMUM: Final = 2 * HTTP_HEAD_BYTES_MAXIMUM
+"""A head with its spaces and line ends, or what lies between two chunks."""
+_CHECKS_PER_TIMEOUT: Final = 6
+_TCP_INFO: Final = struct.Struct("120xQ16xI")
+"""`tcpi_bytes_acked` and `tcpi_notsent_bytes` in Linux's `tcp_info`."""
 
 
 class Connections:
@@ -86,7 +95,7 @@ class Connections:
         """If they take too much memory, close the connections that have waited longest."""
         waiting = [each for each in self.open if each.unread_bytes]
         size = 0
-        for each in sorted(waiting, key=lambda each: each.pause_order, reverse=True):
+        for each in sorted(waiting, key=lambda each: each.last_read_s, reverse=True):
             if size >= HTTP_BUFFER_BYTES_MAXIMUM:
                 each.transport.abort()
             size += each.unread_bytes
@@ -103,28 +112,31 @@ class Connection(asyncio.Protocol):
         self.closed: asyncio.Future[None] = self._loop.create_future()
         self.share = Share(connections.application.server.turns)
         self.urgent_share = Share(connections.application.server.urgent_turns)
-        self._parser: httptools.HttpRequestParser | None = httptools.HttpRequestParser(self)
+        self._parser: httptools.HttpRequestParser | None = self._new_parser()
         """None if no further request is accepted. Then all that arrives is discarded."""
+        self._arrived = bytearray()
+        """What the parser has not got yet. A request waits here while an earlier one is running."""
+        self._follows_cr = False
         self._url = b""
-        self._headers: list[tuple[bytes, bytes]] = []
-        self._unparsed_bytes = 0
-        """What has arrived since the parser completed a head or a part of a body."""
+        self._headers: Headers = []
+        self._framing_bytes = 0
+        """What the parser has got since it completed a head or a part of a body."""
+        self._body_bytes_left = 0
+        """Of a body without chunks."""
         self._discarded_bytes = 0
+        self._running: _Exchange | None = None
         self._receiving: _Exchange | None = None
-        """The request whose body is arriving."""
-        self._exchanges: deque[_Exchange] = deque()
-        """The first one is running. There are more if a caller does not wait for its answers."""
+        """The running request, while its body is arriving."""
         self._is_reading = True
         self.task_to_cancel: asyncio.Task[Any] | None = None
         """It is cancelled if the connection ends."""
         self.writable = asyncio.Event()
         self.writable.set()
-        self.pause_order = 0
-        """A connection whose caller stopped reading later has a higher number."""
-        self.idle_since_s = self._loop.time()
+        self.last_read_s = self.idle_since_s = self._loop.time()
+        self._read_bytes = 0
         self._idle_timeout_s: float = HTTP_TRANSFER_TIMEOUT_S
-        self._idle_timer: asyncio.TimerHandle | None = None
-        self._write_timer: asyncio.TimerHandle | None = None
+        self._is_kept = False
+        self._timer: asyncio.TimerHandle | None = None
 
     # -- called by asyncio ------------------------------------------------------------------------
 
@@ -140,9 +152,10 @@ class Connection(asyncio.Protocol):
             "root_path": "",
         }
         self._hang_up = select.poll()
-        self._hang_up.register(transport.get_extra_info("socket").fileno(), select.POLLRDHUP)
+        self._socket = transport.get_extra_info("socket")
+        self._hang_up.register(self._socket.fileno(), select.POLLRDHUP)
         self._connections.open.add(self)
-        self._check_idle_time()
+        self._check_later()
         if self._connections.is_closing:
             transport.close()
         elif not self._connections.make_room(self):
@@ -155,51 +168,79 @@ class Connection(asyncio.Protocol):
     def connection_lost(self, _error: Exception | None) -> None:
         """Tell the running request. Those behind it never start."""
         self._connections.open.discard(self)
-        for timer in (self._idle_timer, self._write_timer):
-            if timer is not None:
-                timer.cancel()
+        if self._timer is not None:
+            self._timer.cancel()
         self._parser = self._receiving = None
         self.closed.set_result(None)
         if self.task_to_cancel is not None:
             self.task_to_cancel.cancel()
         self.writable.set()
-        while self._exchanges:
-            self._exchanges.pop().wake()
+        if self._running is not None:
+            self._running.wake()
+            self._running = None
 
     def data_received(self, data: bytes) -> None:
-        """Parse the bytes. The parser calls the methods that begin with `on_`."""
-        if self._parser is None:
-            self._discarded_bytes += len(data)
-            if self._discarded_bytes > HTTP_DISCARDED_BYTES_MAXIMUM:
-                self.transport.abort()
+        """Parse the bytes, or keep them until the running request has ended."""
+        if self._parser is not None:
+            self._arrived += data
+            self._parse_arrived()
             return
-        self._unparsed_bytes += len(data)
-        try:
-            while data and self._parser is not None:
-                data = self._parse(self._parser, data)
-        except httptools.HttpParserError as error:
-            cause = error.__context__  # what one of the methods has raised
-            self._refuse(cause if isinstance(cause, HttpError) else HttpError(400, _INVALID))
-        else:
-            if self._unparsed_bytes > 2 * HTTP_HEAD_BYTES_MAXIMUM:
-                self._refuse(_head_too_large())
-        self.control_reading()
+        self._discarded_bytes += len(data)
+        if self._discarded_bytes > HTTP_DISCARDED_BYTES_MAXIMUM:
+            self.transport.abort()
 
     def pause_writing(self) -> None:
         """Close the connection if the caller does not go on reading."""
         self.writable.clear()
-        self.pause_order = time.monotonic_ns()
-        self._write_timer = self._loop.call_later(HTTP_TRANSFER_TIMEOUT_S, self.transport.abort)
+        self.last_read_s = self._loop.time()
+        self._check_later()
         if self.unread_bytes:
             self._connections.limit_unread_answers()
 
     def resume_writing(self) -> None:
         """The caller has read what was waiting."""
-        if self._write_timer is not None:
-            self._write_timer.cancel()
         self.writable.set()
 
-    # -- called by the parser ---------------------------------------------------------------------
+    # -- parsing ----------------------------------------------------------------------------------
+
+    def _new_parser(self) -> httptools.HttpRequestParser:
+        parser = httptools.HttpRequestParser(self)
+        parser.set_dangerous_leniencies(lenient_version=True)  # `version_of` checks it
+        return parser
+
+    def _parse_arrived(self) -> None:
+        """The parser gets heads and bodies separately, and calls the methods named `on_`."""
+        arrived = self._arrived
+        while arrived and self._parser is not None and self._running is self._receiving:
+            size = self._body_bytes_left or through_empty_line(arrived)
+            part = arrived[:size]
+            del arrived[:size]
+            self._framing_bytes += len(part)
+            if self._receiving is None and not (self._follows_cr and part == b"\n"):
+                part = with_cr_lf(part)
+            self._follows_cr = self._receiving is None and part.endswith(b"\r")
+            try:
+                self._parse(self._parser, part)
+            except httptools.HttpParserError as error:
+                self._refuse(invalid_request(error, is_in_body=self._receiving is not None))
+            else:
+                if self._framing_bytes > _FRAMING_BYTES_MAXIMUM:
+                    self._refuse(head_too_large(self._url))
+        self.control_reading()
+
+    def _parse(self, parser: httptools.HttpRequestParser, part: bytearray) -> None:
+        """Java and `curl --http2` offer another protocol with `Upgrade`. The parser then stops
+        before the body. The server declines the offer, so a new parser gets the head without it.
+        """
+        try:
+            parser.feed_data(part)
+        except httptools.HttpParserUpgrade:
+            version = parser.get_http_version().encode()
+            lines = [b"%b %b HTTP/%b" % (parser.get_method(), self._url, version)]
+            lines += [b": ".join(each) for each in self._headers if each[0] != b"upgrade"]
+            self._url, self._headers = b"", []
+            self._parser = self._new_parser()
+            self._parser.feed_data(b"\r\n".join((*lines, b"", b"")))
 
     def on_url(self, part: bytes) -> None:
         """A part of the URL has arrived."""
@@ -211,17 +252,16 @@ class Connection(asyncio.Protocol):
             self._headers.append((name.lower(), value.rstrip(b" \t")))
 
     def on_headers_complete(self) -> None:
-        """Start the request, unless an earlier one is running."""
+        """Start the request."""
         parser, headers = self._parser, self._headers
         assert parser is not None, "it has called this method"
-        if len(self._url) + sum([len(a) + len(b) for a, b in headers]) > HTTP_HEAD_BYTES_MAXIMUM:
-            raise _head_too_large()
-        method, version = parser.get_method().decode(), parser.get_http_version()
-        if method == "CONNECT" or version not in ("1.0", "1.1"):
-            raise HttpError(400, _INVALID)
+        if self._framing_bytes > _FRAMING_BYTES_MAXIMUM:
+            raise head_too_large(self._url)
+        method, version = parser.get_method().decode(), version_of(parser.get_http_version())
+        url, body_bytes = check_head(method, self._url, version, headers)
         if parser.should_upgrade():
             return  # see `_parse`
-        path, _, query = _path_and_query(self._url, headers, version).partition(b"?")
+        path, _, query = url.partition(b"?")
         scope = {
             **self.common_scope,
             "http_version": version,
@@ -232,42 +272,27 @@ class Connection(asyncio.Protocol):
             "headers": headers,
             CONNECTION: self,
         }
-        self._url, self._headers, self._unparsed_bytes = b"", [], 0
-        self._receiving = _Exchange(self, scope, keep_alive=parser.should_keep_alive())
-        self._exchanges.append(self._receiving)
-        if len(self._exchanges) == 1:
-            self._start_next()
+        self._url, self._headers = b"", []
+        self._framing_bytes, self._body_bytes_left = 0, body_bytes
+        exchange = _Exchange(self, scope, keep_alive=parser.should_keep_alive())
+        self._running = self._receiving = exchange
+        self._connections.tasks.add(self._loop.create_task(self._run(exchange)))
 
     def on_body(self, part: bytes) -> None:
         """Pass a part of the body to the request."""
         assert self._receiving is not None, "the head comes first"
-        self._unparsed_bytes = 0
+        self._framing_bytes = 0
+        if self._body_bytes_left:
+            self._body_bytes_left -= len(part)
         self._receiving.body += part
         self._receiving.wake()
 
     def on_message_complete(self) -> None:
         """The body is complete."""
         if self._receiving is not None:
-            self._receiving.has_whole_body = True
+            self._receiving.has_whole_body = self._receiving.scope[HAS_WHOLE_BODY] = True
             self._receiving.wake()
-            self._receiving, self._unparsed_bytes = None, 0
-
-    def _parse(self, parser: httptools.HttpRequestParser, data: bytes) -> bytes:
-        """Returns what must be parsed again.
-
-        Java and `curl --http2` offer another protocol with `Upgrade`. The parser then stops before
-        the body. The server declines the offer, so a new parser gets the request without it.
-        """
-        try:
-            parser.feed_data(data)
-        except httptools.HttpParserUpgrade as upgrade:
-            version = parser.get_http_version().encode()
-            lines = [b"%b %b HTTP/%b" % (parser.get_method(), self._url, version)]
-            lines += [b": ".join(each) for each in self._headers if each[0] != b"upgrade"]
-            self._url, self._headers = b"", []
-            self._parser = httptools.HttpRequestParser(self)
-            return b"\r\n".join((*lines, b"", data[upgrade.args[0] :]))
-        return b""
+            self._receiving, self._framing_bytes = None, 0
 
     # -- state ------------------------------------------------------------------------------------
 
@@ -280,12 +305,12 @@ class Connection(asyncio.Protocol):
     @property
     def is_idle(self) -> bool:
         """Whether no request is running."""
-        return not self._exchanges and not self.transport.is_closing()
+        return self._running is None and not self.transport.is_closing()
 
     @property
     def is_last_request(self) -> bool:
         """Whether the connection ends after the running request."""
-        return self._connections.is_closing or (self._parser is None and len(self._exchanges) < 2)
+        return self._connections.is_closing or self._parser is None
 
     @property
     def unread_bytes(self) -> int:
@@ -295,17 +320,14 @@ class Connection(asyncio.Protocol):
         return size if size > 2 * HTTP_SMALL_BYTES else 0
 
     def control_reading(self) -> None:
-        """Stop reading while requests or a large part of a body wait for the application."""
-        is_full = self._receiving is not None and len(self._receiving.body) > HTTP_SMALL_BYTES
-        is_wanted = self._parser is None or not (is_full or len(self._exchanges) > 1)
+        """Stop reading while much waits: further requests, or a part of a body."""
+        waiting = self._arrived if self._receiving is None else self._receiving.body
+        is_wanted = self._parser is None or len(waiting) <= HTTP_SMALL_BYTES
         if is_wanted != self._is_reading and not self.transport.is_closing():
             self._is_reading = is_wanted
             (self.transport.resume_reading if is_wanted else self.transport.pause_reading)()
 
     # -- the start and the end of requests --------------------------------------------------------
-
-    def _start_next(self) -> None:
-        self._connections.tasks.add(self._loop.create_task(self._run(self._exchanges[0])))
 
     async def _run(self, exchange: _Exchange) -> None:
         try:
@@ -326,34 +348,31 @@ class Connection(asyncio.Protocol):
                 self._end(exchange)
 
     def _end(self, exchange: _Exchange) -> None:
-        self._exchanges.popleft()
+        self._running = None
         self.idle_since_s = self._loop.time()
         self._idle_timeout_s = HTTP_IDLE_TIMEOUT_S
-        if exchange.is_answered and exchange.keep_alive and not self._connections.is_closing:
-            if self._exchanges:
-                self._start_next()
-            elif self._parser is None:
-                self._close_after_rest()
-            self.control_reading()
-        elif exchange.is_answered and (self._exchanges or not exchange.has_whole_body):
+        if exchange.is_answered and exchange.keep_alive and not self.is_last_request:
+            if self._arrived:
+                self._parse_arrived()
+        elif exchange.is_answered and (self._arrived or not exchange.has_whole_body):
             self._close_after_rest()
         else:
-            self._parser = None
-            self._exchanges.clear()
+            self._parser = self._receiving = None
             self.transport.close()
 
     def _refuse(self, error: HttpError) -> None:
         """Accept no further request on this connection."""
-        self._parser = None
+        parser, self._parser = self._parser, None
         if self._receiving is not None:  # its body is not valid
             self._receiving.error = error
             self._receiving.wake()
             self._receiving = None
-        elif not self._exchanges:  # otherwise the caller could take this for their answer
-            response = error.response()
-            headers = [*response.raw_headers, (b"connection", b"close")]
-            self.transport.write(_head(error.status, headers) + response.body)
-            self._close_after_rest()
+            return
+        response = error.response()
+        head = _head(error.status, [*response.raw_headers, (b"connection", b"close")])
+        is_head = parser is not None and self._url and parser.get_method() == b"HEAD"
+        self.transport.write(head if is_head else head + response.body)
+        self._close_after_rest()
 
     def _close_after_rest(self) -> None:
         """Discard what the caller still sends, within limits, until it closes the connection.
@@ -362,7 +381,7 @@ class Connection(asyncio.Protocol):
         and a proxy would take the server for failed.
         """
         self._parser = self._receiving = None
-        self._exchanges.clear()
+        self._arrived.clear()
         self.idle_since_s, self._idle_timeout_s = self._loop.time(), HTTP_TRANSFER_TIMEOUT_S
         self.control_reading()
         if self.transport.can_write_eof() and not self.transport.is_closing():
@@ -379,18 +398,36 @@ class Connection(asyncio.Protocol):
 
     def keep_while_idle(self) -> None:
         """From now on, close this connection only to make room for another one."""
-        if self._idle_timer is not None:
-            self._idle_timer.cancel()
+        self._is_kept = True
 
-    def _check_idle_time(self) -> None:
+    # -- callers that stall -----------------------------------------------------------------------
+
+    def _check_later(self) -> None:
         """One timer serves all requests of a connection, because a new one for each is slow."""
-        left_s: float = HTTP_TRANSFER_TIMEOUT_S
-        if not self._exchanges:
-            left_s = min(left_s, self.idle_since_s + self._idle_timeout_s - self._loop.time())
-        if left_s > 0:
-            self._idle_timer = self._loop.call_later(left_s, self._check_idle_time)
-        else:
+        if self._timer is not None:
+            self._timer.cancel()
+        interval_s = HTTP_TRANSFER_TIMEOUT_S / _CHECKS_PER_TIMEOUT
+        self._timer = self._loop.call_later(interval_s, self._check_progress)
+
+    def _check_progress(self) -> None:
+        """Close the connection if it has been idle for too long, or its caller reads nothing.
+
+        Only the kernel sees a slow caller read. Its buffer can have megabytes, and it takes more
+        from the event loop only when a large part of that is free.
+        """
+        now_s = self._loop.time()
+        read_bytes, unsent_bytes = _progress_of(self._socket)
+        if read_bytes != self._read_bytes:
+            self._read_bytes, self.last_read_s = read_bytes, now_s
+            if unsent_bytes:
+                self.idle_since_s = now_s
+        may_expire = self._running is None and (not self._is_kept or self.transport.is_closing())
+        has_expired = may_expire and now_s - self.idle_since_s >= self._idle_timeout_s
+        silent_s = now_s - self.last_read_s
+        if has_expired or (not self.writable.is_set() and silent_s >= HTTP_TRANSFER_TIMEOUT_S):
             self.transport.abort()
+        else:
+            self._check_later()
 
 
 class _Exchange:
@@ -438,7 +475,8 @@ class _Exchange:
 
     def _ask_for_body(self) -> None:
         self._was_asked_for_body = True
-        expected = [value.lower() for name, value in self.scope["headers"] if name == b"expect"]
+        lines = [value.lower() for name, value in self.scope["headers"] if name == b"expect"]
+        expected = [each.strip() for line in lines for each in line.split(b",")]
         if b"100-continue" in expected and self.scope["http_version"] == "1.1":
             self._write(b"HTTP/1.1 100 Continue\r\n\r\n")
 
@@ -491,24 +529,13 @@ def _date(time_s: int) -> bytes:
     return formatdate(time_s, usegmt=True).encode()
 
 
-def _head_too_large() -> HttpError:
-    text = f"URL and headers have more than {HTTP_HEAD_BYTES_MAXIMUM:,} bytes: send less"
-    return HttpError(431, text)
-
-
-def _path_and_query(url: bytes, headers: list[tuple[bytes, bytes]], version: str) -> bytes:
-    """Check the host of a request (RFC 9112, section 3.2). A caller that takes the server for a
-    proxy sends `http://HOST/PATH`. That host replaces the one in `headers`.
-    """
-    hosts = [value for name, value in headers if name == b"host"]
-    if len(hosts) > 1 or (not hosts and version == "1.1"):
-        raise HttpError(400, f"the request has {len(hosts)} headers Host: send exactly one")
-    if not url.startswith(b"/") and (whole := _WHOLE_URL.fullmatch(url)):
-        headers[:] = [each for each in headers if each[0] != b"host"] + [(b"host", whole[1])]
-        hosts, url = [*hosts, whole[1]], b"/" + whole[2]
-    if not all(map(_HOST.fullmatch, hosts)):
-        raise HttpError(400, "Host is not valid: send a name or an address, and perhaps a port")
-    return url
+def _progress_of(tcp: socket.socket) -> tuple[int, int]:
+    """The bytes that the caller's system has acknowledged, and those that wait to be sent."""
+    try:
+        info = tcp.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
+    except OSError:  # it was closed in this iteration of the event loop
+        info = b""
+    return _TCP_INFO.unpack(info.ljust(_TCP_INFO.size, b"\0"))
 
 
 def _host_and_port(address: Any) -> tuple[str, int] | None:

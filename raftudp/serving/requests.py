@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+from typing import Final
 
 from starlette.requests import ClientDisconnect, Request
+from starlette.types import Message
 
 from raftudp.limits import HTTP_SMALL_BYTES, HTTP_TRANSFER_TIMEOUT_S
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.proxies import caller_address
 from raftudp.serving.responses import HttpError
+
+HAS_WHOLE_BODY: Final = "raftudp.has_whole_body"
+"""A connection may set this key in a scope when the body has arrived. That saves a timer."""
 
 
 def server_of(request: Request) -> ApiServer:
@@ -36,13 +41,7 @@ async def read_body(request: Request, bytes_maximum: int) -> bytes:
         raise _too_large(bytes_maximum)
     state = request.scope["state"]
     if "body" not in state:
-        try:
-            async with asyncio.timeout(HTTP_TRANSFER_TIMEOUT_S):
-                state["body"] = await _receive_body(request, bytes_maximum)
-        except TimeoutError:
-            raise HttpError(
-                408, f"the body did not arrive within {HTTP_TRANSFER_TIMEOUT_S} s: send it again"
-            ) from None
+        state["body"] = await _receive_body(request, bytes_maximum)
     body: bytes = state["body"]
     return body
 
@@ -50,8 +49,15 @@ async def read_body(request: Request, bytes_maximum: int) -> bytes:
 async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
     """A large body counts for the quota as it arrives. `Application` gives that back."""
     state, body, more = request.scope["state"], bytearray(), True
+    clock = asyncio.get_running_loop().time
+    began_s = clock()
     while more:
-        message = await request.receive()
+        if HAS_WHOLE_BODY in request.scope:
+            message = await request.receive()
+        else:
+            # Only a known caller may hold its connection for as long as it goes on sending.
+            since_s = clock() if state["token_name"] else began_s
+            message = await _receive_until(request, since_s + HTTP_TRANSFER_TIMEOUT_S)
         if message["type"] == "http.disconnect":
             raise ClientDisconnect
         body += message["body"]
@@ -62,6 +68,15 @@ async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
             server_of(request).body_quota.take(len(body) - state["body_bytes"], state["token_name"])
             state["body_bytes"] = len(body)
     return bytes(body)
+
+
+async def _receive_until(request: Request, end_s: float) -> Message:
+    try:
+        async with asyncio.timeout_at(end_s):
+            return await request.receive()
+    except TimeoutError:
+        text = f"the rest of the body did not arrive within {HTTP_TRANSFER_TIMEOUT_S} s"
+        raise HttpError(408, f"{text}: send the request again") from None
 
 
 def _too_large(bytes_maximum: int) -> HttpError:

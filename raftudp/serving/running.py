@@ -22,6 +22,8 @@ from raftudp.version import __version__
 Api: TypeAlias = Callable[[ApiServer], Connections]
 """Makes a server the HTTP gateway, or the server for etcd's API."""
 _BACKLOG: Final = 2_048
+_TLS_SHUTDOWN_TIMEOUT_S: Final = 86_400
+"""The default of 30 s would cut off the last answer to a slow reader. `Connection` ends stalls."""
 
 
 async def serve(
@@ -51,7 +53,11 @@ async def serve(
             tls = server.certificate.context if server.certificate else None
             url = f"{'https' if tls else 'http'}://{HostPort(*listener.getsockname()[:2])}"
             accepting = await loop.create_server(
-                connections.new, sock=listener, ssl=tls, backlog=_BACKLOG
+                connections.new,
+                sock=listener,
+                ssl=tls,
+                backlog=_BACKLOG,
+                ssl_shutdown_timeout=_TLS_SHUTDOWN_TIMEOUT_S if tls else None,
             )
             message = f"The gateway listens at {url}."
             log.info("started", message=message, url=url, version=__version__)

@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
+import socket
 from random import Random
 from typing import Any
 
 import pytest
 
-from raftudp.limits import HTTP_HEAD_BYTES_MAXIMUM, HTTP_SMALL_BYTES, VALUE_BYTES_OLD
+from raftudp.limits import (
+    HTTP_HEAD_BYTES_MAXIMUM,
+    HTTP_IDLE_TIMEOUT_S,
+    HTTP_SMALL_BYTES,
+    HTTP_TRANSFER_TIMEOUT_S,
+    VALUE_BYTES_OLD,
+)
 from raftudp.serving import api_server, connections
 from raftudp.store.commands import Put
 from tests.gateway.memory_store import Pause
-from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
+from tests.gateway.world import ADMINISTRATOR_TOKEN, NARROW_BYTES, Served, World
 
 CHUNKED = {"Content-Length": None, "Transfer-Encoding": "chunked"}
 HEAD = f"Host: localhost\r\nAuthorization: Bearer {ADMINISTRATOR_TOKEN}\r\n".encode()
@@ -255,3 +262,181 @@ def test_a_length_with_very_many_digits(http: Served, world: World) -> None:
     assert http("PUT /v1/keys/a", b"1", {"Content-Length": "0" * 5_000 + "1"}).status == 200
     assert http("PUT /v1/keys/a", b"2", {"Content-Length": "9" * 5_000}).status == 400
     assert world.store.value(b"a") == b"1"
+
+
+BODY = b"a\nb\r\n\n\r\n\r\nGET /livez HTTP/1.1\n\n\r"
+
+
+@pytest.mark.parametrize("line_end", [b"\n", b"\r\n"])
+def test_lines_of_a_head_may_end_in_a_bare_lf(http: Served, line_end: bytes) -> None:
+    """Section 2.2. Bodies stay as they are, however the bytes are divided."""
+
+    def head(method: bytes, more: bytes = b"") -> bytes:
+        lines = b"%b /v1/keys/a HTTP/1.1\r\n%b%b\r\n" % (method, HEAD, more)
+        return lines.replace(b"\r\n", line_end)
+
+    offer = b"Connection: Upgrade\r\nUpgrade: h2c\r\n"
+    data = head(b"PUT", b"Content-Length: %d\r\n" % len(BODY)) + BODY + line_end + head(b"GET")
+    data += head(b"PUT", offer + b"Transfer-Encoding: chunked\r\n")
+    data += b"%x\r\n%b\r\n1\r\n\n\r\n0\r\nA: b\r\n\r\n" % (len(BODY), BODY) + head(b"GET")
+    divisions = [[data[:cut], data[cut:]] for cut in range(len(data))]
+    call = http.connect(b"")
+    call.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    for parts in (*divisions, [bytes([byte]) for byte in data]):
+        for part in parts:
+            call.send(part)
+            http.read_what_has_arrived()
+        assert [call.answer().body for _ in range(4)][1::2] == [BODY, BODY + b"\n"]
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [
+        b"X: a\rContent-Length: 0\n\n",
+        b"X: a\r\r\n\n",
+        b"X: a\n\r\r\n",
+        b"X: a\0\n\n",
+        b"X: a\n folded\n\n",
+        b"X : a\n\n",
+        b"Content-Length: +1\n\na",
+        b"Content-Length: 1, 1\n\na",
+        b"Content-Length: 1\nTransfer-Encoding: chunked\n\n0\r\n\r\n",
+        b"Transfer-Encoding: identity\n\n",
+        b"Transfer-Encoding: gzip, chunked\n\n0\r\n\r\n",
+        b"Transfer-Encoding: chunked\nTransfer-Encoding: chunked\n\n0\r\n\r\n",
+        b"Transfer-Encoding: chunked\n\n1\na\r\n0\r\n\r\n",
+        b"Transfer-Encoding: chunked\n\n1\r\na\n0\r\n\r\n",
+        b"Transfer-Encoding: chunked\n\n1;x\ny\r\na\r\n0\r\n\r\n",
+        b"Transfer-Encoding: chunked\n\n0\r\n\n",
+        b"Transfer-Encoding: chunked\n\n0\r\nA: b\n\r\n",
+        b"Transfer-Encoding: chunked\n\n" + b"f" * 17 + b"\r\n",
+    ],
+)
+def test_nothing_runs_after_a_request_whose_end_is_not_clear(
+    http: Served, world: World, rest: bytes
+) -> None:
+    """Sections 2.2, 5, 6.3 and 7.1. A proxy could take the next request for a part of this one."""
+    put = b"PUT /v1/keys/a HTTP/1.1\r\n" + HEAD
+    call = http.connect(put + rest + put + b"\r\n")
+    answer = call.answer()
+    assert answer.status == 400 and "URL" not in answer["error"]
+    call.until(lambda: call.is_closed)
+    assert world.store.value(b"a") is None
+
+
+@pytest.mark.parametrize(
+    ("start", "status", "advice"),
+    [
+        (b"\r\n\nGET /livez HTTP/1.1", 200, b"live"),
+        (b"GET /livez HTTP/1.2", 200, b"live"),
+        (b"GET HTTP://localhost/livez HTTP/1.1", 200, b"live"),
+        (b"GET /livez HTTP/2.0", 505, b"use HTTP/1.1"),
+        (b"GET /a b HTTP/1.1", 400, b"%XX"),
+        (b"GET /\xc3\xa9 HTTP/1.1", 400, b"%XX"),
+        (b"get /livez HTTP/1.1", 400, b"method"),
+        (b"GET * HTTP/1.1", 400, b"path"),
+        (b"GET ftp://localhost/livez HTTP/1.1", 400, b"path"),
+        (b"GET http:///livez HTTP/1.1", 400, b"path"),
+        (b"GET http://localhost:x/livez HTTP/1.1", 400, b"Host"),
+        (b"CONNECT localhost:1 HTTP/1.1", 400, b"proxy"),
+        (b"GET /livez HTTP/1.0\r\nTransfer-Encoding: chunked", 400, b"Content-Length"),
+        (b"GET /livez HTTP/1.1\r\nTransfer-Encoding: gzip", 400, b"uncompressed"),
+        pytest.param(
+            b"GET /%b HTTP/1.1" % (b"a" * HTTP_HEAD_BYTES_MAXIMUM), 414, b"less", id="URL"
+        ),
+        pytest.param(b"GET / HTTP/1.1" + b"\r\na:" * 20_000, 431, b"less", id="headers"),
+    ],
+)
+def test_the_start_of_a_request(http: Served, start: bytes, status: int, advice: bytes) -> None:
+    """Sections 2.3, 3 and 6.1. The advice fits the mistake."""
+    answer = http.connect(start + b"\r\n" + HEAD + b"\r\n").answer()
+    assert answer.status == status and advice in answer.body
+
+
+def test_an_invalid_request_is_refused_in_its_turn(http: Served) -> None:
+    """Section 9.3.2: answers have the order of their requests."""
+    call = http.connect(b"GET /livez HTTP/1.1\r\n" + HEAD + b"\r\nGET /a b HTTP/1.1\r\n\r\n")
+    assert [call.answer().status for _ in range(2)] == [200, 400]
+
+
+def test_nothing_runs_after_connection_close(http: Served, world: World) -> None:
+    """Section 9.6."""
+    first = b"GET /livez HTTP/1.1\r\nConnection: a, close\r\n" + HEAD + b"\r\n"
+    call = http.connect(first + b"PUT /v1/keys/a HTTP/1.1\r\n" + HEAD + b"\r\n")
+    assert call.answer().headers["connection"] == "close"
+    call.until(lambda: call.is_closed)
+    assert world.store.value(b"a") is None
+
+
+def test_many_requests_that_do_not_wait(http: Served) -> None:
+    """The server stops reading while they wait, and goes on afterwards."""
+    request = b"GET /livez HTTP/1.1\nHost: localhost\nX: %b\n\n" % (b"x" * 1_000)
+    call = http.connect(request * 400)
+    assert {call.answer().status for _ in range(400)} == {200}
+
+
+def test_the_refusal_of_head_has_no_body(http: Served) -> None:
+    """RFC 9110, section 9.3.2."""
+    call = http.connect(b"HEAD /livez HTTP/1.1\r\n\r\n")
+    call.until(lambda: call.is_closed)
+    assert (call.answers[0].status, call.answers[0].body) == (400, b"")
+
+
+def test_expect_is_a_list(http: Served) -> None:
+    """RFC 9110, section 10.1.1."""
+    expect = {"Expect": "other, 100-Continue", "Content-Length": "1"}
+    assert http.begin("PUT /v1/keys/a", b"", expect).answer().status == 100
+
+
+@pytest.mark.parametrize("header", [b"", b"Connection: close\r\n"])
+def test_a_slow_reader_keeps_its_connection(http: Served, world: World, header: bytes) -> None:
+    """Its answer takes many times the limits for a stall and for an idle connection."""
+    world.store.write(Put(b"large", LARGE))
+    slow = http.connect(GET_LARGE[:-2] + header + b"\r\n", is_narrow=True)
+    world.until(http.has_full_socket)
+    while not (slow.answers and slow.answers[0].is_complete):
+        world.skip(HTTP_TRANSFER_TIMEOUT_S / 3)
+        slow.read(NARROW_BYTES)
+    assert slow.answer().body == LARGE
+
+
+def test_a_reader_that_stops_is_closed(http: Served, world: World) -> None:
+    """Earlier progress does not help it."""
+    world.store.write(Put(b"large", LARGE))
+    slow = http.connect(GET_LARGE, is_narrow=True)
+    world.until(http.has_full_socket)
+    slow.read(NARROW_BYTES)
+    world.until(lambda: world.skip(1) or not http.connections.open)
+    assert world.skipped_s < HTTP_IDLE_TIMEOUT_S
+
+
+def test_an_idle_connection_is_closed_in_time(http: Served, world: World) -> None:
+    """Not earlier, because a proxy may still use it."""
+    assert http("GET /livez").status == 200
+    world.until(lambda: world.skip(1) or not http.connections.open)
+    assert HTTP_IDLE_TIMEOUT_S - 10 < world.skipped_s < HTTP_IDLE_TIMEOUT_S + 10
+
+
+def test_a_slow_sender_keeps_its_connection_until_it_stalls(http: Served, world: World) -> None:
+    """The limit is for each part of a body."""
+    whole, half = (http.begin("PUT /v1/keys/a", b"", {"Content-Length": n}) for n in "45")
+    for _ in range(4):
+        http.read_what_has_arrived()
+        world.skip(HTTP_TRANSFER_TIMEOUT_S / 2)
+        whole.send(b"a")
+        half.send(b"b")
+    assert whole.answer().status == 200
+    world.skip(HTTP_TRANSFER_TIMEOUT_S)
+    assert half.answer().status == 408
+    assert world.store.value(b"a") == b"aaaa"
+
+
+def test_a_sender_without_a_token_has_one_limit_for_its_body(http: Served, world: World) -> None:
+    """Otherwise anybody could hold all connections with a few bytes."""
+    call = http.begin("POST /v1/session", b"", {"Content-Length": "4"})
+    for _ in range(2):
+        http.read_what_has_arrived()
+        call.send(b" ")
+        http.read_what_has_arrived()
+        world.skip(HTTP_TRANSFER_TIMEOUT_S / 2)
+    assert call.answer().status == 408

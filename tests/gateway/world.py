@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import socket
+import time
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -46,6 +47,8 @@ class World:
         self.directory = directory
         self.stack = stack
         self.loop = stack.enter_context(asyncio.Runner()).get_loop()
+        self.skipped_s = 0.0
+        self.loop.time = lambda: time.monotonic() + self.skipped_s
         self.store = MemoryStore()
         self.log_file = directory / "log"
         self.log = new_logger("json", "info", stack.enter_context(self.log_file.open("a")).fileno())
@@ -60,6 +63,11 @@ class World:
                 return
             self.run(asyncio.sleep(0 if step < 100 else 0.001))
         raise AssertionError("the condition was never met")
+
+    def skip(self, seconds: float) -> None:
+        """Move the clock of the event loop, and run what is due."""
+        self.skipped_s += seconds
+        self.run(asyncio.sleep(0))
 
     def lines(self, event: str) -> list[dict[str, Any]]:
         lines = map(json.loads, self.log_file.read_text().splitlines())
@@ -131,6 +139,11 @@ class Served:
     def has_full_socket(self) -> bool:
         return any(not each.writable.is_set() for each in self.connections.open)
 
+    def read_what_has_arrived(self) -> None:
+        """A few iterations of the event loop, in which a new connection starts its request."""
+        for _ in range(3):
+            self._world.run(asyncio.sleep(0))
+
     def connect(self, data: bytes, *, is_narrow: bool = False) -> Call:
         call = Call(self._world, self.new_socket(is_narrow=is_narrow))
         call.send(data)
@@ -175,7 +188,7 @@ class Call:
         self.socket = connection
         connection.setblocking(False)
         self._parser = httptools.HttpResponseParser(self)
-        self._answers: list[Answer] = []
+        self.answers: list[Answer] = []
         self.is_closed = False
 
     def send(self, data: bytes) -> None:
@@ -191,36 +204,46 @@ class Call:
 
     def until(self, condition: Callable[[], object]) -> None:
         def is_met() -> object:
-            with suppress(BlockingIOError):
-                data = self.socket.recv(1 << 20)
-                self.is_closed = not data
-                self._parser.feed_data(data)
+            self._receive(1 << 20)
             assert condition() or not self.is_closed, "the gateway has closed the connection"
             return condition()
 
         self._world.until(is_met)
 
+    def read(self, bytes_maximum: int) -> None:
+        """Wait for more bytes."""
+        self._world.until(lambda: self._receive(bytes_maximum) or self.is_closed)
+        assert not self.is_closed, "the gateway has closed the connection"
+
+    def _receive(self, bytes_maximum: int) -> bytes:
+        data = b""
+        with suppress(BlockingIOError):
+            data = self.socket.recv(bytes_maximum)
+            self.is_closed = not data
+            self._parser.feed_data(data)
+        return data
+
     def answer(self) -> Answer:
-        self.until(lambda: self._answers and self._answers[0].is_complete)
-        return self._answers.pop(0)
+        self.until(lambda: self.answers and self.answers[0].is_complete)
+        return self.answers.pop(0)
 
     def events(self, last: bytes) -> list[dict[str, str]]:
         """The blocks of a stream, when it has these bytes."""
-        self.until(lambda: self._answers and last in self._answers[0].body)
-        blocks = self._answers[0].body.decode().split("\n\n")[:-1]
+        self.until(lambda: self.answers and last in self.answers[0].body)
+        blocks = self.answers[0].body.decode().split("\n\n")[:-1]
         return [dict(line.split(": ", 1) for line in block.split("\n")) for block in blocks]
 
     def on_message_begin(self) -> None:
-        self._answers.append(Answer())
+        self.answers.append(Answer())
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        self._answers[-1].headers[name.decode()] = value.decode()
+        self.answers[-1].headers[name.decode()] = value.decode()
 
     def on_headers_complete(self) -> None:
-        self._answers[-1].status = self._parser.get_status_code()
+        self.answers[-1].status = self._parser.get_status_code()
 
     def on_body(self, part: bytes) -> None:
-        self._answers[-1].body += part
+        self.answers[-1].body += part
 
     def on_message_complete(self) -> None:
-        self._answers[-1].is_complete = True
+        self.answers[-1].is_complete = True

@@ -27,12 +27,13 @@ _ERRORS: Final = {
     413: "The body is too large.",
     422: "The state machine rejected the request, or the Idempotency-Key is that of another one.",
     429: "The gateway has reached a limit. A retry is safe.",
+    414: "The URL is too long.",
     431: "URL and headers are too large.",
     503: "The cluster can't serve the request now. A retry is safe.",
     504: "The change may have been made, or not.",
     507: "The store is full.",
 }
-_ALWAYS: Final = (400, 401, 403, 429, 431, 503)
+_ALWAYS: Final = (400, 401, 403, 414, 429, 431, 503)
 _OF_BODIES: Final = (408, 413)
 _OF_REVISIONS: Final = (409, 410)
 _OF_CHANGES: Final = (*_OF_BODIES, 422, 504, 507)
