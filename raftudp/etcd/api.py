@@ -22,7 +22,7 @@ from raftudp.etcd.cluster_service import CLUSTER_VERSION, VERSION
 from raftudp.etcd.etcd_caller import EtcdCaller, Origin
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.failures import Code, EtcdError, etcd_error
-from raftudp.etcd.grpc_connection import GrpcCall
+from raftudp.etcd.grpc_call import GrpcCall
 from raftudp.etcd.json_call import JsonCall, error_response
 from raftudp.etcd.methods import BY_JSON_PATH, Method, grpc_method, unimplemented
 from raftudp.etcd.shared_state import SharedState
@@ -74,7 +74,7 @@ class EtcdApi(Application):
         state: dict[str, Any] = {"route": "other", "token_name": None}
         try:
             method = grpc_method(path)
-            call.request_class = method.request
+            call.request_class, call.is_stream = method.request, method.stream is not None
             await self._answer(method, call, origin, state)
         except ClientDisconnect:
             return EtcdError(*failures.TIMED_OUT)

@@ -1,11 +1,13 @@
-"""A connection to the server. Its first bytes show whether it has gRPC or JSON."""
+"""A connection to the server. Its first bytes show whether it has HTTP/1.1 or HTTP/2."""
 
 from __future__ import annotations
 
 import asyncio
 import re
 import socket
-from collections.abc import Mapping
+from collections.abc import Awaitable, Mapping
+from contextlib import suppress
+from functools import lru_cache
 from typing import Any, Final
 
 from starlette.requests import Request
@@ -13,8 +15,12 @@ from starlette.requests import Request
 from raftudp.etcd.api import EtcdApi
 from raftudp.etcd.etcd_caller import Origin
 from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.etcd.failures import Code, EtcdError
-from raftudp.etcd.grpc_connection import GrpcCall, GrpcConnection
+from raftudp.etcd.failures import EtcdError
+from raftudp.etcd.grpc_call import GrpcCall, is_grpc
+from raftudp.etcd.http2.stream import Stream
+from raftudp.etcd.http2_request import Http2Request
+from raftudp.etcd.http2_socket import Call, Http2Socket
+from raftudp.limits import KIB
 from raftudp.network.addresses import HostPort
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.connections import Connection, Connections
@@ -26,6 +32,8 @@ _HTTP2_START: Final = b"PRI "
 _HOST: Final = re.compile(r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}")
 _KEEP_ALIVE: Final = (("TCP_KEEPIDLE", 60), ("TCP_KEEPINTVL", 10), ("TCP_KEEPCNT", 6))
 """A watch may be silent for ever. With these options, the system finds callers that have gone."""
+UNSENT_BYTES_MAXIMUM: Final = 128 * KIB
+"""In the kernel. Otherwise megabytes of one answer would wait there before all other answers."""
 
 
 class EtcdConnections(Connections):
@@ -50,7 +58,7 @@ class _EtcdConnection(Connection):
         self._api = connections.api
         self._start: bytes | None = b""
         """The first bytes, until there are enough to know the protocol."""
-        self._grpc: GrpcConnection | None = None
+        self._http2: Http2Socket | None = None
         self._large_calls = asyncio.Semaphore(LARGE_CALLS_MAXIMUM)
         self.certificate_name: str | None = None
 
@@ -72,65 +80,76 @@ class _EtcdConnection(Connection):
                 return
             self._start = None
             if data.startswith(_HTTP2_START) and self._parser is not None:
-                self.keep_while_idle()
-                quota = self._api.server.body_quota
-                self._grpc = GrpcConnection(
-                    self.transport, self._answer, quota, self.share, self.urgent_share
-                )
-        if self._grpc is None:
+                self._begin_http2()
+        if self._http2 is None:
             super().data_received(data)
         else:
-            self._grpc.receive(data)
+            self._http2.receive(data)
 
-    async def _answer(self, call: GrpcCall) -> EtcdError | None:
+    def _begin_http2(self) -> None:
+        self.keep_while_idle()
+        with suppress(AttributeError, OSError):  # not every system has it
+            tcp = self.transport.get_extra_info("socket")
+            tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES_MAXIMUM)
+        self._http2 = Http2Socket(self, self._new_call)
+
+    def _new_call(self, stream: Stream) -> Call:
+        assert self._http2 is not None, "it has called this method"
+        self.idle_since_s = stream.opened_s
+        if is_grpc(stream.head.by_name):
+            memory = self._api.server.body_memory
+            return GrpcCall(self._http2, stream, self._answer, memory, self.share)
+        return Http2Request(self._http2, stream, self, self._api, self.certificate_name)
+
+    def _answer(self, call: GrpcCall) -> Awaitable[EtcdError | None]:
         headers = call.headers
         scope: Mapping[str, Any] = self.common_scope
-        self.idle_since_s = self._loop.time()
-        if not headers.get(b"content-type", b"").startswith(b"application/grpc"):
-            call.http_status = 505
-            return EtcdError(Code.INVALID_ARGUMENT, "raftudp: send JSON with HTTP/1.1")
         address: str = (scope["client"] or ("",))[0]
         if trusted := self._api.server.settings.trusted_proxies:
-            address = caller_address(Request({**scope, "headers": call.all_headers}), trusted)
-        # Go's client may name a scheme or several endpoints here.
-        host = headers.get(b":authority", b"").decode("latin-1")
-        if not _HOST.fullmatch(host):
-            host = str(HostPort(*scope["server"]))
+            address = caller_address(Request({**scope, "headers": call.head.fields}), trusted)
+        host = headers.get(b":authority") or headers.get(b"host", b"")
         token = headers.get(b"token") or headers.get(b"authorization") or b""
         origin = Origin(
             address,
-            f"{scope['scheme']}://{host}",
+            _url(scope["scheme"], host, scope["server"]),
             token.decode("latin-1"),
             self.certificate_name,
             headers.get(b"hasleader") == b"true",
             self,
-            is_grpc=True,
-            earlier_calls=call.earlier_calls,
-            large_calls=self._large_calls,
+            True,
+            call.earlier_calls,
+            self._large_calls,
         )
-        return await self._api.answer_grpc(call, origin)
+        return self._api.answer_grpc(call, origin)
 
     @property
     def is_idle(self) -> bool:
-        return super().is_idle and (self._grpc is None or self._grpc.is_idle)
+        return super().is_idle and (self._http2 is None or not self._http2.calls)
 
     def close_if_idle(self) -> None:
-        if self._grpc is None:
+        if self._http2 is None:
             super().close_if_idle()
         else:
-            self._grpc.stop()
+            self._http2.stop()
 
     def pause_writing(self) -> None:
         super().pause_writing()
-        if self._grpc is not None:
-            self._grpc.pause(is_paused=True)
+        if self._http2 is not None:
+            self._http2.pause()
 
     def resume_writing(self) -> None:
         super().resume_writing()
-        if self._grpc is not None:
-            self._grpc.pause(is_paused=False)
+        if self._http2 is not None:
+            self._http2.resume()
 
     def connection_lost(self, error: Exception | None) -> None:
         super().connection_lost(error)
-        if self._grpc is not None:
-            self._grpc.cancel_calls()
+        if self._http2 is not None:
+            self._http2.connection_lost()
+
+
+@lru_cache(maxsize=64)
+def _url(scheme: str, host: bytes, own_address: tuple[str, int]) -> str:
+    """Go's client may name a scheme or several endpoints in place of a host."""
+    text = host.decode("latin-1")
+    return f"{scheme}://{text if _HOST.fullmatch(text) else HostPort(*own_address)}"

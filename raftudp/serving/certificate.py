@@ -43,8 +43,8 @@ class Certificate:
                 " password"
             ) from None
         if self._settings.has_http2:
-            # HTTP/2 is served only for gRPC, whose clients offer nothing else.
-            context.set_alpn_protocols(["http/1.1", "h2"])
+            # The first that the caller offers is used. A proxy offers both, and needs h2 for gRPC.
+            context.set_alpn_protocols(["h2", "http/1.1"])
         if (authorities := self._settings.tls_client_ca_file) is not None:
             context.verify_mode = ssl.CERT_OPTIONAL
             try:

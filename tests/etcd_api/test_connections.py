@@ -19,7 +19,7 @@ from jh2.connection import H2Connection
 from jh2.settings import SettingCodes
 
 from raftudp.errors import NoAnswer
-from raftudp.etcd import api, grpc_connection
+from raftudp.etcd import api, grpc_call
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.loading import etcd_api
 from raftudp.etcd.messages import pb
@@ -161,7 +161,7 @@ def test_bytes_may_arrive_one_by_one(world: World) -> None:
         (2 * EMPTY, 3, "raftudp: this call takes one request"),
         (b"\0\0", 13, "unexpected EOF"),
         (b"\0\0\0\0\2\x08", 13, "unexpected EOF"),
-        (b"\1\0\0\0\0", 12, "raftudp: switch compression off in the client"),
+        (b"\1\0\0\0\0", 13, "grpc: compressed flag set with identity encoding"),
     ],
 )
 def test_an_invalid_request_ends_only_its_call(
@@ -175,18 +175,28 @@ def test_an_invalid_request_ends_only_its_call(
 
 def test_a_request_that_stalls(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its call ends after the time for a transfer."""
-    monkeypatch.setattr(grpc_connection, "HTTP_TRANSFER_TIMEOUT_S", 0)
+    monkeypatch.setattr(grpc_call, "HTTP_TRANSFER_TIMEOUT_S", 0)
     caller = Http2(world, serve(world))
     call = caller.begin(MEMBERS, b"\0\0\0\0\2\x08", ends=False)
     assert caller.status(call) == (4, "raftudp: the request stalled")
 
 
-def test_json_needs_http_1(world: World) -> None:
-    """The status of HTTP says so, because such a caller does not read that of gRPC."""
+def test_json_at_a_path_of_grpc(world: World) -> None:
+    """The status of HTTP refuses it, because such a caller does not read that of gRPC."""
     caller = Http2(world, serve(world))
     call = caller.begin(MEMBERS, b"{}", headers={"content-type": "application/json"})
-    assert caller.status(call) == (3, "raftudp: send JSON with HTTP/1.1")
-    assert caller.headers[call][b":status"] == b"505"
+    assert caller.status(call)[1].endswith("Send JSON to the paths below /v3/")
+    assert caller.headers[call][b":status"] == b"415"
+
+
+def test_json_and_grpc_share_a_connection(world: World) -> None:
+    """A proxy sends both in HTTP/2."""
+    caller = Http2(world, serve(world, LARGE_URL))
+    headers = {"content-type": "application/json", ":path": "/v3/cluster/member/list"}
+    call = caller.begin(MEMBERS, b"{}", headers=headers)
+    assert caller.urls(caller.begin(MEMBERS)) == [LARGE_URL]
+    caller.until(lambda: caller.bodies[call].endswith(b"\n"))
+    assert json.loads(caller.bodies[call])["members"][0]["clientURLs"] == [LARGE_URL]
 
 
 def test_a_wrong_method_of_http(world: World) -> None:

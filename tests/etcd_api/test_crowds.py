@@ -1,4 +1,4 @@
-"""The parts that keep the work for many frames, keys, leases and watches small."""
+"""The parts that keep the work for many calls, keys, leases and watches small."""
 
 from __future__ import annotations
 
@@ -14,8 +14,7 @@ from hypothesis import strategies as st
 
 from raftudp.client.keys import Keyspace, LeaseForbidden, Range
 from raftudp.errors import NoAnswer
-from raftudp.etcd import api, frames
-from raftudp.etcd.frames import Frames
+from raftudp.etcd import api
 from raftudp.etcd.json_call import json_of
 from raftudp.etcd.key_ranges import prefix_end
 from raftudp.etcd.lease_rights import LeaseRights
@@ -32,47 +31,6 @@ from tests.etcd_api.test_translation import BOUNDS, KEYS
 from tests.gateway.conftest import world as world  # noqa: PLC0414  # the fixture
 from tests.gateway.test_turns import Iterations
 from tests.gateway.world import ADMINISTRATOR_TOKEN, World
-
-PREFACE = bytes(frames.PREFACE_BYTES)
-
-
-def frame(kind: int, flags: int, stream: int, body: bytes) -> bytes:
-    return len(body).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + body
-
-
-def meaning(sent: list[bytes]) -> list[bytes]:
-    """Plain data byte by byte, and all other frames as they are."""
-    return [
-        part
-        for one in sent
-        for part in ([one[3:9] + bytes([b]) for b in one[9:]] if one[3:5] == b"\0\0" else [one])
-    ]
-
-
-BIT = st.integers(0, 1)
-
-
-@given(st.lists(st.builds(frame, BIT, BIT, BIT, st.binary(max_size=4))), st.integers(1, 100))
-def test_joined_frames_mean_the_same(sent: list[bytes], size: int) -> None:
-    """However the bytes are divided."""
-    cutter, data, taken = Frames(), PREFACE + b"".join(sent), []
-    for start in range(0, len(data), size):
-        cutter.add(data[start : start + size])
-        while piece := cutter.take():
-            taken += piece
-    assert taken[0] == PREFACE and meaning(taken[1:]) == meaning(sent)
-
-
-def test_a_piece_has_few_frames_of_the_permitted_size() -> None:
-    """Thousands of renewals become a few frames."""
-    cutter = Frames()
-    cutter.add(PREFACE + frame(6, 0, 0, bytes(8)) * 100 + frame(0, 0, 1, bytes(15)) * 2_000)
-    taken = [*iter(cutter.take, [])]
-    assert [*map(len, taken)] == [1 + frames.FRAMES_MAXIMUM, 39]
-    assert max(len(piece[-1]) for piece in taken) <= 9 + frames.FRAME_BYTES_MAXIMUM
-    cutter.add(frame(0, 0, 1, bytes(frames.FRAME_BYTES_MAXIMUM + 1))[:9])
-    with pytest.raises(ValueError, match="larger"):
-        cutter.take()
 
 
 @given(st.lists(st.tuples(BOUNDS, BOUNDS), unique=True), st.integers(0, 3))

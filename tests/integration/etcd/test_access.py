@@ -6,6 +6,7 @@ import base64
 import datetime
 import ipaddress
 import json
+import socket
 import ssl
 import urllib.request
 from collections.abc import Iterator
@@ -230,7 +231,11 @@ def test_a_client_certificate_names_the_token(
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.load_verify_locations(authority.file)
         context.load_cert_chain(*app)
-        context.set_alpn_protocols(["h2", "http/1.1"])
+        context.set_alpn_protocols(["http/1.1", "h2"])
+        tcp = socket.create_connection(("127.0.0.1", port))
+        with context.wrap_socket(tcp, server_hostname="127.0.0.1") as tls:
+            assert tls.selected_alpn_protocol() == "h2"
+        context.set_alpn_protocols(["http/1.1"])
         https = urllib.request.HTTPSHandler(context=context)
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), https)
         with opener.open(f"https://127.0.0.1:{port}/v3/kv/range", b'{"key": "b3duL2E="}') as answer:

@@ -1,0 +1,273 @@
+"""One call of gRPC on a stream of HTTP/2: its messages, its deadline, and its status."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import struct
+import zlib
+from collections.abc import Awaitable, Callable
+from typing import Final
+from urllib.parse import quote
+
+from google.protobuf.message import DecodeError
+
+from raftudp.etcd.failures import Code, EtcdError
+from raftudp.etcd.http2.compression import Field, encode
+from raftudp.etcd.http2.frames import DEFAULT_WINDOW_BYTES, Reason
+from raftudp.etcd.http2.stream import Stream
+from raftudp.etcd.http2_socket import Call, Http2Socket
+from raftudp.etcd.messages import Proto
+from raftudp.etcd.streams import Encoded
+from raftudp.limits import (
+    COMMAND_BYTES_MAXIMUM,
+    ETCD_HEAD_BYTES_MAXIMUM,
+    ETCD_MESSAGE_BYTES_MAXIMUM,
+    HTTP_SMALL_BYTES,
+    HTTP_TRANSFER_TIMEOUT_S,
+    KIB,
+)
+from raftudp.serving.quota import Memory, Reservation
+from raftudp.serving.turns import Share, work_of
+
+PROGRESS_BYTES: Final = 16 * KIB
+"""A request that has begun must grow by so much in each `HTTP_TRANSFER_TIMEOUT_S`."""
+TIMER_ERROR_S: Final = 0.002
+"""Timers round to milliseconds. A client must see its own deadline pass before the server's."""
+_TXN_PATH: Final = b"/etcdserverpb.KV/Txn"
+_PREFIX: Final = struct.Struct(">BI")
+"""Before each message: whether it is compressed, and its length."""
+_CONTENT_TYPE: Final = re.compile(rb"application/grpc([+;].*)?", re.IGNORECASE)
+_TIMEOUT: Final = re.compile(rb"([0-9]{1,8})([HMSmun])")
+_UNITS_S: Final = {b"H": 3_600, b"M": 60, b"S": 1, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
+_ZLIB_FORMATS: Final = {b"gzip": 16 + zlib.MAX_WBITS, b"deflate": zlib.MAX_WBITS}
+_GRPC: Final = (b"content-type", b"application/grpc")
+_ENCODINGS: Final = (b"grpc-accept-encoding", b"identity,deflate,gzip")
+_HEADERS: Final = encode([(b":status", b"200"), _GRPC])
+_OK: Final = encode([(b"grpc-status", b"0")])
+_UNESCAPED: Final = bytes(range(0x20, 0x7F)).replace(b"%", b"")
+_TOO_LATE: Final = Code.DEADLINE_EXCEEDED, "context deadline exceeded"
+
+
+def is_grpc(headers: dict[bytes, bytes]) -> bool:
+    """Whether a request is meant for gRPC. `application/grpc-web` is another protocol."""
+    if headers[b":path"].startswith(b"/etcdserverpb."):
+        return True
+    return _CONTENT_TYPE.fullmatch(headers.get(b"content-type", b"")) is not None
+
+
+class GrpcCall(Call):
+    """`answer` returns the error with which the call ends, if any. Methods raise EtcdError."""
+
+    def __init__(
+        self,
+        socket: Http2Socket,
+        stream: Stream,
+        answer: Callable[[GrpcCall], Awaitable[EtcdError | None]],
+        memory: Memory,
+        share: Share,
+    ) -> None:
+        super().__init__(socket, stream)
+        self.head = stream.head
+        self.headers = stream.head.by_name
+        self.request_class: Proto = None
+        self.is_stream = False
+        self.token_name = ""
+        self.earlier_calls = len(socket.calls)
+        self._answer = answer
+        self._memory = memory
+        self._share = share
+        self._reservation: Reservation | None = None
+        """For a large request, until it is answered or the next one is read."""
+        self._has_sent = False
+
+    async def answer(self) -> None:
+        """Run the call until it ends, or its deadline has passed."""
+        headers, timer = self.headers, None
+        try:
+            if headers[b":method"] != b"POST" or headers.get(b"content-type") != _GRPC[1]:
+                self._refuse_other_protocols()
+            if b"grpc-timeout" in headers and not self._stream.is_closed:
+                timer = self._start_timer(headers[b"grpc-timeout"])
+            if not self._stream.is_closed:
+                self._finish(await self._answer(self))
+        finally:
+            self._release()
+            if timer is not None:
+                timer.cancel()
+
+    def _refuse_other_protocols(self) -> None:
+        """Such a caller does not read the status of gRPC, so that of HTTP says it too."""
+        text = "raftudp: gRPC needs POST and application/grpc. Send JSON to the paths below /v3/"
+        if not _CONTENT_TYPE.fullmatch(self.headers.get(b"content-type", b"")):
+            self._finish(EtcdError(Code.INVALID_ARGUMENT, text), b"415")
+        elif self.headers[b":method"] != b"POST":
+            self._finish(EtcdError(Code.INTERNAL, text), b"405", (b"allow", b"POST"))
+
+    def _start_timer(self, timeout: bytes) -> asyncio.TimerHandle | None:
+        if (parts := _TIMEOUT.fullmatch(timeout)) is None:
+            text = "malformed grpc-timeout: send up to 8 digits and a unit, such as 500m"
+            self._finish(EtcdError(Code.INTERNAL, text), b"400")
+            return None
+        loop = self._socket.loop
+        left_s = self._stream.opened_s - loop.time() + int(parts[1]) * _UNITS_S[parts[2]]
+        if left_s < -TIMER_ERROR_S or not int(parts[1]):
+            self._finish(EtcdError(*_TOO_LATE))
+            return None
+        return loop.call_later(left_s + TIMER_ERROR_S, self._expire)
+
+    def _expire(self) -> None:
+        if self._stream.unsent_bytes:  # a status can't follow half a message
+            self._http2.reset(self._stream, Reason.CANCEL)
+        self._finish(EtcdError(*_TOO_LATE))
+        self.abandon()
+
+    # -- requests ---------------------------------------------------------------------------------
+
+    async def receive(self) -> list[Proto]:
+        """Wait for messages. The list is empty when the caller has sent its last one."""
+        self._release()
+        if self.is_stream and not self.is_lasting and self._stream in self._socket.calls:
+            self._socket.keep(self)
+        received = self._stream.received
+        while len(received) < _PREFIX.size:
+            if self._stream.has_all and not received:
+                return []
+            if self.is_stream and not (received or self._stream.has_all):
+                await self._wait_for_bytes()  # a stream may be silent for ever
+            else:
+                await self._wait_for_size(_PREFIX.size)
+        messages: list[Proto] = []
+        size_bytes = 0
+        while len(received) >= _PREFIX.size and size_bytes <= HTTP_SMALL_BYTES:
+            is_compressed, length = _PREFIX.unpack_from(received)
+            end = _PREFIX.size + length
+            if length > ETCD_HEAD_BYTES_MAXIMUM or len(received) < end:
+                if messages:
+                    break
+                await self._wait_for_message(length, is_compressed=is_compressed)
+            data = bytes(received[_PREFIX.size : end])
+            del received[:end]
+            if is_compressed:
+                data = await self._decompress(data, is_compressed)
+            size_bytes += len(data)
+            try:
+                messages.append(self.request_class.FromString(data))
+            except DecodeError:
+                raise EtcdError(Code.INTERNAL, "grpc: error unmarshalling request") from None
+        if not self._stream.has_all:
+            self._acknowledge()  # the next ones can arrive while these are handled
+        return messages
+
+    @property
+    def _bytes_maximum(self) -> int:
+        if not self.token_name:
+            return ETCD_HEAD_BYTES_MAXIMUM
+        is_transaction = self.headers[b":path"] == _TXN_PATH
+        return COMMAND_BYTES_MAXIMUM if is_transaction else ETCD_MESSAGE_BYTES_MAXIMUM
+
+    async def _wait_for_message(self, length: int, *, is_compressed: bool) -> None:
+        maximum = self._bytes_maximum
+        if length > maximum:
+            text = f"grpc: received message larger than max ({length} vs. {maximum})"
+            raise EtcdError(Code.RESOURCE_EXHAUSTED, text)
+        if length > HTTP_SMALL_BYTES:
+            await self._hold(maximum if is_compressed else length)
+        await self._wait_for_size(_PREFIX.size + length)
+
+    async def _wait_for_size(self, size_bytes: int) -> None:
+        """Also returns if nothing has arrived, and nothing will."""
+        stream = self._stream
+        while len(stream.received) < size_bytes:
+            next_bytes = min(size_bytes, len(stream.received) + PROGRESS_BYTES)
+            try:
+                async with asyncio.timeout(HTTP_TRANSFER_TIMEOUT_S):
+                    while len(stream.received) < next_bytes and not stream.has_all:
+                        await self._wait_for_bytes(max(size_bytes, DEFAULT_WINDOW_BYTES))
+            except TimeoutError:
+                raise EtcdError(Code.DEADLINE_EXCEEDED, "raftudp: the request stalled") from None
+            if stream.has_all and len(stream.received) < size_bytes:
+                if stream.received:
+                    raise EtcdError(Code.INTERNAL, "unexpected EOF")
+                return
+
+    async def _decompress(self, data: bytes, flag: int) -> bytes:
+        encoding = self.headers.get(b"grpc-encoding", b"identity")
+        if flag != 1:
+            raise EtcdError(Code.INTERNAL, f"grpc: received unexpected payload format {flag}")
+        if encoding == b"identity":
+            raise EtcdError(Code.INTERNAL, "grpc: compressed flag set with identity encoding")
+        if encoding not in _ZLIB_FORMATS:
+            text = "raftudp: this grpc-encoding is not known. Use gzip, deflate or none"
+            raise EtcdError(Code.UNIMPLEMENTED, text)
+        inflater, maximum = zlib.decompressobj(_ZLIB_FORMATS[encoding]), self._bytes_maximum
+        parts, size_bytes = [], 0
+        while not inflater.eof:
+            if size_bytes >= HTTP_SMALL_BYTES and self._reservation is None:
+                await self._hold(maximum)  # its size is known only at the end
+            try:
+                part = inflater.decompress(data, HTTP_SMALL_BYTES)
+            except zlib.error:
+                break
+            if not part:
+                break
+            parts.append(part)
+            data, size_bytes = inflater.unconsumed_tail, size_bytes + len(part)
+            if size_bytes > maximum:
+                text = f"grpc: received message after decompression larger than max {maximum}"
+                raise EtcdError(Code.RESOURCE_EXHAUSTED, text)
+            await self._share.take(4 * work_of(len(part)))
+        if not inflater.eof or inflater.unused_data:
+            raise EtcdError(Code.INTERNAL, "grpc: failed to decompress the received message")
+        return b"".join(parts)
+
+    async def _hold(self, size_bytes: int) -> None:
+        self._acknowledge(0)  # those that wait must leave the connection's window to the others
+        self._reservation = Reservation(self._memory)
+        await self._reservation.wait_for(size_bytes)
+
+    def _release(self) -> None:
+        if self._reservation is not None:
+            self._reservation.release()
+            self._reservation = None
+
+    # -- responses --------------------------------------------------------------------------------
+
+    async def send(self, *responses: Proto | Encoded) -> None:
+        """Send messages. This waits while the caller does not read. Only one task may send."""
+        if not self._has_sent:
+            self._has_sent = True
+            self._http2.send_headers(self._stream, _HEADERS)
+        self._http2.send_data(self._stream, *_framed(responses))
+        del responses  # only their bytes wait
+        self._socket.flush_soon()
+        if self._stream.unsent_bytes:
+            await self._wait_until_sent()
+
+    def _finish(self, error: EtcdError | None, http_status: bytes = b"200", *more: Field) -> None:
+        block = _OK
+        if error is not None:
+            text = quote(str(error), _UNESCAPED, errors="backslashreplace").encode()
+            block = encode([(b"grpc-status", b"%d" % error.code), (b"grpc-message", text)])
+        if not self._has_sent:
+            block = encode([(b":status", http_status), _GRPC, _ENCODINGS, *more]) + block
+        self._http2.end(self._stream, block)
+        self._socket.flush_soon()
+
+
+def _framed(responses: tuple[Proto | Encoded, ...]) -> tuple[list[bytes], int]:
+    """The parts of the messages, each behind its prefix, and their size together."""
+    parts: list[bytes] = []
+    total_bytes = 0
+    for response in responses:
+        if isinstance(response, Encoded):
+            size_bytes = sum(map(len, response.parts))
+            parts.append(_PREFIX.pack(0, size_bytes))
+            parts += response.parts
+            response.parts.clear()
+        else:
+            message = response.SerializeToString()
+            size_bytes = len(message)
+            parts += _PREFIX.pack(0, size_bytes), message
+        total_bytes += _PREFIX.size + size_bytes
+    return parts, total_bytes

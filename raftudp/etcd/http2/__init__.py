@@ -1,0 +1,1 @@
+"""The server's half of HTTP/2 (RFC 9113), without I/O."""

@@ -1,0 +1,88 @@
+"""The numbers and layouts of HTTP/2's frames, and its errors (RFC 9113, sections 4, 6 and 7)."""
+
+from __future__ import annotations
+
+import struct
+from enum import IntEnum
+from typing import Final
+
+PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+HEAD: Final = struct.Struct(">IBI")
+"""Before each frame: its length (3 bytes) with its type (1 byte), its flags, and its stream."""
+HEAD_BYTES: Final = 9
+FRAME_BYTES_MAXIMUM: Final = 16_384
+"""Every peer accepts this size, and the server asks for no more."""
+FRAME_BYTES_LARGEST: Final = 2**24 - 1
+DEFAULT_WINDOW_BYTES: Final = 65_535
+NUMBER_MAXIMUM: Final = 2**31 - 1
+"""For a window and for the ID of a stream. It also masks the reserved bit before them."""
+
+# Types. They are plain numbers, because each frame is compared with them.
+DATA: Final = 0
+HEADERS: Final = 1
+PRIORITY: Final = 2
+RST_STREAM: Final = 3
+SETTINGS: Final = 4
+PUSH_PROMISE: Final = 5
+PING: Final = 6
+GOAWAY: Final = 7
+WINDOW_UPDATE: Final = 8
+CONTINUATION: Final = 9
+
+# Flags.
+END_STREAM: Final = 0x01
+ACK: Final = 0x01
+END_HEADERS: Final = 0x04
+PADDED: Final = 0x08
+HAS_PRIORITY: Final = 0x20
+
+PRIORITY_BYTES: Final = 5
+SETTING: Final = struct.Struct(">HI")
+
+
+class Setting(IntEnum):
+    """The settings that the server reads or sends."""
+
+    HEADER_TABLE_SIZE = 1
+    ENABLE_PUSH = 2
+    MAX_CONCURRENT_STREAMS = 3
+    INITIAL_WINDOW_SIZE = 4
+    MAX_FRAME_SIZE = 5
+    MAX_HEADER_LIST_SIZE = 6
+
+
+class Reason(IntEnum):
+    """The error codes that the server sends."""
+
+    NO_ERROR = 0
+    PROTOCOL_ERROR = 1
+    INTERNAL_ERROR = 2
+    FLOW_CONTROL_ERROR = 3
+    STREAM_CLOSED = 5
+    FRAME_SIZE_ERROR = 6
+    REFUSED_STREAM = 7
+    CANCEL = 8
+    COMPRESSION_ERROR = 9
+    ENHANCE_YOUR_CALM = 11
+
+
+class Violation(Exception):
+    """The client has broken a rule that ends the connection. It gets the text in GOAWAY."""
+
+    def __init__(self, reason: Reason, text: str) -> None:
+        super().__init__(text)
+        self.reason = reason
+
+
+def frame(kind: int, flags: int, stream_id: int, payload: bytes = b"") -> bytes:
+    """One whole frame."""
+    return HEAD.pack(len(payload) << 8 | kind, flags, stream_id) + payload
+
+
+def without_padding(payload: bytes) -> bytes:
+    """The payload of a frame that has the flag PADDED."""
+    if not payload:
+        raise Violation(Reason.FRAME_SIZE_ERROR, "a padded frame is empty")
+    if payload[0] >= len(payload):
+        raise Violation(Reason.PROTOCOL_ERROR, "the padding is longer than its frame")
+    return payload[1 : len(payload) - payload[0]]
