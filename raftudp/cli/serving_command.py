@@ -24,8 +24,8 @@ from raftudp.common.user_text import split_list
 from raftudp.marker.locations import METAVAR
 from raftudp.network.addresses import HostPort, parse_host_port
 from raftudp.runtime.configuration import LOG_FORMATS, LOG_LEVELS
-from raftudp.runtime.telemetry import new_logger
 from raftudp.serving.access.token_file import HOW_TO_CREATE
+from raftudp.serving.server_log import ServerLog
 from raftudp.serving.settings import (
     TIMEOUT_S,
     ServerSettings,
@@ -136,7 +136,7 @@ def run_server(settings: ServerSettings, api: Api, options: dict[str, Any]) -> N
 
         from raftudp.serving.running import serve  # noqa: PLC0415  # it needs the extra
     address = parse_host_port(options["listen"])
-    log = new_logger(options["log_format"], options["log_level"])
+    log = ServerLog(options["log_format"], options["log_level"])
     # Thousands of waiting requests are no garbage. Scans of them would delay all others.
     gc.freeze()
     gc.set_threshold(YOUNG_OBJECTS_MAXIMUM)

@@ -150,14 +150,23 @@ def new_logger(
     return logger
 
 
+def standard_output() -> int:
+    """The descriptor to which a process logs."""
+    return sys.__stdout__.fileno() if sys.__stdout__ else os.dup(2)
+
+
+def is_console(log_format: str, descriptor: int) -> bool:
+    """Whether the lines are for a person, and not JSON."""
+    return log_format == "console" or (log_format == "auto" and os.isatty(descriptor))
+
+
 def _logging_settings(
     log_format: str, log_level: str, descriptor: int | None, worker: FileWorker | None = None
 ) -> dict[str, Any]:
     if descriptor is None:
-        descriptor = sys.__stdout__.fileno() if sys.__stdout__ else os.dup(2)
-    console = log_format == "console" or (log_format == "auto" and os.isatty(descriptor))
+        descriptor = standard_output()
     processors: list[Any] = [_time_and_event_first, structlog.processors.JSONRenderer()]
-    if console:
+    if is_console(log_format, descriptor):
         colors = os.isatty(descriptor)
         renderer = structlog.dev.ConsoleRenderer(0, colors=colors, sort_keys=False)  # no padding
         processors = [_message_first, renderer]

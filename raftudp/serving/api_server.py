@@ -7,8 +7,6 @@ from collections import Counter
 from collections.abc import Coroutine
 from typing import Any, Final
 
-from structlog.typing import FilteringBoundLogger
-
 from raftudp.client.async_client import AsyncClient
 from raftudp.errors import ConfigurationError
 from raftudp.limits import (
@@ -17,6 +15,7 @@ from raftudp.limits import (
 from raftudp.serving.authentication import Authenticator
 from raftudp.serving.certificate import Certificate
 from raftudp.serving.quota import Memory, Quota
+from raftudp.serving.server_log import ServerLog
 from raftudp.serving.settings import ServerSettings
 from raftudp.serving.turns import Turns
 
@@ -26,9 +25,7 @@ MONITOR_INTERVAL_S: Final = 1.0
 class ApiServer:
     """One running server for HTTP or for etcd's API. It is an ordinary client of the cluster."""
 
-    def __init__(
-        self, settings: ServerSettings, client: AsyncClient, log: FilteringBoundLogger
-    ) -> None:
+    def __init__(self, settings: ServerSettings, client: AsyncClient, log: ServerLog) -> None:
         """Raises ConfigurationError."""
         self.settings = settings
         self.client = client

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Mapping
-from functools import cache
 from typing import Any, Final
 
 from starlette.exceptions import HTTPException
@@ -36,9 +35,6 @@ class Application:
         self.server = server
         self._health = Probes(server, gauges)
         self._router = Router([*routes, *self._health.routes()], redirect_slashes=False)
-        # Finding a metric by its labels takes longer than counting. There are few labels.
-        self._requests = cache(self._health.requests.labels)
-        self._durations = cache(self._health.durations.labels)
         self._second = 0
         self._lines_in_second = 0
 
@@ -104,14 +100,14 @@ class Application:
         """Count an answer. `state` has the `route` and the `token_name` of its request."""
         route, duration_s = state["route"], time.monotonic() - began_s
         method = method if method in _METHODS else "other"
-        self._requests(route, method, status_code).inc()
-        self._durations(route).observe(duration_s)
-        self.server.log.debug(
-            "http_request",
-            message=f"{method} {route}: {status_code}.",
-            token_name=state["token_name"],
-            duration_ms=round(duration_s * 1_000, 3),
-        )
+        self._health.answers.count(route, method, status_code, duration_s)
+        if self.server.log.has_debug:
+            self.server.log.debug(
+                "http_request",
+                message=f"{method} {route}: {status_code}.",
+                token_name=state["token_name"],
+                duration_ms=round(duration_s * 1_000, 3),
+            )
 
     def log_refusal(self, state: Mapping[str, Any], address: str, error: HttpError) -> None:
         """Anybody can cause these lines, so their rate is limited. The metrics count them all."""

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 
 from starlette.requests import ClientDisconnect
 
-from raftudp.client.inspection.json_fields import text_or_base64
 from raftudp.common.clock import boot_us
 from raftudp.errors import ClientError, OutcomeUnknown
 from raftudp.serving.api_server import ApiServer
@@ -52,39 +50,55 @@ class KnownCaller:
 
     def audit(self, operation: str, outcome: str = DONE, **fields: object) -> None:
         """Log a change. `fields` must not contain values or secrets."""
-        self._server.log.info(
-            "audit",
-            message=f"{operation} by {self.identity.name}: {outcome}.",
-            token_name=self.identity.name,
-            address=self.address,
-            operation=operation,
-            outcome=outcome,
-            **fields,
-        )
+        self._server.log.audit(self.identity.name, self.address, operation, outcome, **fields)
 
-    @contextmanager
-    def audited(self, operation: str, *keys: bytes, size_bytes: int = 0) -> Iterator[None]:
+    def audited(
+        self, operation: str, *keys: bytes, size_bytes: int = 0
+    ) -> AbstractContextManager[None]:
         """Make a change in this block. `size_bytes`: the keys and values that it writes."""
-        outcome = UNKNOWN
-        try:
-            self._begin_change()
-            yield
-            outcome = DONE
-            self._server.written_bytes[self.identity.name] += size_bytes
-        except (ClientError, HttpError, ClientDisconnect) as error:
-            is_unknown = isinstance(error, HttpError) and error.is_unknown
-            outcome = UNKNOWN if is_unknown or isinstance(error, OutcomeUnknown) else NOT_DONE
-            raise
-        finally:
-            self._connection.task_to_cancel = None
-            self.may_have_changed |= outcome != NOT_DONE
-            self.audit(operation, outcome, keys=[*map(text_or_base64, keys)], bytes=size_bytes)
+        return _Change(self, operation, keys, size_bytes)
 
-    def _begin_change(self) -> None:
+
+class _Change:
+    """The block of `KnownCaller.audited`. It ends with an audit line."""
+
+    __slots__ = ("_caller", "_keys", "_operation", "_size_bytes")
+
+    def __init__(
+        self, caller: KnownCaller, operation: str, keys: tuple[bytes, ...], size_bytes: int
+    ) -> None:
+        self._caller = caller
+        self._operation = operation
+        self._keys = keys
+        self._size_bytes = size_bytes
+
+    def __enter__(self) -> None:
         """A caller that has gone may have repeated its request elsewhere, and made later changes.
         So its change does not begin, and one that has begun is not sent to the cluster again.
         """
-        if not self._connection.is_connected():
+        caller = self._caller
+        if not caller._connection.is_connected():
+            self._end(NOT_DONE)
             raise ClientDisconnect
-        if not self.finishes_changes:
-            self._connection.task_to_cancel = asyncio.current_task()
+        if not caller.finishes_changes:
+            caller._connection.task_to_cancel = asyncio.current_task()
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        self._end(DONE if error is None else _outcome_after(error))
+
+    def _end(self, outcome: str) -> None:
+        caller = self._caller
+        server, name = caller._server, caller.identity.name
+        caller._connection.task_to_cancel = None
+        caller.may_have_changed |= outcome != NOT_DONE
+        if outcome == DONE:
+            server.written_bytes[name] += self._size_bytes
+        change = (name, caller.address, self._operation, outcome)
+        server.log.audit_change(change, self._keys, self._size_bytes)
+
+
+def _outcome_after(error: BaseException) -> str:
+    if isinstance(error, HttpError):
+        return UNKNOWN if error.is_unknown else NOT_DONE
+    is_refusal = isinstance(error, ClientError | ClientDisconnect)
+    return NOT_DONE if is_refusal and not isinstance(error, OutcomeUnknown) else UNKNOWN

@@ -67,8 +67,8 @@ class LocalServer:
     def _run(self) -> None:
         import asyncio  # noqa: PLC0415  # the prompt does not wait for these imports
 
-        from raftudp.runtime.telemetry import new_logger  # noqa: PLC0415  # likewise
         from raftudp.serving.running import serve  # noqa: PLC0415  # likewise
+        from raftudp.serving.server_log import ServerLog  # noqa: PLC0415  # likewise
 
         def on_start(server: ApiServer) -> None:
             loop = asyncio.get_running_loop()
@@ -78,7 +78,7 @@ class LocalServer:
                 action(server)
 
         with self._listener, self._log:
-            log = new_logger("json", "info", self._log.fileno())
+            log = ServerLog("json", "info", self._log.fileno())
             try:
                 asyncio.run(serve(self._settings, self._api, self._listener, log, on_start))
             except Exception:

@@ -2,24 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import NamedTuple
+import os
+import time
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from itertools import accumulate
+from typing import Final, NamedTuple
 
 from prometheus_client import (
     CONTENT_TYPE_LATEST,
     CollectorRegistry,
-    Counter,
     Gauge,
     Histogram,
+    Metric,
     ProcessCollector,
     generate_latest,
 )
+from prometheus_client.core import CounterMetricFamily, HistogramMetricFamily
+from prometheus_client.registry import Collector
+from prometheus_client.utils import floatToGoString
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.routes import open_route
+
+BOUNDS_S: Final = Histogram.DEFAULT_BUCKETS
+"""The longest duration of each bucket. The last one is infinite."""
 
 
 class Gauges(NamedTuple):
@@ -30,6 +41,54 @@ class Gauges(NamedTuple):
     waiting_locks: Callable[[], int] = int
 
 
+class _Durations:
+    """The durations of some answers."""
+
+    def __init__(self) -> None:
+        self.created_s = time.time()
+        self.counts = [0] * len(BOUNDS_S)
+        self.sum_s = 0.0
+
+
+class Answers(Collector):
+    """Counts answers. The library's own metrics take locks, which one event loop does not need."""
+
+    def __init__(self) -> None:
+        self._by_labels: defaultdict[tuple[str, str, int], _Durations] = defaultdict(_Durations)
+
+    def count(self, route: str, method: str, status: int, duration_s: float) -> None:
+        """Count one."""
+        durations = self._by_labels[route, method, status]
+        durations.counts[bisect_left(BOUNDS_S, duration_s)] += 1
+        durations.sum_s += duration_s
+
+    def collect(self) -> Iterator[Metric]:
+        """The same series as a `Counter` and a `Histogram` of the library have."""
+        switch = os.environ.get("PROMETHEUS_DISABLE_CREATED_SERIES", "")
+        has_created = switch.lower() not in ("true", "1", "t")
+        requests = CounterMetricFamily(
+            "raftudp_http_requests",
+            "Requests that were answered.",
+            labels=("route", "method", "status"),
+        )
+        by_route: dict[str, list[_Durations]] = {}
+        for (route, method, status), one in self._by_labels.items():
+            created_s = one.created_s if has_created else None
+            requests.add_metric((route, method, str(status)), sum(one.counts), created_s)
+            by_route.setdefault(route, []).append(one)
+        yield requests
+        name = "raftudp_http_request_duration_seconds"
+        text = "Time from a request to the start of its answer."
+        durations = HistogramMetricFamily(name, text, labels=("route",))
+        for route, parts in by_route.items():
+            counts = accumulate(map(sum, zip(*[one.counts for one in parts], strict=True)))
+            buckets = [*zip(map(floatToGoString, BOUNDS_S), counts, strict=True)]
+            durations.add_metric((route,), buckets, sum(one.sum_s for one in parts))
+            if has_created:
+                durations.add_sample(f"{name}_created", {"route": route}, parts[0].created_s)
+        yield durations
+
+
 class Probes:
     """The probes and metrics of one server."""
 
@@ -37,18 +96,8 @@ class Probes:
         self._server = server
         registry = self._registry = CollectorRegistry()
         ProcessCollector(registry=registry)
-        self.requests = Counter(
-            "raftudp_http_requests",
-            "Requests that were answered.",
-            ("route", "method", "status"),
-            registry=registry,
-        )
-        self.durations = Histogram(
-            "raftudp_http_request_duration_seconds",
-            "Time from a request to the start of its answer.",
-            ("route",),
-            registry=registry,
-        )
+        self.answers = Answers()
+        registry.register(self.answers)
         for name, text, read in (
             ("ready", "1 if a replica answers.", lambda: server.is_ready),
             ("watches", "Open watches of callers.", gauges.watches),

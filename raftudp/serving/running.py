@@ -9,13 +9,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, TypeAlias
 
-from structlog.typing import FilteringBoundLogger
-
 from raftudp.client.async_client import AsyncClient
 from raftudp.limits import HTTP_CONNECTIONS_MAXIMUM
 from raftudp.network.addresses import HostPort
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.connections import Connections
+from raftudp.serving.server_log import ServerLog
 from raftudp.serving.settings import ServerSettings
 from raftudp.version import __version__
 
@@ -30,7 +29,7 @@ async def serve(
     settings: ServerSettings,
     api: Api,
     listener: socket.socket,
-    log: FilteringBoundLogger,
+    log: ServerLog,
     on_start: Callable[[ApiServer], None],
 ) -> None:
     """Serve until `ApiServer.stopping` is set. Then finish the requests that are running.
@@ -69,9 +68,7 @@ async def serve(
     log.info("stopped", message="The gateway has stopped.")
 
 
-def _log_failure(
-    log: FilteringBoundLogger, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]
-) -> None:
+def _log_failure(log: ServerLog, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
     """Write an error that the event loop has caught as a line of the server's log."""
     log.error("http_failed", message=context["message"], exc_info=context.get("exception"))
 

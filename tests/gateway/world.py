@@ -15,7 +15,6 @@ import httptools
 
 from raftudp.gateway.loading import gateway_api
 from raftudp.gateway.shared_state import Gateway
-from raftudp.runtime.telemetry import new_logger
 from raftudp.serving.access.management import rights_from
 from raftudp.serving.access.rights import Right
 from raftudp.serving.access.tokens import (
@@ -28,6 +27,7 @@ from raftudp.serving.access.tokens import (
 )
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.running import Api
+from raftudp.serving.server_log import ServerLog
 from raftudp.serving.settings import ServerSettings
 from raftudp.store.commands import Put
 from tests.gateway.memory_store import MemoryClient, MemoryStore
@@ -51,7 +51,7 @@ class World:
         self.loop.time = lambda: time.monotonic() + self.skipped_s
         self.store = MemoryStore()
         self.log_file = directory / "log"
-        self.log = new_logger("json", "info", stack.enter_context(self.log_file.open("a")).fileno())
+        self.log = ServerLog("json", "info", stack.enter_context(self.log_file.open("a")).fileno())
         self.loop.set_exception_handler(lambda _, told: self.log.error("http_failed", told=told))
 
     def run(self, work: Coroutine[Any, Any, Any]) -> Any:

@@ -1,0 +1,80 @@
+"""The log of a server. Each change has a line in it, so that line is made with little work."""
+
+from __future__ import annotations
+
+import json
+import time
+from base64 import b64encode
+from collections.abc import Sequence
+from functools import lru_cache
+from json.encoder import encode_basestring_ascii as quoted
+
+from raftudp.client.inspection.json_fields import text_or_base64
+from raftudp.runtime.telemetry import LogOutput, is_console, new_logger, standard_output
+
+
+class ServerLog:
+    """It has the methods of a logger of structlog, and writes audit lines."""
+
+    def __init__(self, log_format: str, log_level: str, descriptor: int | None = None) -> None:
+        """Without a `descriptor`, it writes to standard output."""
+        descriptor = standard_output() if descriptor is None else descriptor
+        log = new_logger(log_format, log_level, descriptor)
+        self.debug, self.info, self.warning = log.debug, log.info, log.warning
+        self.error, self.exception = log.error, log.exception
+        self.has_debug = log_level.lower() == "debug"
+        """Whether lines of the level `debug` are written."""
+        self._has_info = self.has_debug or log_level.lower() == "info"
+        self._json = None if is_console(log_format, descriptor) else LogOutput(descriptor)
+
+    def audit(
+        self, token_name: str, address: str, operation: str, outcome: str, **fields: object
+    ) -> None:
+        """Write an audit line. `fields` must not contain values or secrets."""
+        self.info("audit", **_audit_fields(token_name, address, operation, outcome), **fields)
+
+    def audit_change(
+        self, change: tuple[str, str, str, str], keys: Sequence[bytes], size_bytes: int
+    ) -> None:
+        """The same line with `keys` and `bytes`. `change` has the first arguments of `audit`.
+
+        structlog would take four times as long for it.
+        """
+        if self._json is None:
+            self.audit(*change, keys=[*map(text_or_base64, keys)], bytes=size_bytes)
+        elif self._has_info:
+            second, microsecond = divmod(time.time_ns() // 1_000, 1_000_000)
+            self._json.write(
+                f'{{"timestamp": "{_date_and_time(second)}.{microsecond:06}Z", "event": "audit",'
+                f' "level": "info", {_audit_json(change)},'
+                f' "keys": [{", ".join(map(_key_json, keys))}], "bytes": {size_bytes}}}\n'
+            )
+
+
+def _audit_fields(token_name: str, address: str, operation: str, outcome: str) -> dict[str, str]:
+    return {
+        "message": f"{operation} by {token_name}: {outcome}.",
+        "token_name": token_name,
+        "address": address,
+        "operation": operation,
+        "outcome": outcome,
+    }
+
+
+@lru_cache(maxsize=1_024)
+def _audit_json(change: tuple[str, str, str, str]) -> str:
+    """These fields without the braces."""
+    return json.dumps(_audit_fields(*change))[1:-1]
+
+
+@lru_cache(maxsize=1)
+def _date_and_time(second: int) -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(second))
+
+
+def _key_json(key: bytes) -> str:
+    """`text_or_base64`, as JSON."""
+    try:
+        return quoted(key.decode())
+    except UnicodeDecodeError:
+        return f'{{"base64": "{b64encode(key).decode()}"}}'
