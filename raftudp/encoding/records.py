@@ -183,11 +183,16 @@ def encode_command(command: Command) -> bytes:
 
 
 def encode_put(
-    client_id: bytes, opened_at: int, sequence: int, first_incomplete: int, put: Put
+    client_id: bytes,
+    opened_at: int,
+    sequence: int,
+    first_incomplete: int,
+    put: Put | keyspace.PlainPut,
 ) -> bytes:
     """Encode a command that is a put, which is the most frequent one."""
     key, value = put
-    head = _pack_command(client_id, opened_at, sequence, first_incomplete, _PUT, len(key))
+    code = _PUT if type(put) is Put else _PLAIN_ASSIGN
+    head = _pack_command(client_id, opened_at, sequence, first_incomplete, code, len(key))
     return b"".join((head, key, value))
 
 

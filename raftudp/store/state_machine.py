@@ -47,7 +47,7 @@ from raftudp.store.commands import (
     exceeds_old_limits,
     level_of,
 )
-from raftudp.store.keys.commands import is_keyspace_operation
+from raftudp.store.keys.commands import PlainPut, is_keyspace_operation
 from raftudp.store.keys.executor import KeyspaceExecutor
 from raftudp.store.keys.history import ChangeHistory, HistoryLimits
 from raftudp.store.keys.items import Item
@@ -285,6 +285,8 @@ class ReplicatedState:
 
     def work_of(self, operation: Operation) -> int:
         """An estimate of the work to apply the operation now, without its bytes."""
+        if type(operation) is PlainPut:  # the most frequent operation of etcd's API
+            return CHANGE_WORK
         if is_released(operation):
             return released.work_of(operation)
         return self.keyspace.work_of(operation) if is_keyspace_operation(operation) else CHANGE_WORK

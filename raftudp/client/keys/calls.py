@@ -29,6 +29,7 @@ from raftudp.client.keys.types import (
 )
 from raftudp.client.keys.watches import Position, WatchProgress
 from raftudp.client.requests import (
+    Get,
     KnownLevel,
     Operation,
     Question,
@@ -40,6 +41,7 @@ from raftudp.client.requests import (
 from raftudp.client.results import (
     Changes,
     Executed,
+    Found,
     LevelAtLeast,
     RangeKeys,
     Swapped,
@@ -47,6 +49,7 @@ from raftudp.client.results import (
     Written,
 )
 from raftudp.client.session.range_reads import STARTS_MAXIMUM, too_many_changes
+from raftudp.common.quick import new_tuple
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.errors import (
@@ -62,6 +65,7 @@ from raftudp.errors import (
 from raftudp.feature_level import ONE_REVISION
 from raftudp.limits import (
     INTEGER_MAXIMUM,
+    KEY_BYTES_MAXIMUM,
     LEASE_MS_MINIMUM,
     SHARED_LEASE_MS_MAXIMUM,
 )
@@ -78,7 +82,8 @@ from raftudp.store.keys.commands import (
     Txn,
 )
 from raftudp.store.keys.intervals import ABOVE_ALL_KEYS, prefix_end
-from raftudp.store.keys.records import key_value_of
+from raftudp.store.keys.items import Item
+from raftudp.store.keys.records import KeyValue, key_value_of
 from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.keys.visibility import USER_KEYS
 from raftudp.wire import client_messages as wire
@@ -149,6 +154,13 @@ class Keyspace:
         self, wanted: Range, *, stale: bool = False, timeout: float | None = None
     ) -> RangeResult:
         """Read keys at one revision. With `stale`, any replica answers."""
+        if not stale and _is_plain_key(wanted) and await self._has_one_revision(False, timeout):
+            # From that level on, a get tells the same. Gets share datagrams, and cost much less.
+            cluster = self._one_revision_in
+            item, revision = await self.call(new_tuple(Get, (wanted.key, False)), Found, timeout)
+            if self._cluster() == cluster:  # a recovery may have lost the level
+                items = () if item is None else (_key_value(item),)
+                return new_tuple(RangeResult, (revision, items, False, len(items)))
         read = ReadRange(ranges.fetch_of(wanted), max(wanted.revision, 0), stale=stale)
         found = await self._read_range(read, timeout)
         return ranges.result_of(wanted, found.current, found.items, found.total)
@@ -167,13 +179,12 @@ class Keyspace:
         self, wanted: PutKey, *, within: Prefixes | None = None, timeout: float | None = None
     ) -> StepResult:
         """Write a key. `within` is as for `txn`."""
-        key, value, *options = wanted
-        if any(options) or not USER_KEYS.shows(key):
+        if not _is_plain_put(wanted):
             return (await self.txn(Txn((), (wanted,)), within=within, timeout=timeout)).steps[0]
         timeout_s = call_timeout(timeout, self._timeout_s)
-        written = await self._result_of(commands.PlainPut(key, value), timeout_s)
+        written = await self._result_of(new_tuple(commands.PlainPut, wanted[:2]), timeout_s)
         if isinstance(written, Written):
-            return StepResult(written.revision, (), 0)
+            return new_tuple(StepResult, (written.revision, (), 0))
         raise written if isinstance(written, ClientError) else error_of(Failure.FORGOTTEN)
 
     async def put_with_lease(
@@ -218,6 +229,10 @@ class Keyspace:
         With `within`, raises LeaseForbidden if a put names a lease that has a key without one of
         these prefixes.
         """
+        if not txn.compares and not txn.failure and len(txn.success) == 1 and txn.within is None:
+            if type(step := txn.success[0]) is PutKey and _is_plain_put(step):
+                written = await self.put(step, timeout=timeout)
+                return new_tuple(TxnResult, (written.revision, (True,), (written,)))
         may_write = txn.may_write
         if may_write and txn.leases:
             txn = await self._restricted(txn, within, timeout)
@@ -509,6 +524,24 @@ class RangeWatch:
                 await keyspace.enable(timeout=timeout)
             else:
                 raise error_of(answer.failure, answer.revision)
+
+
+def _is_plain_key(wanted: Range) -> bool:
+    """Whether it reads the present value of one key, without filters. A limit changes nothing."""
+    key, end, _limit, *options = wanted
+    return not (end or any(options)) and 0 < len(key) <= KEY_BYTES_MAXIMUM and USER_KEYS.shows(key)
+
+
+def _is_plain_put(wanted: PutKey) -> bool:
+    """Whether it can't fail, and needs no receipt."""
+    key, _value, lease, keeps_value, keeps_lease = wanted
+    return not (lease or keeps_value or keeps_lease) and USER_KEYS.shows(key)
+
+
+def _key_value(item: Item) -> KeyValue:
+    key, value, revision = item
+    fields = (key, value, item.create_revision, revision, item.version, item.lease)
+    return new_tuple(KeyValue, fields)
 
 
 def renewed_in_log(lease: int, outcome: Value | ClientError) -> LeaseInfo | ClientError:

@@ -54,6 +54,7 @@ from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.errors import ClientError, NoAnswer, NotDone
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN, IDENTIFIER_BYTES
 from raftudp.store.commands import Put
+from raftudp.store.keys.commands import PlainPut
 from raftudp.wire.client_messages import (
     NEW_CLIENT,
     AddressAnswer,
@@ -167,17 +168,18 @@ class Session:
         return handle
 
     def _start(self, handle: int, operation: Operation, now_us: int) -> None:
-        if type(operation) is Put:  # the most frequent operation
+        if type(operation) is Put or type(operation) is PlainPut:  # the most frequent operations
             self._writes.submit(handle, operation, now_us)
+            return
+        submission = new_tuple(Submission, (self._requests, handle, now_us))
+        if isinstance(operation, Get):
+            PendingGet(submission, operation, self._gets)
             return
         if isinstance(operation, ListKeys | ReadChanges) and operation.watch is not None:
             if (changes := self._read_ahead.take(handle, operation)) is not None:
                 self._complete(handle, changes)
                 return
-        submission = new_tuple(Submission, (self._requests, handle, now_us))
         match operation:
-            case Get():
-                PendingGet(submission, operation, self._gets)
             case ListKeys() | ReadRange():
                 from raftudp.client.session.range_reads import start_read
 

@@ -23,8 +23,10 @@ from raftudp.client.session.writes import WriteSession
 from raftudp.common.quick import new_tuple
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.encoding.records import encode_put
+from raftudp.feature_level import KEYSPACE
 from raftudp.limits import BODY_BYTES_MINIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 from raftudp.store.commands import Outcome, Put
+from raftudp.store.keys.commands import PlainPut
 from raftudp.wire import client_messages as messages
 from raftudp.wire.client_messages import Answer, GetRequest, Read, ReadAnswer
 
@@ -62,7 +64,7 @@ class _Request:
     )
 
     def __init__(
-        self, handle: int, operation: Put | Get, submitted_us: int, deadline_us: int
+        self, handle: int, operation: Put | PlainPut | Get, submitted_us: int, deadline_us: int
     ) -> None:
         self.handle = handle
         self.operation = operation
@@ -97,13 +99,28 @@ class FastPathSession(Session):
         path = self._path
         if path is None and not self._deadlines:
             path = self._find_path()
-        if path is not None and self._request is None and _may_take(path, operation):
-            assert type(operation) is Put or type(operation) is Get
+        if path is not None and self._request is None and self._may_take(path, operation):
+            assert type(operation) is Put or type(operation) is PlainPut or type(operation) is Get
             handle = next(self._handles)
             self._request = _Request(handle, operation, now_us, deadline_us)
             return handle
         self._leave()
         return super().submit(operation, now_us, deadline_us)
+
+    def _may_take(self, path: _Route, operation: Operation) -> bool:
+        """Whether the fast path can be used: for a small write in an open session, or a small
+        linearizable read.
+        """
+        if type(operation) is Put or (
+            type(operation) is PlainPut and self._writes.level >= KEYSPACE
+        ):
+            key, value = operation
+            return 0 < len(key) <= SMALL_BYTES - len(value) and path.writes.opened_at > 0
+        return (
+            isinstance(operation, Get)
+            and not operation.stale
+            and 0 < len(operation.key) <= SMALL_BYTES
+        )
 
     def _find_path(self) -> _Route | None:
         """Return a path if the latest answer came from the leader. No request may be pending."""
@@ -140,7 +157,7 @@ class FastPathSession(Session):
             return None
         operation = request.operation
         _, process, cluster = path.sender
-        if isinstance(operation, Put):
+        if not isinstance(operation, Get):
             writes = path.writes
             request.number = sequence = writes.next_idle_sequence()
             request.attempt = self._writes.next_attempt()
@@ -173,7 +190,7 @@ class FastPathSession(Session):
         if path is None or request is None or request.asked_us is None or sender != path.sender:
             return False
         operation = request.operation
-        is_write = type(operation) is Put  # reads have numbers of their own
+        is_write = type(operation) is not Get  # reads have numbers of their own
         value: Written | Found | None = None
         if is_write and type(answer) is messages.WriteAnswer:
             client_id, results = answer
@@ -230,7 +247,7 @@ class FastPathSession(Session):
         self._deadlines.add(handle, request.deadline_us)
         if request.asked_us is None:
             self._start(handle, operation, submitted_us)
-        elif isinstance(operation, Put):
+        elif not isinstance(operation, Get):
             asked = SentRequest(path.leader, request.number, request.asked_us)
             self._writes.take_over(handle, operation, submitted_us, asked, request.attempt)
         else:
@@ -239,15 +256,3 @@ class FastPathSession(Session):
             assert get.window is not None
             get.window.take_over(get)
             expect_answers([get], path.leader, Delivery(request.asked_us), request.asked_us)
-
-
-def _may_take(path: _Route, operation: Operation) -> bool:
-    """Whether the fast path can be used: for a small write in an open session, or a small
-    linearizable read.
-    """
-    if type(operation) is Put:
-        key, value = operation
-        return 0 < len(key) <= SMALL_BYTES - len(value) and path.writes.opened_at > 0
-    return (
-        isinstance(operation, Get) and not operation.stale and 0 < len(operation.key) <= SMALL_BYTES
-    )

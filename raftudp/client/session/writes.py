@@ -65,7 +65,14 @@ from raftudp.store.commands import (
     UseMachine,
     level_of,
 )
-from raftudp.store.keys.commands import Compare, KeepLease, Target, Txn, is_keyspace_operation
+from raftudp.store.keys.commands import (
+    Compare,
+    KeepLease,
+    PlainPut,
+    Target,
+    Txn,
+    is_keyspace_operation,
+)
 from raftudp.wire import client_messages as messages
 from raftudp.wire.client_messages import Called, RefusalReason, WriteRefused, WriteResult
 
@@ -297,7 +304,7 @@ class Writes:
 
     def window_of(self, operation: Operation) -> Window[PendingWrite]:
         """Long writes have their own small window, so that small ones never wait for many."""
-        if type(operation) is Put:  # the most frequent operation
+        if type(operation) is Put or type(operation) is PlainPut:  # the most frequent operations
             return self.others if len(operation.value) < LONG_VALUE_BYTES else self.long
         if type(operation) in RENEWALS:
             return self.renewals
@@ -334,7 +341,12 @@ class Writes:
         return None if self._current.pending or self._requests.by_handle else self._current
 
     def take_over(
-        self, handle: int, operation: Put, submitted_us: int, asked: SentRequest, attempt: int
+        self,
+        handle: int,
+        operation: Put | PlainPut,
+        submitted_us: int,
+        asked: SentRequest,
+        attempt: int,
     ) -> None:
         """Add a write that was already sent in the idle session."""
         server, sequence, asked_us = asked
@@ -483,7 +495,7 @@ class Writes:
         assert session is not None, "a write is queued after it got its session"
         first_incomplete = session.first_incomplete() if write.sequence else 0
         operation = write.operation
-        if type(operation) is Put:
+        if type(operation) is Put or type(operation) is PlainPut:
             return encode_put(
                 session.client_id, session.opened_at, write.sequence, first_incomplete, operation
             )
