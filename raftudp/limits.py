@@ -375,7 +375,9 @@ ETCD_OPERATIONS_MAXIMUM = 128
 ETCD_CALLS_MAXIMUM = 1_024
 """Calls that run at the same time on one connection. Clients wait with further ones."""
 ETCD_SERVER_CALLS_MAXIMUM = 8_192
-"""Calls of all connections together. Then only connections with few calls can make more."""
+"""Running calls of all connections together, besides the first few of each. Further ones wait."""
+ETCD_WAITING_BYTES_MAXIMUM = 96 * MIB
+"""The memory of those calls: enough for over 16,000 small ones. Further ones are refused."""
 ETCD_STREAMS_MAXIMUM = 16_384
 """Calls of Watch and LeaseKeepAlive at one server."""
 ETCD_WATCHES_MAXIMUM = 65_536

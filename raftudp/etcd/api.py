@@ -16,6 +16,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
+from raftudp.client.slots import Slots
 from raftudp.errors import ClientError
 from raftudp.etcd import failures
 from raftudp.etcd.cluster_service import CLUSTER_VERSION, VERSION
@@ -24,10 +25,16 @@ from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.failures import Code, EtcdError, etcd_error
 from raftudp.etcd.grpc_call import GrpcCall
 from raftudp.etcd.json_call import JsonCall, error_response
+from raftudp.etcd.messages import Proto
 from raftudp.etcd.methods import BY_JSON_PATH, Method, grpc_method, unimplemented
 from raftudp.etcd.shared_state import SharedState
 from raftudp.etcd.streams import MessageStream
-from raftudp.limits import ETCD_SERVER_CALLS_MAXIMUM, ETCD_STREAMS_MAXIMUM
+from raftudp.limits import (
+    ETCD_SERVER_CALLS_MAXIMUM,
+    ETCD_STREAMS_MAXIMUM,
+    ETCD_WAITING_BYTES_MAXIMUM,
+    KIB,
+)
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.application import Application
 from raftudp.serving.connections import CONNECTION
@@ -45,6 +52,8 @@ CALLS_WITHOUT_TURNS: Final = 96
 """So many calls are little work together, and turns would only divide their batches."""
 FEW_CALLS: Final = 4
 """A connection can always have so many, so that other callers can't lock it out."""
+CALL_BYTES: Final = 5 * KIB
+"""About how much memory a call takes, without its request."""
 
 
 class EtcdApi(Application):
@@ -54,6 +63,8 @@ class EtcdApi(Application):
         self.shared = SharedState(server, settings)
         self._space = server.client.keys
         self._calls = 0
+        self._slots = Slots(ETCD_SERVER_CALLS_MAXIMUM)
+        self._waiting = Quota(ETCD_WAITING_BYTES_MAXIMUM, "bytes of waiting calls")
         self._answers = Share(Turns())
         """Calls that are done have a budget of their own, so that new ones never delay them."""
         self._streams = Quota(
@@ -124,24 +135,30 @@ class EtcdApi(Application):
         requests = await call.receive()
         if len(requests) != 1:
             raise EtcdError(Code.INVALID_ARGUMENT, "raftudp: this call takes one request")
-        if self._calls >= ETCD_SERVER_CALLS_MAXIMUM and origin.earlier_calls >= FEW_CALLS:
-            raise HttpError(
-                429,
-                f"this server has reached its limit of {ETCD_SERVER_CALLS_MAXIMUM:,} calls: try"
-                " again later, or run more servers",
-            )
+        if needs_slot := origin.earlier_calls >= FEW_CALLS:
+            await self._take_slot(requests[0], call.token_name)
         self._calls += 1
         try:
             if self._calls > CALLS_WITHOUT_TURNS:
                 await origin.connection.share.take(CALL_WORK)
             if method.needs_token:
-                await caller.confirm()  # the request may have arrived long after the token
+                await caller.known.confirm()  # the request may have arrived long after the token
             response = await method.answer(caller, requests[0])
             if self._calls > CALLS_WITHOUT_TURNS:
                 await self._answers.take(CALL_WORK)
         finally:
             self._calls -= 1
+            if needs_slot:
+                self._slots.release()
         await call.send(response)
+
+    async def _take_slot(self, request: Proto, token_name: str) -> None:
+        """Go's client does not repeat a call after `too many requests`. So it waits, if it can."""
+        if not self._slots.is_full:
+            await self._slots.acquire()
+            return
+        with self._waiting.use(CALL_BYTES + request.ByteSize(), token_name):
+            await self._slots.acquire()
 
     def _failure(
         self, error: Exception, state: MutableMapping[str, Any], address: str

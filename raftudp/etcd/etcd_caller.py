@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 from raftudp.client.keys import Keyspace
@@ -12,7 +13,6 @@ from raftudp.etcd.failures import EtcdError
 from raftudp.etcd.key_ranges import covers
 from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.shared_state import SharedState
-from raftudp.serving.access.rights import KeySet
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.authentication import ValidToken
 from raftudp.serving.connections import Connection
@@ -52,13 +52,18 @@ class EtcdCaller:
     space: Keyspace
     shared: SharedState
     origin: Origin
-    identity: ValidToken | None = None
+    _known: KnownCaller | None = None
+
+    @property
+    def known(self) -> KnownCaller:
+        """The caller after `identify`, for the audit log and for waiting."""
+        assert self._known is not None, "only calls that need a token ask for it"
+        return self._known
 
     @property
     def token(self) -> ValidToken:
         """The token that `identify` has found."""
-        assert self.identity is not None, "only calls that need a token ask for it"
-        return self.identity
+        return self.known.identity
 
     @property
     def share(self) -> Share:
@@ -69,11 +74,17 @@ class EtcdCaller:
         """Find the token: the one that was sent, the certificate's, or the one for all others."""
         authenticator = self.server.authenticator
         if self.origin.token:
-            self.identity = await authenticator.identify(self.origin.token)
+            self.accept(await authenticator.identify(self.origin.token))
         elif name := self.origin.certificate_name or self.shared.settings.anonymous_token:
-            self.identity = await authenticator.find(name, lambda _: True)
+            self.accept(await authenticator.find(name, lambda _: True))
         else:
             raise EtcdError(*failures.NO_USER)
+
+    def accept(self, token: ValidToken) -> None:
+        """Make the call with this token, which was checked just now."""
+        origin = self.origin
+        self._known = KnownCaller(self.server, token, origin.address, origin.connection)
+        self._known.finishes_changes = origin.is_grpc  # such a connection cancels its calls itself
 
     async def confirm(self) -> None:
         """Refuse the call if its token has ended since it began."""
@@ -88,13 +99,6 @@ class EtcdCaller:
                 raise EtcdError(*failures.STOPPED) from None
             raise
 
-    @property
-    def known(self) -> KnownCaller:
-        """The caller after `identify`, for the audit log and for waiting."""
-        caller = KnownCaller(self.server, self.token, self.origin.address, self.origin.connection)
-        caller.finishes_changes = self.origin.is_grpc  # such a connection cancels its calls itself
-        return caller
-
     def audited(
         self, operation: str, *keys: bytes, size_bytes: int = 0
     ) -> AbstractContextManager[None]:
@@ -103,11 +107,13 @@ class EtcdCaller:
 
     def may_read(self, key: bytes, end: bytes) -> None:
         """Refuse the call unless the token may read the whole range."""
-        _require(self.token.rights.read, key, end)
+        if not covers(self.known.identity.rights.read, key, end):
+            raise EtcdError(*failures.DENIED)
 
     def may_write(self, key: bytes, end: bytes) -> None:
         """Refuse the call unless the token may write the whole range."""
-        _require(self.token.rights.write, key, end)
+        if not covers(self.known.identity.rights.write, key, end):
+            raise EtcdError(*failures.DENIED)
 
     def lease_prefixes(self) -> Prefixes | None:
         """The prefixes that all keys of a lease must have, if this token is to use it. None if it
@@ -120,30 +126,34 @@ class EtcdCaller:
 
     def response(self, kind: Proto, revision: int) -> Proto:
         """A new message of this class, with its header."""
-        response = kind()
-        header = response.header
-        header.cluster_id = int.from_bytes((self.server.client.cluster_id or b"")[:8])
-        header.member_id = MEMBER_ID
-        header.revision = revision
-        header.raft_term = 1  # Patroni leaves a server whose term is lower than one it has seen
+        response = kind.FromString(_with_header(self.server.client.cluster_id))
+        response.header.revision = revision
         return response
+
+
+@lru_cache(maxsize=4)
+def _with_header(cluster_id: bytes | None) -> bytes:
+    """Any response that has only its header, without the revision."""
+    response = pb.PutResponse()
+    response.header.cluster_id = int.from_bytes((cluster_id or b"")[:8])
+    response.header.member_id = MEMBER_ID
+    response.header.raft_term = 1  # Patroni leaves a server whose term is lower than an earlier one
+    encoded: bytes = response.SerializeToString()
+    return encoded
 
 
 async def authenticate(caller: EtcdCaller, request: Proto) -> Proto:
     """The password is a token. It is also the answer, so every server accepts it without state."""
+    token = None
     try:
-        caller.identity = await caller.server.authenticator.identify(request.password)
+        token = await caller.server.authenticator.identify(request.password)
     except HttpError as error:
         if error.status != 401:
             raise
-    if caller.identity is None or caller.identity.name != request.name:
+    if token is None or token.name != request.name:
         raise EtcdError(*failures.WRONG_PASSWORD)
+    caller.accept(token)
     caller.known.audit("sign-in")
     response = caller.response(pb.AuthenticateResponse, 0)
     response.token = request.password
     return response
-
-
-def _require(keys: KeySet, start: bytes, end: bytes) -> None:
-    if not covers(keys, start, end):
-        raise EtcdError(*failures.DENIED)

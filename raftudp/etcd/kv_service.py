@@ -54,7 +54,7 @@ async def read_range(caller: EtcdCaller, request: Proto) -> Proto:
     caller.may_read(part.key, part.end)
     if part.end and part.limit != 1:
         return await read_many(caller, part, stale=request.serializable)
-    result = await caller.shared.reads.range(part, stale=request.serializable)
+    result = await caller.shared.reads.short_range(part, stale=request.serializable)
     response = caller.response(pb.RangeResponse, result.revision)
     response.more, response.count = result.more, result.total
     for item in result.items:  # one at most
@@ -65,10 +65,12 @@ async def read_range(caller: EtcdCaller, request: Proto) -> Proto:
 async def put(caller: EtcdCaller, request: Proto) -> Proto:
     """KV.Put."""
     steps = _put(request)
+    step = steps[-1]
+    assert isinstance(step, PutKey), "a read can only come before it"
     within = _permit(caller, steps)
-    with caller.audited("put", request.key, size_bytes=_size(steps)):
-        if isinstance(first := steps[0], PutKey):
-            written = await caller.space.put(first, within=within)
+    with caller.audited("put", step.key, size_bytes=len(step.key) + len(step.value)):
+        if len(steps) == 1:
+            written = await caller.space.put(step, within=within)
             return caller.response(pb.PutResponse, written.revision)
         result = await caller.space.txn(Txn((), steps), within=within)
     response = caller.response(pb.PutResponse, result.revision)
@@ -102,15 +104,17 @@ async def _transact(caller: EtcdCaller, request: Proto, step_work: int) -> Proto
         await caller.share.take(step_work)
     earlier: Earlier = {}
     txn = _transaction(request, earlier)
-    _refuse_duplicates([txn])
     parts = [*txn.parts()]
+    keys = [*_named(parts)]
+    if len(keys) > 1:
+        _refuse_duplicates([txn])
     within = _permit(caller, parts)
     if earlier:
         earlier = {wanted: await _read_earlier(caller, wanted) for wanted in earlier}
         txn = _transaction(request, earlier)
     if step_work:
         await caller.share.take(step_work)
-    if keys := [*_named(parts)]:
+    if keys:
         with caller.audited("transaction", *keys, size_bytes=_size(parts)):
             result = await caller.space.txn(txn, within=within)
     else:
@@ -179,11 +183,12 @@ def _count_parts(request: Proto, room: int) -> int:
     """Refuse a transaction with too many parts, before it is translated. As in etcd, a nested one
     has the room that its parent's longest list leaves.
     """
-    lengths = len(request.compare), len(request.success), len(request.failure)
+    success, failure = request.success, request.failure
+    lengths = len(request.compare), len(success), len(failure)
     room, count = room - max(lengths), sum(lengths)
     if room < 0:
         raise EtcdError(*failures.TOO_MANY_OPERATIONS)
-    for each in (*request.success, *request.failure):
+    for each in success[:] + failure[:]:
         if each.HasField("request_txn"):
             count += _count_parts(each.request_txn, room)
             if count > TRANSACTION_KEYS_MAXIMUM:
@@ -192,10 +197,11 @@ def _count_parts(request: Proto, room: int) -> int:
 
 
 def _transaction(request: Proto, earlier: Earlier) -> Txn:
+    """A slice of a repeated field is a list. Iterating over the field itself takes longer."""
     return Txn(
-        tuple(map(_comparison, request.compare)),
-        tuple([step for each in request.success for step in _steps(each, earlier)]),
-        tuple([step for each in request.failure for step in _steps(each, earlier)]),
+        tuple(map(_comparison, request.compare[:])),
+        tuple([step for each in request.success[:] for step in _steps(each, earlier)]),
+        tuple([step for each in request.failure[:] for step in _steps(each, earlier)]),
     )
 
 
@@ -269,10 +275,12 @@ def _permit(caller: EtcdCaller, parts: Iterable[Compare | Step]) -> Prefixes | N
 def _named(parts: Iterable[Compare | Step]) -> Iterator[bytes]:
     """The keys for the audit log. A range is named by its start and its end."""
     for part in parts:
-        if isinstance(part, PutKey | DeleteRange):
+        if isinstance(part, PutKey):
             yield part.key
-        if isinstance(part, DeleteRange) and part.end:
-            yield part.end[:KEY_BYTES_MAXIMUM]
+        elif isinstance(part, DeleteRange):
+            yield part.key
+            if part.end:
+                yield part.end[:KEY_BYTES_MAXIMUM]
 
 
 def _size(parts: Iterable[Compare | Step]) -> int:

@@ -36,9 +36,10 @@ def key_of(request: Proto) -> bytes:
     key: bytes = request.key
     if not key:
         raise EtcdError(*failures.EMPTY_KEY)
-    # The range after a key begins with that key and a zero byte.
-    most = KEY_BYTES_MAXIMUM + bool(getattr(request, "range_end", b""))
-    if len(key) > most:  # the client checks it too, but the audit log would have it
+    # The client checks it too, but the audit log would have it. The range after a key begins with
+    # that key and a zero byte.
+    excess = len(key) - KEY_BYTES_MAXIMUM
+    if excess > 0 and excess > bool(getattr(request, "range_end", b"")):
         raise EtcdError(*failures.TOO_LARGE)
     return key
 
@@ -46,6 +47,8 @@ def key_of(request: Proto) -> bytes:
 def range_of(request: Proto) -> Range:
     """What a RangeRequest asks for. Raises EtcdError."""
     key = key_of(request)
+    if len(request.ListFields()) == 1:  # reading all the others takes longer
+        return Range(key)
     if not (0 <= request.sort_order <= 2 and 0 <= request.sort_target <= 4):
         raise EtcdError(*failures.INVALID_SORT)
     return Range(

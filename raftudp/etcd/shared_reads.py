@@ -17,7 +17,21 @@ class SharedReads:
     def __init__(self, space: Keyspace) -> None:
         self._space = space
         self._unsent: dict[tuple[Range, bool], asyncio.Task[RangeResult]] = {}
+        self._alone: set[tuple[Range, bool]] = set()
         self._callers: dict[asyncio.Task[RangeResult], int] = {}
+
+    async def short_range(self, wanted: Range, *, stale: bool) -> RangeResult:
+        """The same as `range`. For one key, sharing costs about as much as it saves. So only those
+        reads share a request that arrive while an equal one runs.
+        """
+        read = (wanted, stale)
+        if read in self._alone:
+            return await self.range(wanted, stale=stale)
+        self._alone.add(read)
+        try:
+            return await self._space.range(wanted, stale=stale)
+        finally:
+            self._alone.remove(read)
 
     async def range(self, wanted: Range, *, stale: bool) -> RangeResult:
         """As `Keyspace.range`. A read ends when all its callers have gone."""

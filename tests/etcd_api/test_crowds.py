@@ -110,6 +110,25 @@ def test_the_rights_on_a_lease_cost_a_page_for_each_prefix(foreign: bytes | None
     asyncio.run(main())
 
 
+def test_reads_of_one_key_share_a_request_while_an_equal_one_runs() -> None:
+    """The first one has its own, which no later read joins."""
+    space: Any = Space()
+
+    async def main() -> None:
+        reads = SharedReads(space)
+        for _ in range(2):
+            calls = [reads.short_range(Range(key), stale=False) for key in (b"a", b"a", b"a", b"b")]
+            callers = [*map(asyncio.create_task, calls)]
+            await settle()
+            assert space.reads == 3
+            for caller in callers:
+                caller.cancel()
+            await settle()
+            assert space.reads == 0
+
+    asyncio.run(main())
+
+
 def test_a_shared_read_ends_with_its_last_caller() -> None:
     """Its further pages are not read."""
     space: Any = Space()
@@ -127,26 +146,33 @@ def test_a_shared_read_ends_with_its_last_caller() -> None:
     asyncio.run(main())
 
 
-def test_calls_beyond_the_limit_are_refused(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    """But not the first ones of another connection. Cancelled calls make room."""
-    monkeypatch.setattr(api, "ETCD_SERVER_CALLS_MAXIMUM", 10)
-    server = serve(world)
+def test_calls_beyond_the_limit_wait(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """But not the first ones of a connection. If too many wait, further ones are refused.
+    Cancelled calls make room.
+    """
+    monkeypatch.setattr(api, "ETCD_SERVER_CALLS_MAXIMUM", 10 - api.FEW_CALLS)
+    monkeypatch.setattr(api, "ETCD_WAITING_BYTES_MAXIMUM", 2 * api.CALL_BYTES)
+    server, begun = serve(world), []
 
     async def hold_puts(operation: object) -> None:
         if isinstance(operation, PlainPut):
+            begun.append(int(operation.key))
             await asyncio.Event().wait()
         raise NoAnswer("no answer", "silent")
 
     server.client.before = hold_puts
     crowd, other = Http2(world, server), Http2(world, server)
-    put, token = framed(pb.PutRequest(key=b"a")), {"token": ADMINISTRATOR_TOKEN}
-    calls = [crowd.begin("KV/Put", put, headers=token) for _ in range(11)]
-    assert crowd.status(calls[10]) == (8, "etcdserver: too many requests")
+    puts = [framed(pb.PutRequest(key=b"%d" % number)) for number in range(13)]
+    calls = [crowd.begin("KV/Put", put, headers={"token": ADMINISTRATOR_TOKEN}) for put in puts]
+    assert crowd.status(calls[12]) == (8, "etcdserver: too many requests")
     assert other.urls(other.begin(MEMBERS))
-    crowd.http2.reset_stream(calls[0])
+    assert begun == [*range(10)]
+    for number in (10, 9, 8):
+        crowd.http2.reset_stream(calls[number])
     crowd.socket.sendall(crowd.http2.data_to_send())
-    world.until(lambda: len(world.lines("audit")) == 1)
+    world.until(lambda: len(world.lines("audit")) == 2)
     assert crowd.urls(crowd.begin(MEMBERS))
+    assert begun == [*range(10), 11]
 
 
 def test_a_backlog_stays_in_the_client(world: World) -> None:
