@@ -9,8 +9,6 @@ from collections.abc import Coroutine
 from http import HTTPStatus
 from typing import Any, Final
 
-from google.protobuf.descriptor import Descriptor
-from google.protobuf.json_format import MessageToDict, ParseDict, ParseError
 from google.protobuf.message import Message
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
@@ -18,6 +16,7 @@ from starlette.types import Send
 
 from raftudp.etcd import failures
 from raftudp.etcd.failures import Code, EtcdError
+from raftudp.etcd.json_messages import DECODER, fields_of, message_from
 from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.streams import Encoded, until_first_ends
 from raftudp.limits import (
@@ -38,9 +37,8 @@ STREAM_OBJECTS_MAXIMUM: Final = 128
 """So many requests of a stream are parsed in one turn."""
 WHOLE_BYTES_MAXIMUM: Final = 4 * KIB
 """A larger response is encoded field by field."""
-_NO_SPACE: Final = re.compile(r"\S")
-_BASE64: Final = re.compile(r"[A-Za-z0-9+/]*|[A-Za-z0-9_-]*")
-_DECODER: Final = json.JSONDecoder()
+_SPACE: Final = " \t\r\n"
+_NO_SPACE: Final = re.compile(f"[^{_SPACE}]")
 _HEADERS: Final = [(b"content-type", b"application/json")]
 
 
@@ -75,21 +73,22 @@ class JsonCall:
         """Wait for requests. The list is empty when the caller has sent its last one."""
         try:
             if self._is_stream:
-                objects = await self._next_objects()
-                await self._share.take(2 * MESSAGE_WORK * len(objects))
-                return [*map(self._message, objects)]
+                requests = await self._next_requests()
+                await self._share.take(2 * MESSAGE_WORK * len(requests))
+                return requests
             maximum = HTTP_JSON_BYTES_MAXIMUM if self.token_name else ETCD_HEAD_BYTES_MAXIMUM
             body = await read_body(self._request, maximum)
             if (count := body.count(b"{")) > OBJECTS_MAXIMUM:
                 raise EtcdError(*failures.TOO_LARGE)
             await self._share.take(MESSAGE_WORK * work_of(len(body), count))
-            return [self._message(json.loads(body.strip() or b"{}"))]
-        except (ValueError, TypeError, OverflowError, RecursionError, ParseError) as error:
+            decoded = DECODER.decode(body.decode().strip(_SPACE) or "{}")
+            return [message_from(decoded, self._kind)]
+        except (ValueError, RecursionError) as error:
             text = f"raftudp: the body is not valid for this call: {str(error)[:200]}"
             raise EtcdError(Code.INVALID_ARGUMENT, text) from None
 
-    async def _next_objects(self) -> list[object]:
-        while not ((found := self._parse_objects()) or self._has_all):
+    async def _next_requests(self) -> list[Proto]:
+        while not ((found := self._parse_requests()) or self._has_all):
             if len(self._unparsed) > HTTP_SMALL_BYTES:
                 raise EtcdError(*failures.TOO_LARGE)
             part = await self._request.receive()
@@ -99,26 +98,23 @@ class JsonCall:
             self._unparsed += part["body"].decode("latin-1")  # these requests have no text
         return found
 
-    def _parse_objects(self) -> list[object]:
-        found: list[object] = []
+    def _parse_requests(self) -> list[Proto]:
+        """An invalid request raises its error when those before it were returned."""
+        found: list[Proto] = []
         text, at = self._unparsed, 0
         while len(found) < STREAM_OBJECTS_MAXIMUM and (start := _NO_SPACE.search(text, at)):
+            is_whole = self._has_all or start[0] != "{"
             try:
-                fields, at = _DECODER.raw_decode(text, start.start())
+                decoded, end = DECODER.raw_decode(text, start.start())
+                is_whole = True
+                found.append(message_from(decoded, self._kind))
             except ValueError:
-                if self._has_all:
+                if is_whole and not found:
                     raise
                 break  # the rest of it may follow
-            found.append(fields)
-        self._unparsed = text[at:].lstrip()
+            at = end
+        self._unparsed = text[at:].lstrip(_SPACE)
         return found
-
-    def _message(self, fields: object) -> Proto:
-        if not isinstance(fields, dict):
-            raise TypeError("it must be a JSON object")
-        message = ParseDict(fields, self._kind(), ignore_unknown_fields=True)
-        _check_base64(fields, message.DESCRIPTOR)
-        return message
 
     async def send(self, *responses: Proto) -> None:
         """Send responses. In a stream, this waits while the caller does not read."""
@@ -153,33 +149,12 @@ class JsonCall:
         await self._send({"type": "http.response.body", "body": body, "more_body": bool(body)})
 
 
-def _check_base64(fields: dict[str, Any], kind: Descriptor) -> None:
-    """Raise ValueError as etcd does. protobuf skips other characters, and decodes the rest."""
-    for name, value in fields.items():
-        field = kind.fields_by_name.get(name) or kind.fields_by_camelcase_name.get(name)
-        if field is None or value is None:
-            continue
-        for one in value if isinstance(value, list) else (value,):
-            if field.message_type is not None:
-                _check_base64(one, field.message_type)
-            elif field.type == field.TYPE_BYTES and not _is_base64(one):
-                raise ValueError(f"`{name}` is not base64. Encode it, for example with `base64`")
-
-
-def _is_base64(text: str) -> bool:
-    """Either alphabet is valid, with whole padding or without any, and with line breaks."""
-    text = text.replace("\r", "").replace("\n", "")
-    digits = text.removesuffix("=").removesuffix("=")
-    has_padding = len(digits) < len(text)
-    return bool(_BASE64.fullmatch(digits)) and not (has_padding and len(text) % 4)
-
-
 async def json_of(message: Proto, share: Share) -> str:
     """The same text as protobuf's own encoder gives, but a large message takes many turns."""
     size_bytes = message.ByteSize()
     if size_bytes <= WHOLE_BYTES_MAXIMUM:
         await share.take(MESSAGE_WORK + size_bytes // MESSAGE_WORK)
-        return json.dumps(_fields_of(message))
+        return json.dumps(fields_of(message))
     texts = []
     for field, value in message.ListFields():
         if isinstance(value, Message):
@@ -188,19 +163,15 @@ async def json_of(message: Proto, share: Share) -> str:
             text = f"[{', '.join([await json_of(each, share) for each in value])}]"
         elif isinstance(value, bytes | str | int):
             await share.take(MESSAGE_WORK * work_of(len(value) if isinstance(value, bytes) else 0))
-            text = json.dumps(_fields_of(type(message)(**{field.name: value}))[field.name])
+            text = json.dumps(fields_of(type(message)(**{field.name: value}))[field.name])
         else:
             elements = []
             for piece, work in pieces(value, lambda _: 2):
                 await share.take(work)
-                elements += _fields_of(type(message)(**{field.name: piece}))[field.name]
+                elements += fields_of(type(message)(**{field.name: piece}))[field.name]
             text = json.dumps(elements)
         texts.append(f'"{field.name}": {text}')
     return f"{{{', '.join(texts)}}}"
-
-
-def _fields_of(message: Proto) -> dict[str, Any]:
-    return MessageToDict(message, preserving_proto_field_name=True)
 
 
 def error_response(error: EtcdError) -> Response:

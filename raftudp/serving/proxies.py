@@ -13,6 +13,7 @@ from typing import Final
 
 from starlette.requests import Request
 
+from raftudp.network.addresses import HostPort
 from raftudp.serving.settings import Network
 
 _SCHEME: Final = re.compile(r"https?")
@@ -49,8 +50,10 @@ def ip_address_in(text: str) -> IPv4Address | IPv6Address | None:
 def public_url(request: Request) -> str:
     """The URL under which the caller reaches the server, without a slash at the end."""
     scheme = "https" if is_https(request) else "http"
-    host = _forwarded(request, "host", _HOST) or request.url.netloc
-    port = _forwarded(request, "port", _PORT)
+    host = _forwarded(request, b"x-forwarded-host", _HOST) or _first(request, b"host")
+    if not _HOST.fullmatch(host):
+        host = str(HostPort(*request.scope["server"]))
+    port = _forwarded(request, b"x-forwarded-port", _PORT)
     has_port = host.rpartition(":")[2].isdecimal() and ":" in host
     if port and not has_port and (scheme, port) not in (("http", "80"), ("https", "443")):
         host += f":{port}"
@@ -59,16 +62,26 @@ def public_url(request: Request) -> str:
 
 def public_path(request: Request) -> str:
     """The path below which a proxy serves this server, such as `/store`; otherwise empty."""
-    return _forwarded(request, "prefix", _PATH).rstrip("/")
+    return _forwarded(request, b"x-forwarded-prefix", _PATH).rstrip("/")
 
 
 def is_https(request: Request) -> bool:
     """Whether the caller uses HTTPS, which may end at a proxy."""
-    origin = request.headers.get("origin", "").partition(":")[0]
-    return (origin or _forwarded(request, "proto", _SCHEME) or request.scope["scheme"]) == "https"
+    origin = _first(request, b"origin").partition(":")[0]
+    return (
+        origin or _forwarded(request, b"x-forwarded-proto", _SCHEME) or request.scope["scheme"]
+    ) == "https"
 
 
-def _forwarded(request: Request, name: str, valid: re.Pattern[str]) -> str:
+def _forwarded(request: Request, name: bytes, valid: re.Pattern[str]) -> str:
     """What the first proxy has said; empty if that is missing or not valid."""
-    value = request.headers.get(f"x-forwarded-{name}", "").partition(",")[0].strip()
-    return value if valid.fullmatch(value) else ""
+    value = _first(request, name).partition(",")[0].strip()
+    return value if value and valid.fullmatch(value) else ""
+
+
+def _first(request: Request, name: bytes) -> str:
+    """The first header with this name; empty if there is none."""
+    if name not in request.scope["state"]["headers"]:
+        return ""
+    value: bytes = next(value for each, value in request.scope["headers"] if each == name)
+    return value.decode("latin-1")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import socket
-import time
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -48,7 +47,8 @@ class World:
         self.stack = stack
         self.loop = stack.enter_context(asyncio.Runner()).get_loop()
         self.skipped_s = 0.0
-        self.loop.time = lambda: time.monotonic() + self.skipped_s
+        clock = self.loop.time
+        self.loop.time = lambda: clock() + self.skipped_s
         self.store = MemoryStore()
         self.log_file = directory / "log"
         self.log = ServerLog("json", "info", stack.enter_context(self.log_file.open("a")).fileno())

@@ -18,7 +18,9 @@ from typing import Any
 import grpc
 import pytest
 
+from raftudp.etcd.messages import pb
 from raftudp.limits import KEY_BYTES_MAXIMUM
+from tests.etcd_api.test_json import ACCEPTED, REFUSED
 from tests.integration.etcd.clients import Grpc, Json, as_fields
 from tests.integration.etcd.random_requests import FUTURE, LEASES, Fields, RandomRequests
 from tests.integration.etcd.servers import real_etcd
@@ -276,3 +278,11 @@ def test_json_with_bytes_that_may_not_be_base64(etcd_port: int, port: int, text:
         stored = [item["value"] for item in client.fields("Range", key=b"a").get("kvs", ())]
         results.append((statuses, stored))
     assert results[0] == results[1]
+
+
+def test_json_is_accepted_and_refused_as_by_etcd(etcd_port: int, port: int) -> None:
+    """This checks the tables of `test_json.py`. The requests change nothing."""
+    for kind, body, *_ in (*ACCEPTED, *REFUSED):
+        path = "/v3/kv/range" if kind is pb.RangeRequest else "/v3/kv/txn"
+        theirs, ours = (Json(each).answer(path, body)[0] for each in (etcd_port, port))
+        assert theirs == ours, body
