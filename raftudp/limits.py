@@ -370,6 +370,8 @@ ETCD_MESSAGE_BYTES_MAXIMUM = 2 * MIB
 """As in etcd. A transaction may have `COMMAND_BYTES_MAXIMUM`."""
 ETCD_HEAD_BYTES_MAXIMUM = 16 * KIB
 """The headers of a call; and its request, if it needs no token."""
+ETCD_ANSWER_BYTES_MAXIMUM = 2_047 * MIB
+"""One answer. protobuf can't decode 2 GiB."""
 ETCD_OPERATIONS_MAXIMUM = 128
 """In one list of a transaction, as in etcd."""
 ETCD_CALLS_MAXIMUM = 1_024

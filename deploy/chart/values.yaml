@@ -133,6 +133,9 @@ etcd:
   tlsSecret: ""
   # Accept client certificates that were signed by ca.crt in that Secret. The common name names a token.
   clientCertificates: false
+  # Memory for large answers, such as 200MiB. Further ones wait, and a larger one is refused. Default:
+  # half of the memory limit that is left after 160 MiB. With the replicas' limit, a full store fits.
+  answerMemory: ""
   extraEnv: []
   extraVolumes: []
   extraVolumeMounts: []
@@ -148,7 +151,7 @@ etcd:
       cpu: 20m
       memory: 96Mi
     limits:
-      memory: 512Mi
+      memory: 1Gi
 
 # The Secret NAME-application-key, for applications that use the Python client.
 applicationKey:

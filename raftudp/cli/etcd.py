@@ -42,11 +42,18 @@ from raftudp_shell.entry import WrongSettings
     help="The addresses of all these servers, for clients that ask for the members."
     "  [default: the address that the client has used]",
 )
+@option(
+    "--answer-bytes-maximum",
+    metavar="SIZE",
+    help="The memory for large answers, such as 400MiB. Further ones wait, and a larger one is"
+    " refused.  [default: half of the memory that is left after 160 MiB, up to 2 GiB]",
+)
 def etcd(
     *,
     anonymous_token: str | None,
     tls_client_ca_file: Path | None,
     advertise_urls: str,
+    answer_bytes_maximum: str | None,
     **options: Any,
 ) -> None:
     """Serve etcd's v3 API as gRPC and JSON, until SIGTERM or Ctrl-C stops it.
@@ -61,7 +68,7 @@ def etcd(
     if tls_client_ca_file is not None and options["tls_certificate_file"] is None:
         raise WrongSettings("--tls-client-ca-file needs --tls-certificate-file and --tls-key-file")
     try:
-        own = parse_etcd_settings(anonymous_token, advertise_urls)
+        own = parse_etcd_settings(anonymous_token, advertise_urls, answer_bytes_maximum)
         settings = server_settings(options)
         with loading():
             api = etcd_api(own)

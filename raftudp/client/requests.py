@@ -1,7 +1,7 @@
 """All requests to a session, and the limits that are checked before anything is sent."""
 
 from collections import Counter
-from typing import Final, NamedTuple, TypeAlias, assert_never
+from typing import Final, NamedTuple, Protocol, TypeAlias, assert_never
 
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.records import encode_command
@@ -39,6 +39,7 @@ from raftudp.store.keys.commands import (
     DeletePrefix,
     DeleteRange,
     KeyspaceWrite,
+    Page,
     PlainPut,
     PutKey,
     Range,
@@ -144,6 +145,18 @@ class ListKeys(NamedTuple):
         return bool(self.revision) and self.is_one_page and self.after is not None
 
 
+class PageSink(Protocol):
+    """Takes the keys of a range as they arrive. The session calls it, so it must not block."""
+
+    def begin(self) -> None:
+        """Drop all keys. The read begins again, at another revision."""
+
+    def add(self, page: Page) -> bool:
+        """Take the next keys. `total` counts from the first of them to the end of the range.
+        Returns whether the read is to go on.
+        """
+
+
 class ReadRange(NamedTuple):
     """Read one of etcd's ranges at one revision, page by page."""
 
@@ -157,6 +170,8 @@ class ReadRange(NamedTuple):
     """Only with `stale`: the address of the server to ask."""
     size_bytes: int | None = None
     """End with the page with which keys and values reach this size. None: read all."""
+    sink: PageSink | None = None
+    """It gets the keys, and the result has none."""
 
 
 class AskMachine(NamedTuple):

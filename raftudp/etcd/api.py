@@ -131,26 +131,35 @@ class EtcdApi(Application):
                 await origin.connection.urgent_share.take(CALL_WORK)
                 await method.stream(caller, call)
             return
-        assert method.answer is not None, "a method has one of the two"
         requests = await call.receive()
         if len(requests) != 1:
             raise EtcdError(Code.INVALID_ARGUMENT, "raftudp: this call takes one request")
-        if needs_slot := origin.earlier_calls >= FEW_CALLS:
-            await self._take_slot(requests[0], call.token_name)
+        try:
+            await call.send(await self._response(method, caller, call, requests[0]))
+        finally:
+            if caller.has_reservation:
+                caller.reservation.release()
+
+    async def _response(
+        self, method: Method, caller: EtcdCaller, call: MessageStream, request: Proto
+    ) -> Proto:
+        assert method.answer is not None, "a method has one of the two"
+        if needs_slot := caller.origin.earlier_calls >= FEW_CALLS:
+            await self._take_slot(request, call.token_name)
         self._calls += 1
         try:
             if self._calls > CALLS_WITHOUT_TURNS:
-                await origin.connection.share.take(CALL_WORK)
+                await caller.share.take(CALL_WORK)
             if method.needs_token:
                 await caller.known.confirm()  # the request may have arrived long after the token
-            response = await method.answer(caller, requests[0])
+            response = await method.answer(caller, request)
             if self._calls > CALLS_WITHOUT_TURNS:
                 await self._answers.take(CALL_WORK)
         finally:
             self._calls -= 1
             if needs_slot:
                 self._slots.release()
-        await call.send(response)
+        return response
 
     async def _take_slot(self, request: Proto, token_name: str) -> None:
         """Go's client does not repeat a call after `too many requests`. So it waits, if it can."""

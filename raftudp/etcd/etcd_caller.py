@@ -17,6 +17,7 @@ from raftudp.serving.api_server import ApiServer
 from raftudp.serving.authentication import ValidToken
 from raftudp.serving.connections import Connection
 from raftudp.serving.known_caller import KnownCaller
+from raftudp.serving.quota import Reservation
 from raftudp.serving.responses import HttpError
 from raftudp.serving.turns import Share
 from raftudp.store.keys.commands import Prefixes
@@ -53,6 +54,7 @@ class EtcdCaller:
     shared: SharedState
     origin: Origin
     _known: KnownCaller | None = None
+    _reservation: Reservation | None = None
 
     @property
     def known(self) -> KnownCaller:
@@ -69,6 +71,18 @@ class EtcdCaller:
     def share(self) -> Share:
         """Its connection's part of the event loop."""
         return self.origin.connection.share
+
+    @property
+    def reservation(self) -> Reservation:
+        """The memory of its answer. Only a large one needs any."""
+        if self._reservation is None:
+            self._reservation = Reservation(self.shared.answer_memory)
+        return self._reservation
+
+    @property
+    def has_reservation(self) -> bool:
+        """Whether it has asked for memory. Then the call must release it when it ends."""
+        return self._reservation is not None
 
     async def identify(self) -> None:
         """Find the token: the one that was sent, the certificate's, or the one for all others."""

@@ -3,15 +3,28 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
+from raftudp.common.sizes import parse_size, size_text
 from raftudp.common.user_text import split_list
 from raftudp.errors import ConfigurationError
+from raftudp.limits import ETCD_ANSWER_BYTES_MAXIMUM, MIB
+from raftudp.runtime.machine_memory import RESERVED_BYTES, memory_maximum
 from raftudp.serving.access.tokens import NAME, name_in
 
 PORT: Final = 2379
+ANSWER_BYTES_MINIMUM: Final = 8 * MIB
+"""The largest key fits in all formats."""
 _URL: Final = re.compile(r"https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}")
+
+
+def default_answer_bytes(memory_bytes: int | None = None) -> int:
+    """Half of the memory that the program and large requests leave. The other half is for watches,
+    and for freed memory that can't be used again.
+    """
+    half = ((memory_bytes or memory_maximum()) - RESERVED_BYTES) // 2
+    return min(max(half, ANSWER_BYTES_MINIMUM), ETCD_ANSWER_BYTES_MAXIMUM)
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,9 +35,13 @@ class EtcdSettings:
     """The name of the token whose rights callers without credentials have."""
     advertise_urls: tuple[str, ...] = ()
     """For the list of members. Without any, each caller gets the address that it has used."""
+    answer_bytes_maximum: int = field(default_factory=default_answer_bytes)
+    """For all large answers that are being built or sent."""
 
 
-def parse_etcd_settings(anonymous_token: str | None, advertise_urls: str) -> EtcdSettings:
+def parse_etcd_settings(
+    anonymous_token: str | None, advertise_urls: str, answer_bytes_maximum: str | None = None
+) -> EtcdSettings:
     """Read the options. Raises ConfigurationError."""
     if anonymous_token and (name_in(anonymous_token) or not NAME.fullmatch(anonymous_token)):
         raise ConfigurationError(
@@ -37,4 +54,19 @@ def parse_etcd_settings(anonymous_token: str | None, advertise_urls: str) -> Etc
             f"--advertise-urls {advertise_urls!r} is not valid: write scheme, host and port, as in"
             " http://10.0.0.1:2379,http://10.0.0.2:2379"
         )
-    return EtcdSettings(anonymous_token or None, urls)
+    return EtcdSettings(anonymous_token or None, urls, _answer_bytes(answer_bytes_maximum))
+
+
+def _answer_bytes(text: str | None) -> int:
+    if not text:
+        return default_answer_bytes()
+    try:
+        size_bytes = parse_size(text)
+    except ValueError as error:
+        raise ConfigurationError(f"--answer-bytes-maximum is not valid: {error}") from None
+    if size_bytes < ANSWER_BYTES_MINIMUM:
+        raise ConfigurationError(
+            f"--answer-bytes-maximum {text!r} is too small for the largest key: give at least"
+            f" {size_text(ANSWER_BYTES_MINIMUM)}"
+        )
+    return size_bytes

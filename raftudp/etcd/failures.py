@@ -81,6 +81,10 @@ class EtcdError(RaftudpError):
         return f"rpc error: code = {_IN_HTTP[self.code][0]} desc = {self}"
 
 
+class AnswerTooLarge(NotDone):
+    """An answer can never fit into the server's memory."""
+
+
 EMPTY_KEY: Final = Code.INVALID_ARGUMENT, "etcdserver: key is not provided"
 KEY_NOT_FOUND: Final = Code.INVALID_ARGUMENT, "etcdserver: key not found"
 VALUE_PROVIDED: Final = Code.INVALID_ARGUMENT, "etcdserver: value is provided"
@@ -128,6 +132,8 @@ def etcd_error(error: ClientError | HttpError) -> EtcdError:
         by_status = {401: INVALID_TOKEN, 413: TOO_LARGE, 429: TOO_MANY_REQUESTS, 503: NO_LEADER}
         other = Code.PERMISSION_DENIED if error.status == 403 else Code.INVALID_ARGUMENT
         return EtcdError(*by_status.get(error.status, (other, f"raftudp: {error}")))
+    if isinstance(error, AnswerTooLarge):
+        return EtcdError(Code.RESOURCE_EXHAUSTED, f"raftudp: {error}")
     if isinstance(error, NoAnswer) and error.reason != "slow":
         return EtcdError(*NO_LEADER)
     if isinstance(error, NotDone) and OVERLOAD in str(error):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Iterator
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -18,7 +18,7 @@ from raftudp.etcd import failures
 from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.json_messages import DECODER, fields_of, message_from
 from raftudp.etcd.messages import Proto, pb
-from raftudp.etcd.streams import Encoded, until_first_ends
+from raftudp.etcd.streams import Encoded, JsonParts, until_first_ends
 from raftudp.limits import (
     ETCD_HEAD_BYTES_MAXIMUM,
     HTTP_JSON_BYTES_MAXIMUM,
@@ -119,6 +119,9 @@ class JsonCall:
     async def send(self, *responses: Proto) -> None:
         """Send responses. In a stream, this waits while the caller does not read."""
         for response in responses:
+            if type(response) is JsonParts:
+                await self._send_whole(response.parts)
+                continue
             message = response
             if type(response) is Encoded:
                 message = response.kind.FromString(b"".join(response.parts))
@@ -130,6 +133,19 @@ class JsonCall:
                 self.has_sent = True
                 answer = Response(f"{text}\n", media_type="application/json")
                 await answer(self._request.scope, self._request.receive, self._send)
+
+    async def _send_whole(self, parts: list[bytes]) -> None:
+        """Send the only response in small pieces, so that the socket's buffer stays small."""
+        left = sum(map(len, parts)) + 1
+        headers = [(b"content-length", b"%d" % left), *_HEADERS]
+        self.has_sent = True
+        await self._send({"type": "http.response.start", "status": 200, "headers": headers})
+        parts.append(b"\n")
+        for body in _pieces_of(parts, HTTP_SMALL_BYTES // 2):
+            left -= len(body)
+            await self._send({"type": "http.response.body", "body": body, "more_body": left > 0})
+            if left:
+                await self._share.take(work_of(len(body)))
 
     async def finish(self, error: EtcdError | None) -> None:
         """End a stream."""
@@ -147,6 +163,18 @@ class JsonCall:
             await self._send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
         body = f"{text}\n".encode() if text else b""
         await self._send({"type": "http.response.body", "body": body, "more_body": bool(body)})
+
+
+def _pieces_of(parts: list[bytes], size_bytes: int) -> Iterator[bytes]:
+    """The same bytes in pieces of this size. Each part leaves the list when it is used."""
+    parts.reverse()
+    rest = b""
+    while parts:
+        data = rest + parts.pop()
+        end = len(data) - (len(data) % size_bytes if parts else 0)
+        for at in range(0, end, size_bytes):
+            yield data[at : at + size_bytes]
+        rest = data[end:]
 
 
 async def json_of(message: Proto, share: Share) -> str:

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final
+from typing import Final, TypeAlias
 
 from raftudp.client.keys import (
     Compacted,
     FutureRevision,
     Range,
-    RangeResult,
     ranges,
 )
+from raftudp.client.requests import ReadRange
 from raftudp.etcd import failures
+from raftudp.etcd.answer_formats import fill_item
 from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.key_ranges import NO_END
@@ -21,14 +22,18 @@ from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.range_service import (
     PART_WORK,
     SMALL_TRANSACTION_PARTS,
-    Earlier,
-    Responses,
-    fill_item,
+    execute,
     key_of,
+    one_large_key,
     range_of,
     read_many,
 )
-from raftudp.limits import ETCD_OPERATIONS_MAXIMUM, KEY_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
+from raftudp.limits import (
+    ETCD_OPERATIONS_MAXIMUM,
+    HTTP_SMALL_BYTES,
+    KEY_BYTES_MAXIMUM,
+    TRANSACTION_KEYS_MAXIMUM,
+)
 from raftudp.store.keys import commands
 from raftudp.store.keys.commands import (
     Compare,
@@ -43,6 +48,8 @@ from raftudp.store.keys.commands import (
     Txn,
 )
 
+_Earlier: TypeAlias = dict[Range, Failure | None]
+"""The reads of a transaction at earlier revisions, and how each fails. None until that is known."""
 _NO_KEYS: Final = commands.Range(b"", b"", 0)
 _OPERANDS: Final = ("version", "create_revision", "mod_revision", "value", "lease")
 """The field of a comparison for each of etcd's targets."""
@@ -52,9 +59,13 @@ async def read_range(caller: EtcdCaller, request: Proto) -> Proto:
     """KV.Range."""
     part = range_of(request)
     caller.may_read(part.key, part.end)
-    if part.end and part.limit != 1:
+    if part.end and (part.limit != 1 or ranges.needs_all(part)):
         return await read_many(caller, part, stale=request.serializable)
     result = await caller.shared.reads.short_range(part, stale=request.serializable)
+    if result.items and len(result.items[0].value) > HTTP_SMALL_BYTES:
+        large = one_large_key(caller, result)
+        del result  # many callers may wait
+        return large or await read_many(caller, part, stale=request.serializable)
     response = caller.response(pb.RangeResponse, result.revision)
     response.more, response.count = result.more, result.total
     for item in result.items:  # one at most
@@ -72,10 +83,7 @@ async def put(caller: EtcdCaller, request: Proto) -> Proto:
         if len(steps) == 1:
             written = await caller.space.put(step, within=within)
             return caller.response(pb.PutResponse, written.revision)
-        result = await caller.space.txn(Txn((), steps), within=within)
-    response = caller.response(pb.PutResponse, result.revision)
-    Responses(result, {}, caller.share).fill_put(response, request)
-    return response
+        return await execute(caller, Txn((), steps), request, within)
 
 
 async def delete_range(caller: EtcdCaller, request: Proto) -> Proto:
@@ -83,10 +91,7 @@ async def delete_range(caller: EtcdCaller, request: Proto) -> Proto:
     steps = _delete(request)
     _permit(caller, steps)
     with caller.audited("delete-range" if request.range_end else "delete", *_named(steps)):
-        result = await caller.space.txn(Txn((), steps))
-    response = caller.response(pb.DeleteRangeResponse, result.revision)
-    await Responses(result, {}, caller.share).fill_delete(response, request)
-    return response
+        return await execute(caller, Txn((), steps), request)
 
 
 async def transact(caller: EtcdCaller, request: Proto) -> Proto:
@@ -102,7 +107,7 @@ async def _transact(caller: EtcdCaller, request: Proto, step_work: int) -> Proto
     """A large transaction waits for a turn before each of its steps."""
     if step_work:
         await caller.share.take(step_work)
-    earlier: Earlier = {}
+    earlier: _Earlier = {}
     txn = _transaction(request, earlier)
     parts = [*txn.parts()]
     keys = [*_named(parts)]
@@ -110,27 +115,25 @@ async def _transact(caller: EtcdCaller, request: Proto, step_work: int) -> Proto
         _refuse_duplicates([txn])
     within = _permit(caller, parts)
     if earlier:
-        earlier = {wanted: await _read_earlier(caller, wanted) for wanted in earlier}
+        earlier = {wanted: await _failure_of(caller, wanted) for wanted in earlier}
         txn = _transaction(request, earlier)
     if step_work:
         await caller.share.take(step_work)
     if keys:
         with caller.audited("transaction", *keys, size_bytes=_size(parts)):
-            result = await caller.space.txn(txn, within=within)
-    else:
-        result = await caller.space.txn(txn)
-    response = caller.response(pb.TxnResponse, result.revision)
-    await Responses(result, earlier, caller.share).fill_txn(response, request)
-    return response
+            return await execute(caller, txn, request, within)
+    return await execute(caller, txn, request)
 
 
-async def _read_earlier(caller: EtcdCaller, wanted: Range) -> RangeResult | Failure:
+async def _failure_of(caller: EtcdCaller, wanted: Range) -> Failure:
+    """Try a read at an earlier revision. Its keys are read after the command, if it needs them."""
     try:
-        return await caller.space.range(wanted)
+        await caller.space.first_page(ReadRange(ranges.fetch_of(wanted), wanted.revision))
     except Compacted:
         return Failure.COMPACTED
     except FutureRevision:
         return Failure.FUTURE_REVISION
+    return Failure.NONE
 
 
 async def compact(caller: EtcdCaller, request: Proto) -> Proto:
@@ -160,13 +163,13 @@ def _delete(request: Proto) -> tuple[Step, ...]:
     return (commands.Range(*step), step) if request.prev_kv else (step,)
 
 
-def _read(request: Proto, earlier: Earlier) -> Step:
+def _read(request: Proto, earlier: _Earlier) -> Step:
     """A command can't read at an earlier revision. It only learns whether that read has failed."""
     wanted = range_of(request)
     outcome = earlier.setdefault(wanted, None) if wanted.revision else None
     if outcome is None:
         return ranges.fetch_of(wanted)
-    return Refuse(outcome) if isinstance(outcome, Failure) else _NO_KEYS
+    return Refuse(outcome) if outcome else _NO_KEYS
 
 
 def _comparison(request: Proto) -> Compare:
@@ -196,7 +199,7 @@ def _count_parts(request: Proto, room: int) -> int:
     return count
 
 
-def _transaction(request: Proto, earlier: Earlier) -> Txn:
+def _transaction(request: Proto, earlier: _Earlier) -> Txn:
     """A slice of a repeated field is a list. Iterating over the field itself takes longer."""
     return Txn(
         tuple(map(_comparison, request.compare[:])),
@@ -205,7 +208,7 @@ def _transaction(request: Proto, earlier: Earlier) -> Txn:
     )
 
 
-def _steps(request: Proto, earlier: Earlier) -> tuple[Step | Txn, ...]:
+def _steps(request: Proto, earlier: _Earlier) -> tuple[Step | Txn, ...]:
     match request.WhichOneof("choice"):
         case "request_range":
             return (_read(request.request_range, earlier),)

@@ -6,8 +6,10 @@ from typing import Final
 
 from raftudp.client.keys import LeaseNotFound
 from raftudp.etcd import failures
+from raftudp.etcd.answer_formats import Parts, field_of
 from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import EtcdError
+from raftudp.etcd.large_answers import Answer
 from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.streams import MessageStream, until_first_ends
 from raftudp.serving.turns import Share, pieces
@@ -15,6 +17,8 @@ from raftudp.serving.turns import Share, pieces
 TTL_S_MINIMUM: Final = 2
 """etcd with its default settings raises shorter times to this."""
 TTL_S_MAXIMUM: Final = 9_000_000_000
+_KEYS: Final = field_of(pb.LeaseTimeToLiveResponse, "keys")
+_LEASES: Final = field_of(pb.LeaseLeasesResponse, "leases")
 
 
 async def grant(caller: EtcdCaller, request: Proto) -> Proto:
@@ -65,30 +69,46 @@ async def keep_alive(caller: EtcdCaller, stream: MessageStream) -> None:
 
 async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:
     """Lease.LeaseTimeToLive."""
+    answer, kind = Answer(caller), pb.LeaseTimeToLiveResponse
+
+    async def attempt() -> Parts:
+        elements: Parts = []
+        lease, more = await caller.space.lease_page(request.ID, b"" if request.keys else None)
+        while keys := lease.keys:
+            await caller.share.take(len(keys))
+            for key in keys:  # some may be new since the check
+                caller.may_read(key, b"")
+            answer.append(elements, answer.format.elements(_KEYS, kind(keys=keys)))
+            if not more:
+                break
+            lease, more = await caller.space.lease_page(request.ID, keys[-1] + b"\0")
+        response = caller.response(kind, lease.revision)
+        response.ID, response.TTL, response.grantedTTL = request.ID, int(lease.left_s), lease.ttl
+        return answer.format.whole(response, _KEYS, elements)
+
     try:
         if request.keys and b"" not in (readable := caller.token.rights.read.prefixes):
             await caller.space.check_lease(request.ID, readable)  # before all keys are read
-        lease = await caller.space.time_to_live(request.ID, with_keys=request.keys)
+        return answer.format.response(kind, await answer.build(attempt))
     except LeaseNotFound:
-        response = caller.response(pb.LeaseTimeToLiveResponse, await caller.space.revision())
+        response = caller.response(kind, await caller.space.revision())
         response.ID, response.TTL = request.ID, -1
         return response
-    for keys, work in pieces(lease.keys, lambda _: 1):
-        await caller.share.take(work)
-        for key in keys:  # some may be new since the check
-            caller.may_read(key, b"")
-    response = caller.response(pb.LeaseTimeToLiveResponse, lease.revision)
-    response.ID, response.TTL, response.grantedTTL = request.ID, int(lease.left_s), lease.ttl
-    response.keys.extend(lease.keys)
-    return response
 
 
 async def list_leases(caller: EtcdCaller, _request: Proto) -> Proto:
     """Lease.LeaseLeases."""
-    found = await caller.space.leases()
-    response = caller.response(pb.LeaseLeasesResponse, found.revision)
-    for leases, work in pieces(found.leases, lambda _: 1):
-        await caller.share.take(work)
-        for lease in leases:
-            response.leases.add(ID=lease)
-    return response
+    answer, kind = Answer(caller), pb.LeaseLeasesResponse
+
+    async def attempt() -> Parts:
+        elements: Parts = []
+        after, more = None, True
+        while more:
+            page, more = await caller.space.leases_page(after)
+            for leases, work in pieces(page.leases, lambda _: 1):
+                await caller.share.take(work)
+                some, after = kind(leases=[{"ID": lease} for lease in leases]), leases[-1]
+                answer.append(elements, answer.format.elements(_LEASES, some))
+        return answer.format.whole(caller.response(kind, page.revision), _LEASES, elements)
+
+    return answer.format.response(kind, await answer.build(attempt))

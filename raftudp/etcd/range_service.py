@@ -2,33 +2,37 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from typing import Final, TypeAlias
+from collections.abc import Awaitable, Callable
+from typing import Final
 
-from raftudp.client.keys import (
-    Range,
-    RangeResult,
-    StepResult,
-    TxnResult,
-    ranges,
-)
+from raftudp.client.keys import Range, RangeResult, TxnResult, ranges
+from raftudp.client.keys.transactions import Reads
+from raftudp.client.requests import ReadRange
 from raftudp.etcd import failures
+from raftudp.etcd.answer_formats import Field, Parts, field_of
 from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import EtcdError
+from raftudp.etcd.large_answers import Answer, Keys, keys_for
 from raftudp.etcd.messages import Proto, pb
+from raftudp.etcd.streams import Response
 from raftudp.limits import KEY_BYTES_MAXIMUM
-from raftudp.serving.turns import CALL_WORK, Share, pieces, work_of
-from raftudp.store.keys.commands import (
-    Failure,
-    Target,
-)
-from raftudp.store.keys.records import KeyValue
+from raftudp.store.keys.commands import Page, Prefixes, Target, Txn
+from raftudp.store.keys.records import record_of
 
 SMALL_TRANSACTION_PARTS: Final = 16
 PART_WORK: Final = 4
 
-Earlier: TypeAlias = dict[Range, RangeResult | Failure | None]
-"""The reads of a transaction at earlier revisions. None until they are made."""
+_KVS: Final = field_of(pb.RangeResponse, "kvs")
+_PREV_KV: Final = field_of(pb.PutResponse, "prev_kv", is_repeated=False)
+_PREV_KVS: Final = field_of(pb.DeleteRangeResponse, "prev_kvs")
+_STEPS: Final = field_of(pb.TxnResponse, "responses")
+_OPERATIONS: Final = {
+    f"request_{name}": field_of(pb.ResponseOp, f"response_{name}", is_repeated=False)
+    for name in ("range", "put", "delete_range", "txn")
+}
+_NOTHING: Final = pb.ResponseOp()
+_ALL: Final = Range(b"")
+"""Without a limit or other options."""
 
 
 def key_of(request: Proto) -> bytes:
@@ -67,81 +71,121 @@ def range_of(request: Proto) -> Range:
     )
 
 
-async def read_many(caller: EtcdCaller, wanted: Range, *, stale: bool) -> Proto:
-    """The response to a range that can have more than one key."""
+async def read_many(caller: EtcdCaller, wanted: Range, *, stale: bool) -> Response:
+    """The response to a range that can be large."""
+    answer = Answer(caller)
+    read = ReadRange(ranges.fetch_of(wanted), wanted.revision, stale=stale)
+
+    async def attempt() -> Parts:
+        keys = keys_for(answer, _KVS, wanted)
+        # The first page shows how much memory is needed. After a wait, that is known.
+        if caller.has_reservation:
+            found = await caller.space.read_into(keys, read)
+        else:
+            first = await caller.shared.first_pages.read(read)
+            found = await caller.space.finish_range(keys, read, first)
+        response = caller.response(pb.RangeResponse, found.current)
+        return await _range_parts(answer, response, keys, found.total)
+
     async with caller.origin.large_calls:
-        result = await caller.shared.reads.range(wanted, stale=stale)
-        response = caller.response(pb.RangeResponse, result.revision)
-        await _fill_range(response, result, caller.share)
-        return response
+        return answer.format.response(pb.RangeResponse, await answer.build(attempt))
 
 
-def fill_item(message: Proto, item: KeyValue) -> None:
-    """Set the fields of a KeyValue."""
-    message.key = item.key
-    message.value = item.value
-    message.create_revision = item.create_revision
-    message.mod_revision = item.mod_revision
-    message.version = item.version
-    message.lease = item.lease
-
-
-async def _fill_range(response: Proto, result: RangeResult, share: Share) -> None:
-    await _add_items(response.kvs, result.items, share)
+def one_large_key(caller: EtcdCaller, result: RangeResult) -> Response | None:
+    """The response for a key that was read already. None if it must wait for memory."""
+    answer, (item,) = Answer(caller), result.items
+    part = answer.format.items(_KVS, (item.key,), (record_of(0, item),))
+    if not answer.add(len(part)):
+        return None
+    response = caller.response(pb.RangeResponse, result.revision)
     response.more, response.count = result.more, result.total
+    return answer.format.response(pb.RangeResponse, answer.format.whole(response, _KVS, [part]))
 
 
-class Responses:
-    """Follows a request through the steps that were executed for it, once."""
+async def _range_parts(answer: Answer, response: Proto, keys: Keys, total: int) -> Parts:
+    elements, response.more = await keys.finish(total)
+    response.count = total
+    return answer.format.whole(response, _KVS, elements)
 
-    def __init__(self, result: TxnResult, earlier: Earlier, share: Share) -> None:
+
+async def execute(
+    caller: EtcdCaller, txn: Txn, request: Proto, within: Prefixes | None = None
+) -> Response:
+    """Execute the transaction for a put, a delete or a TxnRequest, and build the response."""
+    kind, parts_of = _RESPONSES[type(request)]
+
+    async def respond(result: TxnResult, reads: Reads, pages: list[Page | None]) -> Response:
+        answer = Answer(caller)
+
+        def attempt() -> Awaitable[Parts]:
+            steps = _Steps(answer, result, reads, pages[:])
+            pages.clear()  # nothing large may be kept during a wait
+            return parts_of(steps, caller.response(kind, result.revision), request)
+
+        return answer.format.response(kind, await answer.build(attempt))
+
+    return await caller.space.txn_then(txn, respond, within=within)
+
+
+class _Steps:
+    """Follows a request through the steps that were executed for it, once. Each method gets an
+    empty response, and returns it with all its fields.
+    """
+
+    def __init__(
+        self, answer: Answer, result: TxnResult, reads: Reads, pages: list[Page | None]
+    ) -> None:
+        self._answer, self._format = answer, answer.format
         self._outcomes = iter(result.outcomes)
-        self._steps: Iterator[StepResult] = iter(result.steps)
-        self._earlier = earlier
-        self._share = share
+        self._steps = iter(result.steps)
+        self._reads = iter(reads.values())
+        self._pages = iter(pages)
 
-    async def fill_txn(self, response: Proto, request: Proto) -> None:
-        """Fill a TxnResponse."""
+    async def txn(self, response: Proto, request: Proto) -> Parts:
         response.succeeded = next(self._outcomes)
         branch = request.success if response.succeeded else request.failure
         if len(branch) > SMALL_TRANSACTION_PARTS:
-            await self._share.take(PART_WORK * len(branch))
-        for each in branch:
-            inner = response.responses.add()
-            match each.WhichOneof("choice"):
-                case "request_range":
-                    await self._fill_read(inner.response_range, range_of(each.request_range))
-                case "request_put":
-                    self.fill_put(inner.response_put, each.request_put)
-                case "request_delete_range":
-                    await self.fill_delete(inner.response_delete_range, each.request_delete_range)
-                case _:
-                    inner.response_txn.header.revision = 0
-                    await self.fill_txn(inner.response_txn, each.request_txn)
+            await self._answer.caller.share.take(PART_WORK * len(branch))
+        elements: Parts = []
+        for each in branch[:]:
+            choice = each.WhichOneof("choice")
+            inner_request, field = getattr(each, choice), _OPERATIONS[choice]
+            kind, parts_of = _RESPONSES[type(inner_request)]
+            inner = kind()
+            inner.header.revision = 0
+            parts = self._format.nested(field, await parts_of(self, inner, inner_request))
+            elements += self._format.nested(_STEPS, self._format.whole(_NOTHING, field, parts))
+        return self._format.whole(response, _STEPS, elements)
 
-    def fill_put(self, response: Proto, request: Proto) -> None:
-        """Fill a PutResponse."""
-        if request.prev_kv and (previous := next(self._steps).items):
-            fill_item(response.prev_kv, previous[0])
+    async def put(self, response: Proto, request: Proto) -> Parts:
+        previous = await self._previous(_PREV_KV) if request.prev_kv else []
         response.header.revision = next(self._steps).revision
+        return self._format.whole(response, _PREV_KV, previous)
 
-    async def fill_delete(self, response: Proto, request: Proto) -> None:
-        """Fill a DeleteRangeResponse."""
-        if request.prev_kv:
-            await _add_items(response.prev_kvs, next(self._steps).items, self._share)
+    async def delete(self, response: Proto, request: Proto) -> Parts:
+        previous = await self._previous(_PREV_KVS) if request.prev_kv else []
         response.header.revision, _, response.deleted = next(self._steps)
+        return self._format.whole(response, _PREV_KVS, previous)
 
-    async def _fill_read(self, response: Proto, wanted: Range) -> None:
-        step = next(self._steps)
-        result = self._earlier[wanted] if wanted.revision else ranges.result_of(wanted, *step)
-        assert isinstance(result, RangeResult), "otherwise the command has failed"
-        response.header.revision = step.revision
-        await _fill_range(response, result, self._share)
+    async def range(self, response: Proto, request: Proto) -> Parts:
+        wanted, response.header.revision = range_of(request), next(self._steps).revision
+        read, first = next(self._reads), next(self._pages, None)
+        if wanted.revision:  # the command has read nothing for it
+            read, first = ReadRange(ranges.fetch_of(wanted), wanted.revision, 0), None
+        keys = keys_for(self._answer, _KVS, wanted)
+        total = await self._answer.caller.space.read_rest(keys, read, first)
+        return await _range_parts(self._answer, response, keys, total)
+
+    async def _previous(self, field: Field) -> Parts:
+        next(self._steps)
+        keys, space = Keys(self._answer, field, _ALL), self._answer.caller.space
+        total = await space.read_rest(keys, next(self._reads), next(self._pages, None))
+        return (await keys.finish(total))[0]
 
 
-async def _add_items(messages: Proto, items: Sequence[KeyValue], share: Share) -> None:
-    for piece, work in pieces(items, lambda item: work_of(len(item.value))):
-        if work > CALL_WORK:  # less than that is a part of each answer
-            await share.take(work)
-        for item in piece:
-            fill_item(messages.add(), item)
+_RESPONSES: Final[dict[Proto, tuple[Proto, Callable[[_Steps, Proto, Proto], Awaitable[Parts]]]]] = {
+    pb.RangeRequest: (pb.RangeResponse, _Steps.range),
+    pb.PutRequest: (pb.PutResponse, _Steps.put),
+    pb.DeleteRangeRequest: (pb.DeleteRangeResponse, _Steps.delete),
+    pb.TxnRequest: (pb.TxnResponse, _Steps.txn),
+}

@@ -8,11 +8,11 @@ from typing import Final
 from raftudp.client.keys.renewals import Renewals
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.lease_rights import LeaseRights
-from raftudp.etcd.shared_reads import SharedReads
+from raftudp.etcd.shared_reads import Shared, SharedReads
 from raftudp.limits import ETCD_WATCHES_MAXIMUM
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.change_feed import ChangeFeed
-from raftudp.serving.quota import Quota
+from raftudp.serving.quota import Memory, Quota
 from raftudp.serving.turns import Share, Turns
 from raftudp.store.keys.intervals import NO_END
 
@@ -27,6 +27,8 @@ class SharedState:
         space = server.client.keys
         self.settings = settings
         self.reads = SharedReads(space)
+        self.first_pages = Shared(space.first_page)
+        self.answer_memory = Memory(settings.answer_bytes_maximum)
         self.renewals = Renewals(space)
         self.lease_rights = LeaseRights(space)
         self.lease_turns = Turns()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Coroutine
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, TypeAlias
 
 from raftudp.etcd.messages import Proto
 
@@ -16,6 +16,15 @@ class Encoded(NamedTuple):
     """The class of the message."""
     parts: list[bytes]
     """Together they are the message. Sending empties the list, to free each part early."""
+
+
+class JsonParts(NamedTuple):
+    """The same for a call in JSON that has one response."""
+
+    parts: list[bytes]
+
+
+Response: TypeAlias = Encoded | JsonParts
 
 
 class MessageStream(Protocol):

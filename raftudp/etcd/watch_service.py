@@ -10,10 +10,10 @@ from raftudp.client.keys import Compacted, KeyValue, RangeWatch
 from raftudp.common.quick import new_tuple
 from raftudp.errors import ClientError, InvalidRequest
 from raftudp.etcd import failures
+from raftudp.etcd.answer_formats import fill_item
 from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import EtcdError, etcd_error
 from raftudp.etcd.messages import Proto, pb
-from raftudp.etcd.range_service import fill_item
 from raftudp.etcd.streams import MessageStream, until_first_ends
 from raftudp.limits import HTTP_SMALL_BYTES, KEY_BYTES_MAXIMUM, KIB, MIB
 from raftudp.serving.change_feed import OVERHEAD_BYTES, Batch, ChangeFeed, FeedReader, bytes_of

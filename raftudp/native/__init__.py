@@ -1,11 +1,12 @@
-"""Loads the optional native module: parts of `wire`, `network` and `store`, written in C.
+"""Loads the optional native module: parts of `wire`, `network`, `store` and `etcd`, written in C.
 
-README.md in this folder explains it. Its classes are None here if it is not active.
+README.md in this folder explains it. Its classes and functions are None here if it is not active.
 """
 
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
 
 VARIABLE: Final = "RAFTUDP_NATIVE"
 """The environment variable that disables the module."""
-INTERFACE: Final = 5
+INTERFACE: Final = 6
 """Must be equal to INTERFACE in native.h, so that a module built from older source is not used."""
 REBUILD: Final = (
     "install a C compiler and Python's headers (apt install gcc python3-dev), then install raftudp"
@@ -61,6 +62,9 @@ ReplayWindow: Final[type[_native.ReplayWindow] | None] = getattr(_module, "Repla
 PutApplier: Final[type[_native.PutApplier] | None] = getattr(_module, "PutApplier", None)
 DatagramSocket: Final[type[_native.DatagramSocket] | None] = getattr(
     _module, "DatagramSocket", None
+)
+encode_key_values: Final[Callable[[int, tuple[bytes, ...], tuple[bytes, ...]], bytes] | None] = (
+    getattr(_module, "encode_key_values", None)
 )
 
 

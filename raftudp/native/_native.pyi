@@ -5,6 +5,10 @@ from typing import Any, Final, final
 
 INTERFACE: Final[int]
 
+def encode_key_values(
+    number: int, keys: tuple[bytes, ...], records: tuple[bytes, ...], /
+) -> bytes: ...
+
 @final
 class Codec:
     """Decodes and decrypts, encodes and encrypts messages; for any number of threads."""

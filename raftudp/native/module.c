@@ -1,4 +1,4 @@
-/* The module itself: its types. It has no state of its own. */
+/* The module itself: its types and functions. It has no state of its own. */
 
 #include "native.h"
 
@@ -26,6 +26,10 @@ static int add_types(PyObject *module)
     return PyModule_AddIntConstant(module, "INTERFACE", INTERFACE);
 }
 
+static PyMethodDef functions[] = {
+    {"encode_key_values", encode_key_values, METH_VARARGS, NULL},
+    {NULL, NULL, 0, NULL},
+};
 static PyModuleDef_Slot slots[] = {
     {Py_mod_exec, add_types},
     {0, NULL},
@@ -33,6 +37,7 @@ static PyModuleDef_Slot slots[] = {
 static struct PyModuleDef definition = {
     PyModuleDef_HEAD_INIT,
     .m_name = "raftudp.native._native",
+    .m_methods = functions,
     .m_slots = slots,
 };
 

@@ -14,6 +14,9 @@ import kubernetes_validate
 import pytest
 import yaml
 
+from raftudp.common.sizes import parse_size
+from raftudp.etcd.etcd_settings import default_answer_bytes
+from raftudp.runtime.machine_memory import default_data_bytes_maximum
 from tests.deployment.manifests import (
     DEPLOY,
     ROOT,
@@ -74,6 +77,18 @@ def test_the_size_of_the_history_is_a_value() -> None:
     (replicas,) = (one for one in templated("historySize=200MiB") if one["kind"] == "StatefulSet")
     assert setting in replicas["spec"]["template"]["spec"]["containers"][0]["env"]
     assert setting["name"] not in str(templated())
+
+
+def test_the_answers_of_etcds_api_fit_into_their_pod() -> None:
+    """By default, the keys of a full store are one answer."""
+    values = yaml.safe_load((CHART / "values.yaml").read_text())
+    replica, server = (
+        parse_size(one["resources"]["limits"]["memory"]) for one in (values, values["etcd"])
+    )
+    assert default_data_bytes_maximum(replica) < default_answer_bytes(server) < server // 2
+    setting = {"name": "RAFTUDP_ANSWER_BYTES_MAXIMUM", "value": "200MiB"}
+    assert str(setting) in str(templated("etcd.enabled=true,etcd.answerMemory=200MiB"))
+    assert setting["name"] not in str(templated("etcd.enabled=true"))
 
 
 def test_the_chart_is_valid() -> None:

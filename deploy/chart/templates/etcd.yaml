@@ -6,6 +6,7 @@
 {{- $_ := set $etcd "resources" ($etcd.resources | default .Values.gateway.resources) -}}
 {{- $settings := dict -}}
 {{- with $etcd.anonymousToken }}{{ $_ := set $settings "RAFTUDP_ANONYMOUS_TOKEN" . }}{{ end -}}
+{{- with $etcd.answerMemory }}{{ $_ := set $settings "RAFTUDP_ANSWER_BYTES_MAXIMUM" . }}{{ end -}}
 {{- if and $etcd.clientCertificates (not $etcd.tlsSecret) -}}
 {{- fail "etcd.clientCertificates needs TLS. Add --set etcd.tlsSecret=NAME, a Secret that also has the field ca.crt." -}}
 {{- else if $etcd.clientCertificates -}}

@@ -18,7 +18,7 @@ from raftudp.client.calls import (
 )
 from raftudp.client.keys import ranges, transactions
 from raftudp.client.keys.failures import LeaseExists, error_of
-from raftudp.client.keys.transactions import Fetched
+from raftudp.client.keys.transactions import Reads
 from raftudp.client.keys.types import (
     LeaseInfo,
     LeaseList,
@@ -32,6 +32,7 @@ from raftudp.client.requests import (
     Get,
     KnownLevel,
     Operation,
+    PageSink,
     Question,
     ReadRange,
     WatchedRange,
@@ -83,7 +84,7 @@ from raftudp.store.keys.commands import (
 )
 from raftudp.store.keys.intervals import ABOVE_ALL_KEYS, prefix_end
 from raftudp.store.keys.items import Item
-from raftudp.store.keys.records import KeyValue, key_value_of
+from raftudp.store.keys.records import KeyValue
 from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.keys.visibility import USER_KEYS
 from raftudp.wire import client_messages as wire
@@ -165,6 +166,33 @@ class Keyspace:
         found = await self._read_range(read, timeout)
         return ranges.result_of(wanted, found.current, found.items, found.total)
 
+    async def read_into(self, sink: PageSink, read: ReadRange) -> RangeKeys:
+        """Give the keys of a range to a sink as they arrive. The result has none."""
+        return await self._read_range(read._replace(sink=sink), None)
+
+    async def first_page(self, read: ReadRange) -> ranges.FirstPage:
+        """Begin a range. Any number of callers can finish it."""
+        sink = ranges.Pages()
+        found = await self._read_range(read._replace(size_bytes=0, sink=sink), None)
+        page = sink.pages[0] if sink.pages else Page(found.total, (), ())
+        return ranges.FirstPage(found, page, self._cluster())
+
+    async def finish_range(
+        self, sink: PageSink, read: ReadRange, first: ranges.FirstPage
+    ) -> RangeKeys:
+        """As `read_into`, after `first_page`. It begins again if it can't use that page."""
+        found, page, cluster = first
+        if not sink.add(page) or (rest := ranges.rest_of(read.fetch, page)) is None:
+            return found
+        if not read.stale:  # otherwise another replica may answer, which is behind
+            with suppress(Compacted, FutureRevision):
+                rest_read = ReadRange(rest, found.revision, 0)
+                await self.read_into(ranges.AfterFirstPage(sink, page), rest_read)
+                if self._cluster() == cluster:
+                    return found
+        sink.begin()
+        return await self.read_into(sink, read)
+
     async def _read_range(self, read: ReadRange, timeout: float | None) -> RangeKeys:
         found = await self.call(read, RangeKeys, timeout)
         if found.failure is Failure.NOT_ENABLED:
@@ -229,10 +257,33 @@ class Keyspace:
         With `within`, raises LeaseForbidden if a put names a lease that has a key without one of
         these prefixes.
         """
+
+        async def with_keys(result: TxnResult, reads: Reads, pages: list[Page | None]) -> TxnResult:
+            steps = [*result.steps]
+            for (at, read), first in zip(reads.items(), pages, strict=True):
+                total = await self.read_rest(sink := ranges.Pages(), read, first, timeout)
+                steps[at] = StepResult(steps[at].revision, sink.items(), total)
+            return result._replace(steps=tuple(steps))
+
+        return await self.txn_then(txn, with_keys, within=within, stale=stale, timeout=timeout)
+
+    async def txn_then(
+        self,
+        txn: Txn,
+        finish: Callable[[TxnResult, Reads, list[Page | None]], Awaitable[T]],
+        *,
+        within: Prefixes | None = None,
+        stale: bool = False,
+        timeout: float | None = None,
+    ) -> T:
+        """The same, but `finish` reads the keys of the ranges with `read_rest`. It gets the first
+        page of each, and may empty that list. It runs again if the transaction does.
+        """
         if not txn.compares and not txn.failure and len(txn.success) == 1 and txn.within is None:
             if type(step := txn.success[0]) is PutKey and _is_plain_put(step):
                 written = await self.put(step, timeout=timeout)
-                return new_tuple(TxnResult, (written.revision, (True,), (written,)))
+                result = new_tuple(TxnResult, (written.revision, (True,), (written,)))
+                return await finish(result, {}, [])
         may_write = txn.may_write
         if may_write and txn.leases:
             txn = await self._restricted(txn, within, timeout)
@@ -243,19 +294,14 @@ class Keyspace:
                 receipt, pages = await self._read_only(txn, stale and not start, timeout)
             if receipt.failure:
                 raise error_of(receipt.failure)
+            first_pages, pages = [*pages], ()
             try:
-                fetched = []
-                for (fetch, entries), page in zip(receipt.ranges_of(txn), pages, strict=True):
-                    request = ReadRange(fetch, receipt.before, entries)
-                    fetched.append(await self._read_rest(request, page, timeout))
+                return await finish(*transactions.result_of(txn, receipt), first_pages)
             except (NoAnswer, NotDone) as error:
                 if may_write:  # it was executed, so this must not look like a refusal
                     raise error_of(Failure.FORGOTTEN) from error
                 if not isinstance(error, Compacted | FutureRevision):
                     raise
-            else:
-                steps = transactions.step_results(txn, receipt, fetched)
-                return TxnResult(receipt.revision, receipt.succeeded, steps)
         raise too_many_changes()
 
     async def _read_only(
@@ -269,17 +315,18 @@ class Keyspace:
             return (await self.call(txn, Executed, timeout))[:2]  # that raises the level
         return result
 
-    async def _read_rest(
-        self, read: ReadRange, first: Page | None, timeout: float | None
-    ) -> Fetched:
-        """All keys of a read in a transaction, whose answer may have had the first page."""
+    async def read_rest(
+        self, sink: PageSink, read: ReadRange, first: Page | None, timeout: float | None = None
+    ) -> int:
+        """Give a sink all keys of a read in a transaction, whose answer may have had the first
+        page. Returns the number of keys in the range.
+        """
         if first is None:
-            found = await self._read_range(read, timeout)
-            return found.items, found.total
-        items = [*map(key_value_of, first.keys, first.records)]
-        if (rest := ranges.rest_of(read.fetch, items, first.total)) is not None:
-            items += (await self._read_range(read._replace(fetch=rest), timeout)).items
-        return items, first.total
+            return (await self._read_range(read._replace(sink=sink), timeout)).total
+        if sink.add(first) and (rest := ranges.rest_of(read.fetch, first)) is not None:
+            read = read._replace(fetch=rest, sink=ranges.AfterFirstPage(sink, first))
+            await self._read_range(read, timeout)
+        return first.total
 
     async def compact(self, revision: int, *, timeout: float | None = None) -> int:
         """Refuse reads and new watches below a revision. Returns the current one."""

@@ -6,14 +6,63 @@ replica's event loop.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from operator import itemgetter
+from typing import NamedTuple
 
 from raftudp.client.keys.types import Range, RangeResult
+from raftudp.client.requests import PageSink
+from raftudp.client.results import RangeKeys
+from raftudp.consensus.vocabulary import Cluster
 from raftudp.limits import KEY_BYTES_MAXIMUM
 from raftudp.store.keys import commands
-from raftudp.store.keys.commands import FIELDS, Target
-from raftudp.store.keys.records import KeyValue
+from raftudp.store.keys.commands import FIELDS, Page, Target
+from raftudp.store.keys.records import KeyValue, key_value_of
+
+
+class Pages:
+    """A `PageSink` that keeps the pages as they are."""
+
+    def __init__(self) -> None:
+        self.pages: list[Page] = []
+
+    def begin(self) -> None:
+        """Drop all keys."""
+        self.pages.clear()
+
+    def add(self, page: Page) -> bool:
+        """Take the next keys."""
+        self.pages.append(page)
+        return True
+
+    def items(self) -> list[KeyValue]:
+        """All keys."""
+        return [item for page in self.pages for item in map(key_value_of, page.keys, page.records)]
+
+
+class AfterFirstPage(NamedTuple):
+    """A `PageSink` for the rest of a range. `sink` has got the first page."""
+
+    sink: PageSink
+    first: Page
+
+    def begin(self) -> None:
+        """Drop all later keys."""
+        self.sink.begin()
+        self.sink.add(self.first)
+
+    def add(self, page: Page) -> bool:
+        """Take the next keys."""
+        return self.sink.add(page)
+
+
+class FirstPage(NamedTuple):
+    """The beginning of a range."""
+
+    found: RangeKeys
+    page: Page
+    cluster: Cluster | None
+    """The revision belongs to this recovery epoch."""
 
 
 def bounds(key: bytes, end: bytes) -> tuple[bytes, bytes]:
@@ -23,27 +72,28 @@ def bounds(key: bytes, end: bytes) -> tuple[bytes, bytes]:
 
 def fetch_of(wanted: Range) -> commands.Range:
     """The keys that are needed for the result."""
-    limit = wanted.limit if wanted.limit > 0 and not _needs_all(wanted) else None
+    limit = wanted.limit if wanted.limit > 0 and not needs_all(wanted) else None
     keys_only = wanted.keys_only and wanted.sort_by != Target.VALUE
     return commands.Range(
         *bounds(wanted.key, wanted.end), 0 if wanted.count_only else limit, keys_only
     )
 
 
-def rest_of(fetch: commands.Range, items: Sequence[KeyValue], total: int) -> commands.Range | None:
-    """What is left to read after the first items of a range. None if nothing is."""
-    if len(items) >= (total if fetch.limit is None else min(total, fetch.limit)):
+def rest_of(fetch: commands.Range, first: Page) -> commands.Range | None:
+    """What is left to read after the first page of a range. None if nothing is."""
+    total, keys, _ = first
+    if len(keys) >= (total if fetch.limit is None else min(total, fetch.limit)):
         return None
-    key = items[-1].key + b"\0" if items else fetch.key
-    return fetch._replace(key=key, limit=fetch.limit and fetch.limit - len(items))
+    key = keys[-1] + b"\0" if keys else fetch.key
+    return fetch._replace(key=key, limit=fetch.limit and fetch.limit - len(keys))
 
 
 def result_of(wanted: Range, revision: int, items: Sequence[KeyValue], total: int) -> RangeResult:
     """The result, from the keys of `fetch_of`."""
     count = 0 if wanted.count_only else total
-    if _needs_all(wanted):
-        items = [item for item in items if _passes(item, wanted)]
-        items.sort(key=itemgetter(FIELDS[wanted.sort_by]), reverse=wanted.descending)
+    if needs_all(wanted):
+        items = filtered(wanted, items)
+        sort(wanted, items)
         count = len(items)
     more = 0 < wanted.limit < count
     items = items[: wanted.limit] if more else items
@@ -52,7 +102,18 @@ def result_of(wanted: Range, revision: int, items: Sequence[KeyValue], total: in
     return RangeResult(revision, tuple(items), more, total)
 
 
-def _needs_all(wanted: Range) -> bool:
+def filtered(wanted: Range, items: Iterable[KeyValue]) -> list[KeyValue]:
+    """The keys that pass the filters."""
+    return [item for item in items if _passes(item, wanted)]
+
+
+def sort(wanted: Range, items: list[KeyValue]) -> None:
+    """Put keys into the wanted order. Equal ones keep theirs."""
+    items.sort(key=itemgetter(FIELDS[wanted.sort_by]), reverse=wanted.descending)
+
+
+def needs_all(wanted: Range) -> bool:
+    """Whether the result is filtered or sorted, so that a replica can't apply the limit."""
     return bool(
         wanted.sort_by != Target.KEY
         or wanted.descending

@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
 from typing import TypeAlias
 
 from raftudp.client.calls import Expected, LeaseOrId, NoCondition, expectation, in_bytes, lease_id
-from raftudp.client.keys.types import StepResult
+from raftudp.client.keys.types import StepResult, TxnResult
+from raftudp.client.requests import ReadRange
 from raftudp.errors import InvalidRequest
 from raftudp.limits import RESERVED_PREFIX
 from raftudp.store.keys.commands import Compare, PutKey, Range, Receipt, Relation, Target, Txn
-from raftudp.store.keys.records import KeyValue
 from raftudp.store.keys.visibility import USER_KEYS
 
-Fetched: TypeAlias = tuple[Sequence[KeyValue], int]
-"""The keys of a Range, and the number of all keys in it."""
+Reads: TypeAlias = dict[int, ReadRange]
+"""What reads the keys of each range that a transaction has executed, by the number of its step."""
 
 
 def put_with_lease(
@@ -46,11 +45,13 @@ def _is(key: bytes, content: bytes | int) -> Compare:
     return Compare(key, b"", target, Relation.EQUAL, content)
 
 
-def step_results(txn: Txn, receipt: Receipt, fetched: Iterable[Fetched]) -> tuple[StepResult, ...]:
-    """`fetched` has the keys of each range that was executed."""
-    outcomes, reads, results = iter(receipt.succeeded), iter(fetched), []
+def result_of(txn: Txn, receipt: Receipt) -> tuple[TxnResult, Reads]:
+    """What a transaction did. The steps that read have no keys yet."""
+    outcomes, results = iter(receipt.succeeded), list[StepResult]()
+    reads: Reads = {}
     steps = txn.steps(lambda _: next(outcomes))
     for step, changes, deleted in zip(steps, receipt.changes, receipt.numbers, strict=True):
-        items, total = next(reads) if isinstance(step, Range) else ((), deleted)
-        results.append(StepResult(receipt.revision if changes else receipt.before, items, total))
-    return tuple(results)
+        if isinstance(step, Range):
+            reads[len(results)] = ReadRange(step, receipt.before, changes)
+        results.append(StepResult(receipt.revision if changes else receipt.before, (), deleted))
+    return TxnResult(receipt.revision, receipt.succeeded, tuple(results)), reads

@@ -31,10 +31,10 @@ from raftudp.limits import (
     LONG_CALLS_AT_A_TIME,
     SHORT_READ_KEYS,
 )
-from raftudp.store.keys.commands import Failure, Range
+from raftudp.store.keys.commands import Failure, Page, Range
 from raftudp.store.keys.intervals import range_after
 from raftudp.store.keys.items import Item, item_of
-from raftudp.store.keys.records import index_of, key_value_of, revision_of
+from raftudp.store.keys.records import head_bytes, index_of, key_value_of, revision_of
 from raftudp.wire import client_messages as wire
 
 STARTS_MAXIMUM: Final = 5
@@ -50,6 +50,7 @@ class _Page(NamedTuple):
     start: bytes
     revision: int
     items: Sequence[Any]
+    """The `Item`s of a list, or the keys of one of etcd's ranges."""
     total: int
     """More than the number of `items` if keys follow."""
     is_last: bool = True
@@ -57,6 +58,8 @@ class _Page(NamedTuple):
     failure: Failure = Failure.NONE
     is_of_old_list: bool = False
     """Whether the replica has read its present keys, whichever revision was wanted."""
+    records: tuple[bytes, ...] = ()
+    """For the keys of a range."""
 
 
 def too_many_changes() -> NoAnswer:
@@ -112,6 +115,8 @@ class PendingRange(PendingQuestion):
         """It has sent the latest page."""
         self._early: dict[bytes, _Page] = {}
         """Pages that arrived before the previous one, by their start."""
+        self._sunk_count = 0
+        """The number of keys that the sink has got."""
         self._begin()
 
     def _window(self, name: str, size: int, growth: int = GROWTH_MAXIMUM) -> Window[PendingRequest]:
@@ -119,6 +124,11 @@ class PendingRange(PendingQuestion):
 
     def _begin(self) -> None:
         self._items: list[Any] = []
+        if self._sunk_count and self._wanted.sink is not None:
+            self._wanted.sink.begin()
+        self._sunk_count = 0
+        self._is_stopped = False
+        """Whether the sink wants no more."""
         self._first: _Page | None = None
         self._size_bytes = 0
         self._more = True
@@ -128,6 +138,10 @@ class PendingRange(PendingQuestion):
         """Where the next page begins; and the same for the requests with the current number,
         because some answers of older versions don't say it.
         """
+
+    @property
+    def _count(self) -> int:
+        return len(self._items) + self._sunk_count
 
     def renumber(self) -> None:
         """Ignore the pages that are still on their way."""
@@ -154,8 +168,8 @@ class PendingRange(PendingQuestion):
         super().send(now_us)
 
     def _message_for(self, server: KnownServer, now_us: int) -> wire.Request:
-        (_, end, limit, keys_only), _, entries, stale, _, size_bytes = self._wanted
-        limit = limit and min(limit - len(self._items), INTEGER_MAXIMUM)
+        (_, end, limit, keys_only), _, entries, stale, _, size_bytes, _ = self._wanted
+        limit = limit and min(limit - self._count, INTEGER_MAXIMUM)
         if self._first is not None:
             entries = entries or 0
         if self._is_probing:
@@ -220,17 +234,33 @@ class PendingRange(PendingQuestion):
 
     def _page_of(self, answer: wire.Answer) -> _Page | None:
         if type(answer) is wire.RangePage:
-            _, failure, revision, current, start, (total, keys, records), _, is_last = answer
+            _, failure, revision, current, start, (total, _, records), _, is_last = answer
             fields = (start, revision, self._items_of(answer), total, is_last, current, failure)
-            return new_tuple(_Page, (*fields, False))
+            return new_tuple(_Page, (*fields, False, records))
         if type(answer) is wire.RangeAnswer and self._for_etcd:
             _, failure, current, (total, keys, records) = answer
-            items, revision = [*map(key_value_of, keys, records)], self._revision or current
-            return _Page(self._asked_start, revision, items, total, True, current, failure)
+            start, revision = self._asked_start, self._revision or current
+            return _Page(start, revision, keys, total, True, current, failure, False, records)
         return None
 
     def _items_of(self, answer: wire.RangePage) -> Sequence[Any]:
-        return [*map(key_value_of, answer.page.keys, answer.page.records)]
+        return answer.page.keys
+
+    def _keep(self, page: _Page) -> None:
+        """Take the keys of a page that has some."""
+        keys, records, sink = tuple(page.items), page.records, self._wanted.sink
+        self._start = keys[-1] + b"\0"
+        if self._wanted.size_bytes:
+            self._size_bytes += sum(map(len, keys + records)) - sum(map(head_bytes, records))
+        if sink is None:
+            self._items += map(key_value_of, keys, records)
+            return
+        assert self._first is not None
+        limit = self._wanted.fetch.limit
+        room = limit and limit - self._sunk_count  # pages of two series can have more together
+        total = self._first.total - self._sunk_count
+        self._is_stopped = not sink.add(Page(total, keys[:room], records[:room]))
+        self._sunk_count += len(keys)
 
     def _add(self, page: _Page, now_us: int) -> None:
         if page.failure:
@@ -245,12 +275,9 @@ class PendingRange(PendingQuestion):
             return
         is_first, self._first = self._first is None, self._first or page
         self._revision = max(self._revision, page.revision)
-        self._items += page.items
         self._more = 0 < len(page.items) < page.total
         if page.items:
-            self._start = page.items[-1].key + b"\0"
-        if self._wanted.size_bytes:
-            self._size_bytes += sum([len(item.key) + len(item.value) for item in page.items])
+            self._keep(page)
         if not self._needs_more:
             self._complete(now_us)
             return
@@ -263,13 +290,9 @@ class PendingRange(PendingQuestion):
 
     @property
     def _needs_more(self) -> bool:
-        limit, size_bytes, count = (
-            self._wanted.fetch.limit,
-            self._wanted.size_bytes,
-            len(self._items),
-        )
+        limit, size_bytes, count = self._wanted.fetch.limit, self._wanted.size_bytes, self._count
         has_room = size_bytes is None or self._size_bytes < size_bytes or not count
-        return self._more and has_room and (limit is None or count < limit)
+        return self._more and has_room and not self._is_stopped and (limit is None or count < limit)
 
     def _is_very_long(self, first: _Page) -> bool:
         """Only etcd's ranges are counted."""
@@ -403,6 +426,12 @@ class PendingList(PendingRange):
         _, keys, records = answer.page
         revisions = map(index_of if answer.has_indexes else revision_of, records)
         return [*map(item_of, keys, records, revisions)]
+
+    def _keep(self, page: _Page) -> None:
+        self._items += page.items
+        self._start = page.items[-1].key + b"\0"
+        if self._wanted.size_bytes:
+            self._size_bytes += sum([len(item.key) + len(item.value) for item in page.items])
 
     def _add(self, page: _Page, now_us: int) -> None:
         wanted = self._list
