@@ -382,7 +382,7 @@ ETCD_WAITING_BYTES_MAXIMUM = 96 * MIB
 """The memory of those calls: enough for over 16,000 small ones. Further ones are refused."""
 ETCD_STREAMS_MAXIMUM = 16_384
 """Calls of Watch and LeaseKeepAlive at one server."""
-ETCD_WATCHES_MAXIMUM = 65_536
+ETCD_WATCHES_MAXIMUM = 262_144
 """At one server. One token gets half of them, unless it has a limit of its own."""
 
 # The HTTP gateway.

@@ -7,7 +7,6 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import MutableMapping
-from contextlib import suppress
 from typing import Any, Final
 
 from starlette.exceptions import HTTPException
@@ -220,12 +219,8 @@ class EtcdApi(Application):
                 return
 
     async def follow_leader(self) -> None:
-        """Watches get their events sooner from the leader. Only reads and writes search for it."""
-        while True:
-            await asyncio.sleep(INTERVAL_S)
-            if self.shared.watch_quota.used:
-                with suppress(ClientError):
-                    await self._space.revision()
+        """See `OpenStreams.follow_leader`."""
+        await self.shared.streams.follow_leader()
 
 
 class _JsonEndpoint:

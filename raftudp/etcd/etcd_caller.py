@@ -104,15 +104,6 @@ class EtcdCaller:
         """Refuse the call if its token has ended since it began."""
         await self.server.authenticator.confirm(self.token)
 
-    async def wait_for_end(self) -> None:
-        """Raise an error when a stream must end: its token has, or the server stops."""
-        try:
-            await self.known.wait_for_end()
-        except HttpError:
-            if self.server.stopping.is_set():
-                raise EtcdError(*failures.STOPPED) from None
-            raise
-
     def audited(
         self, operation: str, *keys: bytes, size_bytes: int = 0
     ) -> AbstractContextManager[None]:
@@ -140,6 +131,7 @@ class EtcdCaller:
 
     def response(self, kind: Proto, revision: int) -> Proto:
         """A new message of this class, with its header."""
+        self.shared.streams.latest.saw(revision)
         response = kind.FromString(_with_header(self.server.client.cluster_id))
         response.header.revision = revision
         return response

@@ -120,7 +120,7 @@ class JsonCall:
         """Send responses. In a stream, this waits while the caller does not read."""
         for response in responses:
             if type(response) is JsonParts:
-                await self._send_whole(response.parts)
+                await (self._send_result if self._is_stream else self._send_whole)(response.parts)
                 continue
             message = response
             if type(response) is Encoded:
@@ -133,6 +133,11 @@ class JsonCall:
                 self.has_sent = True
                 answer = Response(f"{text}\n", media_type="application/json")
                 await answer(self._request.scope, self._request.receive, self._send)
+
+    async def _send_result(self, parts: list[bytes]) -> None:
+        """Send one response of a stream."""
+        await self._share.take(work_of(sum(map(len, parts))))
+        await self._send_chunk(b"".join([b'{"result": ', *parts, b"}\n"]))
 
     async def _send_whole(self, parts: list[bytes]) -> None:
         """Send the only response in small pieces, so that the socket's buffer stays small."""
@@ -157,11 +162,13 @@ class JsonCall:
             await self._send_part("")
 
     async def _send_part(self, text: str) -> None:
+        await self._send_chunk(f"{text}\n".encode() if text else b"")
+
+    async def _send_chunk(self, body: bytes) -> None:
         """Each object is one chunk, because some clients parse each chunk by itself."""
         if not self.has_sent:
             self.has_sent = True
             await self._send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
-        body = f"{text}\n".encode() if text else b""
         await self._send({"type": "http.response.body", "body": body, "more_body": bool(body)})
 
 

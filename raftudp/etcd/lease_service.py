@@ -11,7 +11,8 @@ from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import EtcdError
 from raftudp.etcd.large_answers import Answer
 from raftudp.etcd.messages import Proto, pb
-from raftudp.etcd.streams import MessageStream, until_first_ends
+from raftudp.etcd.open_streams import OpenStream
+from raftudp.etcd.streams import MessageStream
 from raftudp.serving.turns import Share, pieces
 
 TTL_S_MINIMUM: Final = 2
@@ -46,6 +47,7 @@ async def keep_alive(caller: EtcdCaller, stream: MessageStream) -> None:
     that have arrived are renewed together, each lease once, and flow control holds back the rest.
     """
     share = Share(caller.shared.lease_turns)
+    running = OpenStream(caller.token, requires_leader=caller.origin.requires_leader)
 
     async def answer_all() -> None:
         while requests := await stream.receive():
@@ -63,8 +65,10 @@ async def keep_alive(caller: EtcdCaller, stream: MessageStream) -> None:
                 await stream.send(
                     *[kind(header=header, ID=one, TTL=renewed[one].ttl) for one in piece]
                 )
+        running.end()
 
-    await until_first_ends(answer_all(), caller.wait_for_end())
+    running.start(answer_all())
+    await caller.shared.streams.serve(running)
 
 
 async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:

@@ -2,22 +2,19 @@
 
 from __future__ import annotations
 
-import asyncio
-from typing import Final
+from functools import partial
 
 from raftudp.client.keys.renewals import Renewals
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.lease_rights import LeaseRights
+from raftudp.etcd.open_streams import OpenStreams
 from raftudp.etcd.shared_reads import Shared, SharedReads
+from raftudp.etcd.watch_sources import AllChanges, CatchUps
 from raftudp.limits import ETCD_WATCHES_MAXIMUM
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.change_feed import ChangeFeed
 from raftudp.serving.quota import Memory, Quota
 from raftudp.serving.turns import Share, Turns
-from raftudp.store.keys.intervals import NO_END
-
-CATCH_UPS_MAXIMUM: Final = 128
-"""So many watches read from the replicas by themselves at a time."""
 
 
 class SharedState:
@@ -33,12 +30,12 @@ class SharedState:
         self.lease_rights = LeaseRights(space)
         self.lease_turns = Turns()
         """For renewals. One connection may need more than an equal part of the others."""
+        self.streams = OpenStreams(server)
         self.feed = ChangeFeed(
-            lambda after: space.watch(b"\0", NO_END, after=after, with_previous=True),
-            Share(server.urgent_turns),
+            partial(AllChanges, space, self.streams.latest), Share(server.urgent_turns)
         )
         """The changes of all keys, for all watches."""
-        self.catch_up_slots = asyncio.Semaphore(CATCH_UPS_MAXIMUM)
+        self.catch_ups = CatchUps(server.client)
         self.watch_quota = Quota(
             ETCD_WATCHES_MAXIMUM,
             "watches",

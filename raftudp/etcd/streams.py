@@ -19,7 +19,7 @@ class Encoded(NamedTuple):
 
 
 class JsonParts(NamedTuple):
-    """The same for a call in JSON that has one response."""
+    """The same for a call in JSON. Together the parts are the text of one object."""
 
     parts: list[bytes]
 
@@ -36,7 +36,7 @@ class MessageStream(Protocol):
     async def receive(self) -> list[Proto]:
         """Wait for requests. The list is empty when the caller has sent its last one."""
 
-    async def send(self, *responses: Proto | Encoded) -> None:
+    async def send(self, *responses: Proto | Encoded | JsonParts) -> None:
         """Send responses. This waits while the caller does not read. Only one task may send."""
 
 

@@ -3,39 +3,42 @@
 from __future__ import annotations
 
 import asyncio
-from collections import deque
+import time
+from collections import OrderedDict, deque
 from typing import Final, NamedTuple
 
-from raftudp.client.keys import Compacted, KeyValue, RangeWatch
-from raftudp.common.quick import new_tuple
+from raftudp.client.keys import Compacted
 from raftudp.errors import ClientError, InvalidRequest
 from raftudp.etcd import failures
-from raftudp.etcd.answer_formats import fill_item
 from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import EtcdError, etcd_error
 from raftudp.etcd.messages import Proto, pb
-from raftudp.etcd.streams import MessageStream, until_first_ends
-from raftudp.limits import HTTP_SMALL_BYTES, KEY_BYTES_MAXIMUM, KIB, MIB
-from raftudp.serving.change_feed import OVERHEAD_BYTES, Batch, ChangeFeed, FeedReader, bytes_of
+from raftudp.etcd.open_streams import OpenStream, is_unchecked
+from raftudp.etcd.streams import MessageStream
+from raftudp.etcd.watch_events import events_of, form_of, with_events
+from raftudp.etcd.watch_sources import RETRY_S, Missing
+from raftudp.limits import KEY_BYTES_MAXIMUM, KIB, MIB
+from raftudp.serving.change_feed import OVERHEAD_BYTES, Batch, FeedReader, Reading
 from raftudp.serving.responses import HttpError
-from raftudp.serving.turns import CALL_WORK, MESSAGE_WORK, pieces, work_of
-from raftudp.store.keys.changes import KeyChange
+from raftudp.serving.turns import CALL_WORK, MESSAGE_WORK, pieces
 from raftudp.store.keys.intervals import NO_END
 
 NO_WATCH: Final = -1
 """The ID in a response that is about no single watch."""
+BURST_S: Final = 0.02
+"""For so long after a stream has asked the cluster for its revision, its new watches start after
+the latest one that the server knows. Go's client waits for each watch before it creates the next.
+"""
 UNSENT_BYTES_MAXIMUM: Final = 256 * KIB
 UNSENT_BYTES_PER_WATCH: Final = 2 * KIB
 """A stream may have this much more for each watch, so that an event for all of them fits."""
 RESPONSES_MAXIMUM: Final = 128
-"""So many are sent together."""
+RESPONSES_BYTES: Final = MIB
+"""So many are sent together, or fewer that have this size."""
 READERS_MAXIMUM: Final = 64
 """So many watches of one stream read by themselves at a time."""
-FRAGMENT_BYTES: Final = MIB
 PROGRESS_INTERVAL_S: Final = 10.0
 """How often a quiet watch gets its revision, if it has asked for that."""
-CHECK_INTERVAL_S: Final = 2.0
-RETRY_S: Final = 0.2
 JOIN_RETRY_S: Final = 0.005
 """The pause of a watch that has all events of its replica, if the feed is further already."""
 
@@ -48,34 +51,26 @@ async def watch(caller: EtcdCaller, stream: MessageStream) -> None:
 class _Watch(FeedReader):
     """One watch of a stream. It is in the feed, or waits for its turn to read by itself."""
 
+    __slots__ = ("_watches", "form", "id", "is_new", "wants_progress", "was_quiet")
+
     may_change_numbers = False  # so one that starts far in the future can wait in the feed
 
     def __init__(self, watches: _Watches, watch_id: int, request: Proto, current: int) -> None:
         after = request.start_revision - 1 if request.start_revision else current
         super().__init__(watches.feed, (request.key, request.range_end), after)
-        self.id = watch_id
-        self.request = request
         self._watches = watches
-        # Only the store knows whether an earlier revision is compacted.
-        self._is_new = after < current
+        self.id = watch_id
+        self.form = form_of(request, is_json=not watches.caller.origin.is_grpc)
+        self.is_new: bool = after < current
+        """Only the store knows whether an earlier revision is compacted."""
+        self.wants_progress: bool = request.progress_notify
         self.was_quiet = True
 
-    def start(self, current: int) -> None:
-        """Join the feed, or begin to catch up."""
-        if self._is_new or not self.join(current):
-            self.catch_up()
-
-    def open_source(self) -> RangeWatch:
-        is_new, self._is_new = self._is_new, False
-        return self._watches.caller.space.watch(
-            *self.key_range, after=self.revision, with_previous=self.request.prev_kv, is_new=is_new
-        )
-
     def has_room_for(self, batch: Batch) -> bool:
-        return self._watches.has_room_for(batch)
+        return self._watches.outbox.has_room_for(batch)
 
     def post(self, batch: Batch, after: int) -> None:
-        self._watches.post_events(_Delivery(self, batch, after))
+        self._watches.outbox.post_events(_Delivery(self, batch, after))
 
     def catch_up(self) -> None:
         self._watches.catch_up(self)
@@ -90,8 +85,103 @@ class _Delivery(NamedTuple):
     """The watch has the events up to this revision already."""
 
 
-def _work_of_change(change: KeyChange) -> int:
-    return work_of(bytes_of(change), 2)
+def _response(caller: EtcdCaller, watch_id: int, revision: int) -> Proto:
+    response = caller.response(pb.WatchResponse, revision)
+    response.watch_id = watch_id
+    return response
+
+
+class _Outbox:
+    """The responses of one stream that are not sent yet, in their order."""
+
+    def __init__(self, caller: EtcdCaller, stream: MessageStream) -> None:
+        self._caller = caller
+        self._stream = stream
+        self.room_bytes = UNSENT_BYTES_MAXIMUM
+        """It goes below zero by one read from the replicas at most."""
+        self._unsent: deque[tuple[Proto | _Delivery, int]] = deque()
+        self._reading: Reading | None = None
+        """Where the latest events are from."""
+        self._uncounted_bytes = 0
+        """Of that reading. Its events take their memory once, however many watches get them."""
+        self._posted = asyncio.Event()
+        self._sent = asyncio.Event()
+
+    def post(self, watch_id: int, revision: int, **fields: object) -> None:
+        """Send a response without events."""
+        response = _response(self._caller, watch_id, revision)
+        for name, value in fields.items():
+            setattr(response, name, value)
+        self._add(response, OVERHEAD_BYTES)
+
+    def post_events(self, delivery: _Delivery) -> None:
+        """Send events."""
+        batch = delivery.batch
+        if batch.reading is not self._reading:
+            self._reading, self._uncounted_bytes = batch.reading, batch.reading.size_bytes
+        size = min(batch.size_bytes, self._uncounted_bytes)
+        self._uncounted_bytes -= size
+        self._add(delivery, OVERHEAD_BYTES + size)
+
+    def _add(self, unsent: Proto | _Delivery, size: int) -> None:
+        self._unsent.append((unsent, size))
+        self.room_bytes -= size
+        self._posted.set()
+
+    def has_room_for(self, batch: Batch) -> bool:
+        """Whether the caller reads fast enough for these events too."""
+        return self.room_bytes > 0 or batch.reading is self._reading
+
+    async def wait_for_room(self) -> None:
+        """Wait until the caller has read enough for more responses."""
+        while self.room_bytes <= 0:
+            self._sent.clear()
+            await self._sent.wait()
+
+    async def send_all(self) -> None:
+        """Send what is posted, until this is cancelled."""
+        while await self._posted.wait():
+            self._posted.clear()
+            while self._unsent:
+                await self._send_some()
+
+    async def _send_some(self) -> None:
+        caller, count = self._caller, min(len(self._unsent), RESPONSES_MAXIMUM)
+        await caller.share.take(MESSAGE_WORK * count)
+        responses: list[Proto] = []
+        batches: list[Batch] = []  # watches that are behind can share them until they are sent
+        freed_bytes = event_bytes = 0
+        while count and event_bytes < RESPONSES_BYTES:
+            unsent, size = self._unsent.popleft()
+            freed_bytes, count = freed_bytes + size, count - 1
+            if not isinstance(unsent, _Delivery):
+                responses.append(unsent)
+                continue
+            running, batch, after = unsent
+            batches.append(batch)
+            fragments = await events_of(batch, after, running.form, caller.share)
+            for events in fragments:
+                response = _response(caller, running.id, batch.revision)
+                response.fragment = events is not fragments[-1]
+                responses.append(with_events(response, events, running.form))
+                event_bytes += events.size_bytes
+                running.was_quiet = False
+        if event_bytes:
+            await self._confirm_token()
+        if responses:
+            await self._stream.send(*responses)
+        self.room_bytes += freed_bytes
+        self._sent.set()
+
+    async def _confirm_token(self) -> None:
+        """Without a quorum, events wait until the token can be checked again."""
+        while True:
+            try:
+                return await self._caller.confirm()
+            except HttpError as error:
+                if not is_unchecked(error):
+                    raise
+            await asyncio.sleep(RETRY_S)
 
 
 class _Watches:
@@ -99,206 +189,79 @@ class _Watches:
 
     def __init__(self, caller: EtcdCaller, stream: MessageStream) -> None:
         self.caller = caller
-        self.feed: ChangeFeed = caller.shared.feed
+        self.feed = caller.shared.feed
+        self.outbox = _Outbox(caller, stream)
         self._stream = stream
+        self._open = OpenStream(caller.token, requires_leader=caller.origin.requires_leader)
+        self._latest = caller.shared.streams.latest
+        self._burst_ends_s = 0.0
         self._running: dict[int, _Watch] = {}
-        self._behind: deque[_Watch] = deque()
-        self._readers: set[asyncio.Task[None]] = set()
-        self._quota = caller.shared.watch_quota
         self._next_id = 0
-        self._unsent: deque[tuple[Proto | _Delivery, int]] = deque()
-        self._posted_batch: Batch | None = None
-        self._unsent_bytes = 0
-        self._posted = asyncio.Event()
-        self._sent = asyncio.Event()
-        self._progress_requests: asyncio.Queue[int] = asyncio.Queue(1)
-        self._failures: asyncio.Queue[Exception] = asyncio.Queue()
+        self._behind: OrderedDict[_Watch, None] = OrderedDict()
+        self._reader_count = 0
+        self._progress_requests = 0
+        """How many are not answered."""
+        self._notifies = False
 
     async def run(self) -> None:
-        """Serve the stream until the caller ends it."""
+        """Serve the stream until the caller ends it. The watches go on after its last request."""
+        self._open.on_new_cluster = self._cancel_all
+        self._open.start(self.outbox.send_all())
+        self._open.start(self._receive_all())
         try:
-            await until_first_ends(
-                self._send_all(),
-                self._receive_all(),
-                self._answer_progress_requests(),
-                self._notify_of_progress(),
-                self._check_cluster(),
-                self._raise_failure(),
-                self.caller.wait_for_end(),
-            )
+            await self.caller.shared.streams.serve(self._open)
         finally:
-            for reader in self._readers:
-                reader.cancel()
+            self._open.on_new_cluster = None
             for watch_id in [*self._running]:
                 self._stop(watch_id)
-
-    # -- responses --------------------------------------------------------------------------------
-
-    def response(self, watch_id: int, revision: int, **fields: object) -> Proto:
-        """A new response."""
-        response = self.caller.response(pb.WatchResponse, revision)
-        response.watch_id = watch_id
-        for name, value in fields.items():
-            setattr(response, name, value)
-        return response
-
-    def post(self, response: Proto) -> None:
-        """Send a response after all that were posted before."""
-        self._add_unsent(response, OVERHEAD_BYTES)
-
-    def post_events(self, delivery: _Delivery) -> None:
-        """The same for events. Those that the previous delivery has too take no more memory."""
-        is_shared, self._posted_batch = delivery.batch is self._posted_batch, delivery.batch
-        size = 0 if is_shared else delivery.batch.size_bytes
-        self._add_unsent(delivery, OVERHEAD_BYTES + size)
-
-    def _add_unsent(self, unsent: Proto | _Delivery, size: int) -> None:
-        self._unsent.append((unsent, size))
-        self._unsent_bytes += size
-        self._posted.set()
-
-    def has_room_for(self, batch: Batch) -> bool:
-        """Whether the caller reads fast enough for these events too."""
-        return batch is self._posted_batch or self._has_room
-
-    @property
-    def _has_room(self) -> bool:
-        room = UNSENT_BYTES_MAXIMUM + UNSENT_BYTES_PER_WATCH * len(self._running)
-        return self._unsent_bytes < room
-
-    async def wait_for_room(self) -> None:
-        """Wait until the caller has read enough for more responses."""
-        while not self._has_room:
-            self._sent.clear()
-            await self._sent.wait()
-
-    async def _send_all(self) -> None:
-        while await self._posted.wait():
-            self._posted.clear()
-            while self._unsent:
-                await self._send_some()
-            self._posted_batch = None
-
-    async def _send_some(self) -> None:
-        """Send small responses together, or one that has many or large events."""
-        share, count = self.caller.share, min(len(self._unsent), RESPONSES_MAXIMUM)
-        await share.take(MESSAGE_WORK * count)
-        responses: list[Proto] = []
-        freed_bytes = made_bytes = 0
-        while count and made_bytes < HTTP_SMALL_BYTES:
-            unsent, size = self._unsent.popleft()
-            made = await self._encode(unsent) if isinstance(unsent, _Delivery) else [unsent]
-            responses += made
-            made_bytes += sum([each.ByteSize() for each in made])
-            freed_bytes, count = freed_bytes + size, count - 1
-        if responses:
-            await self.caller.confirm()
-            await self._stream.send(*responses)
-        self._unsent_bytes -= freed_bytes
-        self._sent.set()
-
-    async def _encode(self, delivery: _Delivery) -> list[Proto]:
-        """One response, its fragments, or none if the filters leave no event."""
-        running, batch, after = delivery
-        request, size = running.request, 0
-        responses: list[Proto] = []
-        # One transaction may have put a key and then deleted it. Both name the key before it.
-        before_revision: dict[tuple[bytes, int], KeyValue | None] = {}
-        for piece, work in pieces(batch.changes, _work_of_change):
-            if work > MESSAGE_WORK:
-                await self.caller.share.take(work)
-            for key, value, revision, created, version, lease, previous in piece:
-                before, is_deletion = None, value is None
-                if request.prev_kv:
-                    before = before_revision.setdefault((key, revision), previous)
-                # The filters NOPUT and NODELETE have the numbers of the types that they remove.
-                if revision <= after or is_deletion in request.filters:
-                    continue
-                if size >= FRAGMENT_BYTES:
-                    responses[-1].fragment, size = True, 0
-                if not responses or responses[-1].fragment:
-                    responses.append(self.response(running.id, batch.revision))
-                message = responses[-1].events.add(type=int(is_deletion))
-                item = new_tuple(KeyValue, (key, value or b"", created, revision, version, lease))
-                fill_item(message.kv, item)
-                if before is not None and previous is not None:
-                    fill_item(message.prev_kv, before)
-                size += message.ByteSize() if request.fragment else 0
-        running.was_quiet &= not responses
-        return responses
-
-    # -- watches that are behind ------------------------------------------------------------------
-
-    def catch_up(self, behind: _Watch) -> None:
-        """Let a watch read by itself until it can join the feed. Such watches take turns."""
-        self._behind.append(behind)
-        if len(self._readers) < READERS_MAXIMUM:
-            self._readers.add(asyncio.create_task(self._read_for_all()))
-
-    async def _read_for_all(self) -> None:
-        try:
-            while self._behind:
-                await self._read_for(self._behind.popleft())
-        except Exception as error:
-            self._failures.put_nowait(error)
-        finally:
-            self._readers.discard(asyncio.current_task())
-
-    async def _read_for(self, behind: _Watch) -> None:
-        await self.wait_for_room()
-        if behind.is_stopped:
-            return
-        await self.caller.share.take(CALL_WORK)
-        try:
-            async with self.caller.shared.catch_up_slots:
-                pause_s = JOIN_RETRY_S if await behind.read(wait=False) else 0
-        except Compacted as error:
-            if not behind.is_stopped:
-                self._cancel(behind.id, 0, compact_revision=error.revision)
-            return
-        except InvalidRequest:
-            raise
-        except ClientError:
-            pause_s = RETRY_S  # a watch outlasts the failures of the cluster
-        if not behind.is_in_feed:
-            await asyncio.sleep(pause_s)
-            self._behind.append(behind)
 
     # -- requests ---------------------------------------------------------------------------------
 
     async def _receive_all(self) -> None:
-        while requests := await self._stream.receive():
-            current = await self.caller.space.revision()
-            for request in requests:
-                await self.caller.share.take(2 * MESSAGE_WORK)
-                await self.wait_for_room()
-                match request.WhichOneof("choice"):
-                    case "create_request":
-                        self._create(request.create_request, current)
-                    case "cancel_request":
-                        self._cancel(request.cancel_request.watch_id, current)
-                    case "progress_request":
-                        if self._progress_requests.full():
-                            self._progress_requests.get_nowait()  # one answer serves both
-                        self._progress_requests.put_nowait(current)
-                    case _:
-                        pass  # etcd ignores it too
-        await asyncio.Event().wait()  # the watches go on after the last request
+        while True:
+            if not await self._handle(await self._stream.receive()):
+                return
+
+    async def _handle(self, requests: list[Proto]) -> bool:
+        """Returns whether there were any. They take no memory while the next ones are awaited."""
+        is_recent = time.monotonic() < self._burst_ends_s
+        for request in requests:
+            await self.caller.share.take(2 * MESSAGE_WORK)
+            await self.outbox.wait_for_room()
+            match request.WhichOneof("choice"):
+                case "create_request":
+                    if not is_recent:
+                        await self._latest.refresh(requires_leader=self._open.requires_leader)
+                        is_recent, self._burst_ends_s = True, time.monotonic() + BURST_S
+                    self._create(request.create_request, self._latest.revision)
+                case "cancel_request":
+                    self._cancel(request.cancel_request.watch_id, self._latest.revision)
+                case "progress_request" if self._running:
+                    self._progress_requests += 1
+                    if self._progress_requests == 1:
+                        self._open.start(self._answer_progress_requests())
+                case _:
+                    pass  # etcd ignores it too
+        return bool(requests)
 
     def _create(self, request: Proto, current: int) -> None:
         request.key = request.key or b"\0"
         if (reason := self._refusal(request)) is not None:
-            fields = {"created": True, "canceled": True, "cancel_reason": reason}
-            self.post(self.response(NO_WATCH, current, **fields))
+            self.outbox.post(NO_WATCH, current, created=True, canceled=True, cancel_reason=reason)
             return
         watch_id = request.watch_id
         if not watch_id:
             while self._next_id in self._running:
                 self._next_id += 1
             watch_id, self._next_id = self._next_id, self._next_id + 1
-        self.post(self.response(watch_id, current, created=True))
         new = self._running[watch_id] = _Watch(self, watch_id, request, current)
-        new.start(current)
+        self.outbox.room_bytes += UNSENT_BYTES_PER_WATCH
+        self.outbox.post(watch_id, current, created=True)
+        if new.is_new or not new.join(current):
+            self.catch_up(new)
+        if new.wants_progress and not self._notifies:
+            self._notifies = True
+            self._open.start(self._notify_of_progress())
 
     def _refusal(self, request: Proto) -> str | None:
         """Why a watch is not created. Otherwise it takes its part of the server's limit."""
@@ -312,59 +275,112 @@ class _Watches:
                 return "mvcc: watcher range is empty"
             if request.watch_id and request.watch_id in self._running:
                 return "mvcc: duplicate watch ID provided on the WatchStream"
-            self._quota.take(1, self.caller.token.name)
+            self.caller.shared.watch_quota.take(1, self.caller.token.name)
         except EtcdError as error:
             return error.cancel_reason
         except HttpError as error:
             return etcd_error(error).cancel_reason
         return None
 
-    async def _raise_failure(self) -> None:
-        raise await self._failures.get()
-
     def _cancel(self, watch_id: int, revision: int, **fields: object) -> None:
         if watch_id in self._running:
             self._stop(watch_id)
-            self.post(self.response(watch_id, revision, canceled=True, **fields))
+            self.outbox.post(watch_id, revision, canceled=True, **fields)
+
+    def _cancel_all(self) -> None:
+        current = self._latest.revision
+        for watch_id in [*self._running]:
+            self._cancel(watch_id, current, compact_revision=max(current, 1))
 
     def _stop(self, watch_id: int) -> None:
-        self._running.pop(watch_id).stop()
-        self._quota.give_back(1, self.caller.token.name)
+        stopped = self._running.pop(watch_id)
+        stopped.stop()
+        self._behind.pop(stopped, None)
+        self.outbox.room_bytes -= UNSENT_BYTES_PER_WATCH
+        self.caller.shared.watch_quota.give_back(1, self.caller.token.name)
 
-    # -- progress and health ----------------------------------------------------------------------
+    # -- watches that are behind ------------------------------------------------------------------
+
+    def catch_up(self, behind: _Watch) -> None:
+        """Let a watch read by itself until it can join the feed. Such watches take turns."""
+        self._behind[behind] = None
+        self._add_reader()
+
+    def _add_reader(self) -> None:
+        """A caller that does not keep up needs only one."""
+        most = READERS_MAXIMUM if self.outbox.room_bytes > 0 else 1
+        if self._behind and self._reader_count < most:
+            self._reader_count += 1
+            self._open.start(self._read_for_all())
+
+    async def _read_for_all(self) -> None:
+        while self._behind:
+            await self.outbox.wait_for_room()
+            await self.caller.share.take(CALL_WORK)
+            if not self._behind:
+                break
+            behind, _ = self._behind.popitem(last=False)
+            if pause_s := await self._read_for(behind):
+                await asyncio.sleep(pause_s)
+            if not (behind.is_in_feed or behind.is_stopped):
+                self._behind[behind] = None
+            if pause_s is None:
+                break
+            self._add_reader()
+        self._reader_count -= 1
+
+    async def _read_for(self, behind: _Watch) -> float | None:
+        """Returns the pause before its next read. None if other readers have used up the room
+        meanwhile: then the events are dropped, and the stream needs fewer readers.
+        """
+        form = behind.form
+        missing = Missing(behind.key_range, behind.revision, form.with_previous, behind.is_new)
+        try:
+            batch = await self.caller.shared.catch_ups.read(missing)
+        except Compacted as error:
+            if not behind.is_stopped:
+                self._cancel(behind.id, 0, compact_revision=error.revision)
+            return 0
+        except InvalidRequest:
+            raise
+        except ClientError:
+            return RETRY_S  # a watch outlasts the failures of the cluster
+        behind.is_new = False
+        if batch.changes and self._reader_count > 1 and not behind.has_room_for(batch):
+            return None
+        behind.take_own(batch)
+        return 0 if behind.is_in_feed or batch.reading.has_more else JOIN_RETRY_S
+
+    # -- progress ---------------------------------------------------------------------------------
 
     async def _answer_progress_requests(self) -> None:
         """The answer is for all watches: each must have sent all events up to its revision, and no
         later one. Otherwise a caller that connects again would miss or repeat events.
         """
-        while True:
-            wanted = await self._progress_requests.get()
+        while count := self._progress_requests:  # one answer serves all that have arrived
+            await self._latest.refresh(requires_leader=self._open.requires_leader)
+            wanted = 0 if self._latest.is_late else self._latest.revision
+            await self.outbox.wait_for_room()
             while self._running:
-                watches = self._running.values()
-                if self.feed.revision >= wanted and all(each.is_current for each in watches):
-                    self.post(self.response(NO_WATCH, self.feed.revision))
+                await self.caller.share.take(1 + len(self._running) // MESSAGE_WORK)
+                others = [each for each in self._running.values() if not each.is_current]
+                if self._running and not others and self.feed.revision >= wanted:
+                    self.outbox.post(NO_WATCH, self.feed.revision)
                     break
                 await self.feed.advanced.wait()
+                for each in others:  # each that joins the feed wakes this, so check only one
+                    while not (each.is_current or each.is_stopped):
+                        await self.feed.advanced.wait()
+            self._progress_requests -= count
 
     async def _notify_of_progress(self) -> None:
         while True:
             await asyncio.sleep(PROGRESS_INTERVAL_S)
-            for each in [*self._running.values()]:
-                await self.caller.share.take(MESSAGE_WORK if each.request.progress_notify else 1)
-                await self.wait_for_room()
-                if each.request.progress_notify and each.was_quiet and each.is_current:
-                    self.post(self.response(each.id, self.feed.revision))
-                each.was_quiet = True
-
-    async def _check_cluster(self) -> None:
-        client, known = self.caller.server.client, None
-        while True:
-            if known is not None and client.cluster_id not in (None, known):
-                # The revisions of a cluster that was created anew may be lower.
-                current = await self.caller.space.revision()
-                for watch_id in [*self._running]:
-                    self._cancel(watch_id, current, compact_revision=max(current, 1))
-            known = client.cluster_id or known
-            await asyncio.sleep(CHECK_INTERVAL_S)
-            if self.caller.origin.requires_leader:
-                await self.caller.space.revision()
+            wanting = [each for each in self._running.values() if each.wants_progress]
+            for piece, work in pieces(wanting, lambda _: MESSAGE_WORK):
+                await self.caller.share.take(work)
+                await self.outbox.wait_for_room()
+                for each in piece:
+                    if each.was_quiet and each.is_current:
+                        self.outbox.post(each.id, self.feed.revision)
+                    each.was_quiet = True

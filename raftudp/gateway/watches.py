@@ -82,14 +82,12 @@ class _Watcher(FeedReader):
     ) -> None:
         super().__init__(feed, (b"", NO_END), start.revision)
         self._open_source = open_source
+        self._own: _Source | None = None
         self._cluster = start.cluster
         self._share = share
         self._unsent: deque[tuple[Batch, int]] = deque()
         self._unsent_bytes = 0
         self._woken = asyncio.Event()
-
-    def open_source(self) -> _Source:
-        return self._open_source(self.revision)
 
     def has_room_for(self, _batch: Batch) -> bool:
         room_bytes = UNSENT_BYTES_PER_WATCHER * self.feed.reader_count
@@ -118,12 +116,18 @@ class _Watcher(FeedReader):
                 if self._unsent:
                     await send(await self._next_events())
                 elif not self.is_in_feed:
-                    await self.read(wait=True)
+                    await self._read_own()
                 elif not await self._wait():
                     revision = max(self.revision, self.feed.revision)
                     await send(position_event("position", Position(self._cluster, revision)))
         finally:
             self.stop()
+
+    async def _read_own(self) -> None:
+        self._own = self._own or self._open_source(self.revision)
+        self.take_own(Batch.of(await self._own.read()))
+        if self.is_in_feed:
+            self._own = None
 
     async def _wait(self) -> bool:
         """Wait for a batch, or to leave the feed. False after a quiet time."""
@@ -137,7 +141,7 @@ class _Watcher(FeedReader):
         batch, after = self._unsent.popleft()
         self._unsent_bytes -= batch.size_bytes
         if batch.changes[0].revision > after:
-            return await batch.encoded(self._encode)
+            return await batch.encoded("events", partial(self._encode, batch.changes))
         return await self._encode([one for one in batch.changes if one.revision > after])
 
     async def _encode(self, changes: Sequence[KeyChange]) -> bytes:

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import asyncio
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Hashable
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import cached_property
-from typing import Final, Protocol
+from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
 from raftudp.client.results import Changes
 from raftudp.errors import ClientError
@@ -32,6 +33,10 @@ or more. So a reader is never ahead of its feed across such a distance.
 OVERHEAD_BYTES: Final = 128
 """What a change or a message counts beside its key and values."""
 
+Encodings: TypeAlias = dict[Hashable, bytes]
+"""One change as it is sent, by its form."""
+T = TypeVar("T")
+
 
 class Source(Protocol):
     """A watch at the replicas."""
@@ -46,35 +51,62 @@ def bytes_of(change: KeyChange) -> int:
     return OVERHEAD_BYTES + len(change.key) + len(change.value or b"") + previous_bytes
 
 
+@dataclass(slots=True, eq=False)
+class Reading:
+    """One answer of a replica. Its batches share their changes."""
+
+    has_more: bool
+    size_bytes: int = 0
+    """Of the changes that are in any batch."""
+
+
 class Batch:
     """The changes of one range in some whole revisions. All readers of the range share it."""
 
-    def __init__(self, changes: Sequence[KeyChange], revision: int) -> None:
-        self.changes: Final = changes
+    def __init__(self, revision: int, reading: Reading) -> None:
         self.revision: Final = revision
         """There are no other changes up to this one."""
-        self._encoded: bytes | None = None
+        self.reading: Final = reading
+        self.changes: Final[list[KeyChange]] = []
+        self.encodings: Final[list[Encodings]] = []
+        """For each change. The batches of other ranges that have this change share them."""
+        self.size_bytes = 0
+        """About how much memory the changes take."""
+        self._encoded: dict[Hashable, Any] = {}
 
-    @cached_property
-    def size_bytes(self) -> int:
-        """About how much memory it takes."""
-        return sum(map(bytes_of, self.changes))
+    @classmethod
+    def of(cls, read: Changes) -> Batch:
+        """All changes of an answer."""
+        batch = cls(read.revision, Reading(read.more))
+        for change in read.changes:
+            batch.add(change, {}, bytes_of(change))
+        batch.reading.size_bytes = batch.size_bytes
+        return batch
+
+    def add(self, change: KeyChange, encodings: Encodings, size_bytes: int) -> None:
+        """Add a change, before any reader has the batch."""
+        self.changes.append(change)
+        self.encodings.append(encodings)
+        self.size_bytes += size_bytes
 
     @cached_property
     def _encoding(self) -> asyncio.Lock:
         return asyncio.Lock()
 
-    async def encoded(self, encode: Callable[[Sequence[KeyChange]], Awaitable[bytes]]) -> bytes:
-        """The changes as they are sent. Only the first reader encodes them."""
-        if self._encoded is None:
+    async def encoded(self, form: Hashable, encode: Callable[[], Awaitable[T]]) -> T:
+        """The changes as they are sent. Only the first reader that wants a form encodes them."""
+        if form not in self._encoded:
             async with self._encoding:
-                if self._encoded is None:
-                    self._encoded = await encode(self.changes)
-        return self._encoded
+                if form not in self._encoded:
+                    self._encoded[form] = await encode()
+        encoded: T = self._encoded[form]
+        return encoded
 
 
 class FeedReader(ABC):
-    """One watch of a caller. A subclass sends its changes, and calls `read` while it is behind."""
+    """One watch of a caller. A subclass sends its changes, and reads them while it is behind."""
+
+    __slots__ = ("feed", "is_in_feed", "is_stopped", "key_range", "revision")
 
     may_change_numbers = True
     """See `FAR_REVISIONS`."""
@@ -85,11 +117,6 @@ class FeedReader(ABC):
         self.revision = revision
         """The changes up to here were posted. In the feed, so were those up to its revision."""
         self.is_in_feed = self.is_stopped = False
-        self._own: Source | None = None
-
-    @abstractmethod
-    def open_source(self) -> Source:
-        """A watch of its own keys after `revision`."""
 
     @abstractmethod
     def has_room_for(self, batch: Batch) -> bool:
@@ -101,7 +128,7 @@ class FeedReader(ABC):
 
     @abstractmethod
     def catch_up(self) -> None:
-        """It has left the feed. Call `read` until it has joined again."""
+        """It has left the feed. Read its changes for `take_own`, until it has joined again."""
 
     @property
     def is_current(self) -> bool:
@@ -113,20 +140,13 @@ class FeedReader(ABC):
         Without one, a feed does not start.
         """
         self.is_in_feed = self.feed.add(self, current)
-        if self.is_in_feed:
-            self._own = None
         return self.is_in_feed
 
-    async def read(self, *, wait: bool) -> bool:
-        """Read the next changes without the feed, and join it if possible. Returns whether the
-        replica had no more. Raises ClientError.
-        """
-        self._own = self._own or self.open_source()
-        changes, revision, more, _ = await self._own.read(wait=wait)
+    def take_own(self, batch: Batch) -> None:
+        """Post the changes after `revision` that were read without the feed, and try to join it."""
         if not self.is_stopped:
-            self._advance(Batch(changes, revision))
-            self.join(None if more else revision)
-        return not more
+            self._advance(batch)
+            self.join(None if batch.reading.has_more else batch.revision)
 
     def take(self, batch: Batch) -> None:
         """Post a batch of the feed, or leave the feed if the caller is too slow."""
@@ -248,17 +268,23 @@ class ChangeFeed:
                 await asyncio.sleep(self._pause_s(read))
 
     async def _give_out(self, read: Changes) -> None:
-        found: dict[KeyRange, list[KeyChange]] = {}
-        work = 0
+        batches: dict[KeyRange, Batch] = {}
+        reading, work = Reading(read.more), 0
         for change in read.changes:
             key_ranges, tests = self._index.find(change.key)
-            for key_range in key_ranges:
-                found.setdefault(key_range, []).append(change)
+            if key_ranges:
+                encodings: Encodings = {}
+                reading.size_bytes += (size_bytes := bytes_of(change))
+                for key_range in key_ranges:
+                    if key_range not in batches:
+                        batches[key_range] = Batch(read.revision, reading)
+                    batches[key_range].add(change, encodings, size_bytes)
             if (work := work + 1 + tests // 4) >= PIECE_WORK:
                 await self._share.take(work)
                 work = 0
-        batches = ((at, Batch(changes, read.revision)) for at, changes in found.items())
-        takers = ((one, batch) for at, batch in batches for one in [*self._readers.get(at, ())])
+        takers = (
+            (one, batch) for at, batch in batches.items() for one in [*self._readers.get(at, ())]
+        )
         for piece, work in pieces(takers, lambda _: 1):
             await self._share.take(work)
             for reader, batch in piece:

@@ -183,9 +183,9 @@ def test_a_backlog_stays_in_the_client(world: World) -> None:
 
 
 def test_one_token_cannot_have_all_watches(world: World) -> None:
-    """It gets half of them."""
+    """It gets half of them, which is more than 100,000."""
     quota = serve(world).connections.api.shared.watch_quota
     quota.take(ETCD_WATCHES_MAXIMUM // 2, "app")
-    with pytest.raises(api.HttpError, match="the token 'app' has reached its limit of 32,768"):
+    with pytest.raises(api.HttpError, match="the token 'app' has reached its limit of 131,072"):
         quota.take(1, "app")
     quota.take(1, "other")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 import pytest
 
@@ -41,8 +41,8 @@ class Reader(FeedReader):
         self.batches: list[Batch] = []
         self.got: list[int] = []
 
-    def open_source(self) -> Replicas:
-        return self.replicas
+    async def read(self) -> None:
+        self.take_own(Batch.of(await self.replicas.read()))
 
     def has_room_for(self, _batch: Batch) -> bool:
         return self.has_room
@@ -83,10 +83,10 @@ def test_a_change_for_many_readers_takes_many_turns() -> None:
 
 def test_a_batch_is_encoded_once() -> None:
     """Also if its readers ask while the first one still encodes it."""
-    encoded: list[Sequence[KeyChange]] = []
+    encoded: list[None] = []
 
-    async def encode(changes: Sequence[KeyChange]) -> bytes:
-        encoded.append(changes)
+    async def encode() -> bytes:
+        encoded.append(None)
         await asyncio.sleep(0)
         return b"encoded"
 
@@ -94,7 +94,7 @@ def test_a_batch_is_encoded_once() -> None:
         replicas, _, readers = started(3)
         replicas.change(2)
         await settle()
-        sent = await asyncio.gather(*[reader.batches[0].encoded(encode) for reader in readers])
+        sent = await asyncio.gather(*[reader.batches[0].encoded(1, encode) for reader in readers])
         assert (sent, len(encoded)) == ([b"encoded"] * 3, 1)
 
     asyncio.run(main())
@@ -111,7 +111,7 @@ def test_a_slow_reader_leaves_and_joins_again() -> None:
         slow.has_room = True
         for revisions, has_joined in (((2,), False), ((3, 4), True)):
             slow.replicas.change(*revisions)
-            await slow.read(wait=False)
+            await slow.read()
             assert slow.is_in_feed == has_joined
         replicas.change(4, 5)
         await settle()
@@ -127,14 +127,14 @@ def test_a_reader_that_is_far_ahead_does_not_join() -> None:
         replicas, feed, _ = started(1)
         reader = Reader(feed, 1)
         reader.replicas.change(STEP + 2, more=True)
-        await reader.read(wait=False)
+        await reader.read()
         replicas.change(2, 3)
         await settle()
         assert not reader.is_in_feed
         replicas.change(STEP + 5)
         await settle()
         reader.replicas.change(STEP + 3, STEP + 5)
-        await reader.read(wait=False)
+        await reader.read()
         assert reader.got == [STEP + 2, STEP + 3, STEP + 5] and reader.is_in_feed
 
     asyncio.run(main())

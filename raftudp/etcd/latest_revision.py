@@ -1,0 +1,95 @@
+"""The latest revision that a server knows. New watches start after it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from raftudp.errors import ClientError
+from raftudp.serving.api_server import ApiServer
+
+PATIENCE_S: Final = 1.0
+"""If the leader has not answered after this time, any replica's revision will do."""
+
+
+class LatestRevision:
+    """All streams share its reads, of which one runs at a time."""
+
+    def __init__(self, server: ApiServer, on_new_cluster: Callable[[], None]) -> None:
+        self._server = server
+        self._on_new_cluster = on_new_cluster
+        self._cluster_id: bytes | None = None
+        self.revision = 0
+        """It is committed, and this server has told no caller a later one."""
+        self.is_late = False
+        """Whether the leader does not answer."""
+        self._is_recent = False
+        """Whether any replica has answered since `forget`."""
+        self._failure: ClientError | None = None
+        self._begun = self._ended = 0
+        """How many reads."""
+        self._changed = asyncio.Event()
+
+    def saw(self, revision: int) -> None:
+        """Call this with the revision of each answer, before a caller gets it."""
+        self.revision = max(self.revision, revision)
+
+    def forget(self) -> None:
+        """Nobody calls `refresh` for now, so what is known about the cluster becomes old."""
+        self.is_late = self._is_recent = False
+
+    async def refresh(self, *, requires_leader: bool) -> None:
+        """Afterwards, `revision` includes every write that any server has answered before the call.
+
+        Without a quorum, this raises ClientError if it requires a leader, or if no revision is
+        known. Otherwise it returns with what is known.
+        """
+        wanted = self._begun + 1
+        while self._ended < wanted:
+            if self.is_late and self._is_recent and not requires_leader:
+                return
+            if self._begun == self._ended:
+                self._begun += 1
+                self._server.start_task(self._read())
+            await self._changed.wait()
+            if self._failure is not None and (requires_leader or not self._is_recent):
+                raise self._failure.with_traceback(None)
+
+    async def _read(self) -> None:
+        self._failure, before = None, self.revision
+        fallback = asyncio.create_task(self._read_without_leader())
+        try:
+            found = await self._server.client.keys.revision()
+        except ClientError as error:
+            await fallback
+            self._failure = error
+        else:
+            if self.revision == before:
+                self.revision = found  # it is lower if a cluster that was replaced has told more
+            self.is_late = False
+            self._take(found)
+        finally:
+            fallback.cancel()
+            self._ended += 1
+            self._wake()
+
+    async def _read_without_leader(self) -> None:
+        await asyncio.sleep(PATIENCE_S)
+        with suppress(ClientError):
+            self._take(await self._server.client.keys.revision(stale=True, timeout=PATIENCE_S))
+        self.is_late = True
+        self._wake()
+
+    def _take(self, revision: int) -> None:
+        self._is_recent = True
+        self.saw(revision)
+        known, self._cluster_id = self._cluster_id, self._server.client.cluster_id
+        if known not in (None, self._cluster_id):
+            self.revision = revision  # the revisions of a new cluster may be lower
+            self._on_new_cluster()
+
+    def _wake(self) -> None:
+        self._changed.set()
+        self._changed.clear()
