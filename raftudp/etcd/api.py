@@ -95,7 +95,7 @@ class EtcdApi(Application):
 
     async def answer_json(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Answer a request to one of the paths below `/v3/`."""
-        request, method = Request(scope, receive), BY_JSON_PATH[scope["path"].rstrip("\n")]
+        request, method = Request(scope, receive), BY_JSON_PATH[scope["path"]]
         origin = Origin(
             address_of(request),
             public_url(request),

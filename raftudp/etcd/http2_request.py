@@ -55,7 +55,7 @@ class Http2Request(Call):
         """Run the application."""
         scope = self._scope()
         share = self.urgent_share if self._application.is_urgent(scope) else self.share
-        await share.take(2 * CALL_WORK)
+        await share.take(CALL_WORK)
         if not self.closed.done():
             if scope["method"] == "GET":  # nobody would read the answer
                 self.task_to_cancel = self.task

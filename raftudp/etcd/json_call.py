@@ -28,7 +28,7 @@ from raftudp.limits import (
 )
 from raftudp.serving.connections import CONNECTION
 from raftudp.serving.requests import read_body
-from raftudp.serving.responses import json_response
+from raftudp.serving.responses import JSON, BytesResponse, json_response
 from raftudp.serving.turns import MESSAGE_WORK, Share, pieces, work_of
 
 OBJECTS_MAXIMUM: Final = 3 * TRANSACTION_KEYS_MAXIMUM
@@ -39,7 +39,7 @@ WHOLE_BYTES_MAXIMUM: Final = 4 * KIB
 """A larger response is encoded field by field."""
 _SPACE: Final = " \t\r\n"
 _NO_SPACE: Final = re.compile(f"[^{_SPACE}]")
-_HEADERS: Final = [(b"content-type", b"application/json")]
+_HEADERS: Final = [(b"content-type", JSON)]
 
 
 class JsonCall:
@@ -131,7 +131,7 @@ class JsonCall:
                 await self._send_part(f'{{"result": {text}}}')
             else:
                 self.has_sent = True
-                answer = Response(f"{text}\n", media_type="application/json")
+                answer = BytesResponse(f"{text}\n".encode(), JSON)
                 await answer(self._request.scope, self._request.receive, self._send)
 
     async def _send_result(self, parts: list[bytes]) -> None:

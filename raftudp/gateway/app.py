@@ -7,7 +7,7 @@ from typing import Final
 
 from starlette.requests import Request
 from starlette.responses import Response
-from starlette.routing import BaseRoute
+from starlette.routing import Route
 from starlette.types import Scope
 
 from raftudp.gateway.responses import EVENT_STREAM, RECONNECT, error_event
@@ -38,7 +38,7 @@ ROUTES: Final = [
 class GatewayApi(Application):
     """The requests below `/v1`."""
 
-    def __init__(self, gateway: Gateway, more_routes: Iterable[BaseRoute]) -> None:
+    def __init__(self, gateway: Gateway, more_routes: Iterable[Route]) -> None:
         self.gateway = gateway
         gauges = Gauges(
             watches=lambda: gateway.watch_quota.used,

@@ -28,7 +28,7 @@ POLL_S: Final = 0.1
 SETTLE_S: Final = 2.0
 """How long an answer waits for the change of its record. That then goes on in the background."""
 BACKGROUND_S: Final = 60.0
-REPLAYED: Final = {"Idempotent-Replayed": "true"}
+REPLAYED: Final = ((b"idempotent-replayed", b"true"),)
 _KEPT_HEADERS: Final = ("content-type", "etag")
 
 
@@ -122,8 +122,10 @@ class RequestRecords:
                     422, "this Idempotency-Key was used for another request: use a new one for each"
                 )
             if "status" in record:
-                headers = {**record["headers"], **REPLAYED}
-                return Response(base64.b64decode(record["body"]), record["status"], headers)
+                body = base64.b64decode(record["body"])
+                answer = Response(body, record["status"], record["headers"])
+                answer.raw_headers += REPLAYED
+                return answer
             await asyncio.sleep(POLL_S)
         return None
 

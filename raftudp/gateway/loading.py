@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, TypeAlias
 from raftudp.serving.settings import NO_LIMITS, TokenLimits, require_extra
 
 if TYPE_CHECKING:
-    from starlette.routing import BaseRoute
+    from starlette.routing import Route
 
     from raftudp.gateway.shared_state import Gateway
     from raftudp.serving.api_server import ApiServer
     from raftudp.serving.connections import Connections
     from raftudp.serving.running import Api
 
-MoreRoutes: TypeAlias = "Callable[[Gateway], Iterable[BaseRoute]]"
+MoreRoutes: TypeAlias = "Callable[[Gateway], Iterable[Route]]"
 
 
 def gateway_api(

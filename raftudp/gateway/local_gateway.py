@@ -12,7 +12,7 @@ from raftudp.local.local_cluster import LocalCluster
 from raftudp.serving.local_server import LocalServer
 
 if TYPE_CHECKING:
-    from starlette.routing import BaseRoute
+    from starlette.routing import Route
 
     from raftudp.gateway.shared_state import Gateway
     from raftudp.serving.api_server import ApiServer
@@ -29,7 +29,7 @@ class LocalGateway(LocalServer):
     ) -> None:
         """Uses a free port if `port` is 0 or taken. Raises ConfigurationError or OSError."""
 
-        def on_load(gateway: Gateway) -> Iterable[BaseRoute]:
+        def on_load(gateway: Gateway) -> Iterable[Route]:
             self._sign_in = gateway.sign_in
             return more_routes(gateway) if more_routes else ()
 

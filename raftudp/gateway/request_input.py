@@ -36,12 +36,15 @@ class Query:
 
     def __init__(self, request: Request, *known: str) -> None:
         """Unknown parameters are refused: a misspelt `ttl` must not store a key for ever."""
-        text = request.scope["query_string"].decode("latin-1")
-        pairs = _unique(parse_qsl(text, keep_blank_values=True, encoding="latin-1")) if text else {}
-        require_known(pairs, known, "parameter")
-        self._values: dict[str, bytes] = {
-            name: value.encode("latin-1") for name, value in pairs.items()
-        }
+        self._values: dict[str, bytes] = {}
+        if given := request.scope["query_string"]:
+            text = given.decode("latin-1")
+            pairs = _unique(parse_qsl(text, keep_blank_values=True, encoding="latin-1"))
+            require_known(pairs, known, "parameter")
+            self._values = {name: value.encode("latin-1") for name, value in pairs.items()}
+
+    def __bool__(self) -> bool:
+        return bool(self._values)
 
     def get(self, name: str) -> bytes | None:
         """The value as it is; None if it is not given."""
@@ -127,7 +130,8 @@ def require_known(given: Iterable[str], known: tuple[str, ...], kind: str) -> No
 
 def path_after(request: Request, start: bytes) -> bytes:
     """The rest of the path, with each `%XX` as one byte."""
-    return unquote_to_bytes(request.scope["raw_path"])[len(start) :]
+    path: bytes = request.scope["raw_path"]
+    return (unquote_to_bytes(path) if b"%" in path else path)[len(start) :]
 
 
 async def json_body(

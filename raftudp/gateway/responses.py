@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
 from typing import Final
 
 from starlette.responses import Response
@@ -19,7 +18,7 @@ from raftudp.errors import (
     OutcomeUnknown,
     StoreFull,
 )
-from raftudp.serving.responses import TEMPORARY, UNKNOWN, HttpError
+from raftudp.serving.responses import TEMPORARY, UNKNOWN, BytesResponse, Headers, HttpError
 
 EVENT_STREAM: Final = "text/event-stream"
 RECONNECT: Final = b"retry: 1000\n"
@@ -61,10 +60,11 @@ def http_error(error: ClientError, *, with_reason: bool) -> HttpError:
             )
 
 
-def value_response(value: bytes, headers: Mapping[str, str] | None = None) -> Response:
+def value_response(value: bytes, headers: Headers = ()) -> Response:
     """Bytes as they are, with a type that no browser runs."""
     is_text = isinstance(text_or_base64(value), str)
-    return Response(value, 200, headers, "text/plain" if is_text else "application/octet-stream")
+    content_type = b"text/plain; charset=utf-8" if is_text else b"application/octet-stream"
+    return BytesResponse(value, content_type, 200, headers)
 
 
 def encode_event(name: str | None, fields: object, position: str | None = None) -> bytes:

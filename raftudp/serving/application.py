@@ -9,7 +9,7 @@ from typing import Any, Final
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
-from starlette.routing import BaseRoute, Router
+from starlette.routing import Route
 from starlette.types import Message, Receive, Scope, Send
 
 from raftudp.runtime.telemetry import LINES_PER_SECOND
@@ -17,6 +17,7 @@ from raftudp.serving.api_server import ApiServer
 from raftudp.serving.foreign_pages import refuse_foreign_pages
 from raftudp.serving.probes import Gauges, Probes
 from raftudp.serving.responses import UNKNOWN, HttpError
+from raftudp.serving.routes import RouteTable
 
 DEFAULT_HEADERS: Final = {
     b"x-content-type-options": b"nosniff",
@@ -25,22 +26,23 @@ DEFAULT_HEADERS: Final = {
     b"cache-control": b"no-store",
 }
 """Every answer gets those that it does not set itself."""
+_DEFAULT_PAIRS: Final = tuple(DEFAULT_HEADERS.items())
 _METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE")
 
 
 class Application:
     """Checks where a request comes from, runs its route, and turns errors into answers."""
 
-    def __init__(self, server: ApiServer, routes: Iterable[BaseRoute], gauges: Gauges) -> None:
+    def __init__(self, server: ApiServer, routes: Iterable[Route], gauges: Gauges) -> None:
         self.server = server
         self._health = Probes(server, gauges)
-        self._router = Router([*routes, *self._health.routes()], redirect_slashes=False)
+        self._routes = RouteTable([*routes, *self._health.routes()])
         self._second = 0
         self._lines_in_second = 0
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Answer one request."""
-        scope["app"] = self  # then the router raises 404 and 405, and does not answer in text
+        scope["app"] = self
         state = scope["state"] = {
             "server": self.server,
             "headers": dict(scope["headers"]),
@@ -54,15 +56,13 @@ class Application:
             nonlocal has_started
             if message["type"] == "http.response.start":
                 has_started = True
-                own = dict(message["headers"])
-                defaults = [each for each in DEFAULT_HEADERS.items() if each[0] not in own]
-                message["headers"] = [*message["headers"], *defaults]
+                message["headers"] = _with_default_headers(message["headers"])
                 self.count(state, scope["method"], message["status"], began_s)
             await send(message)
 
         try:
             refuse_foreign_pages(request, self.server.settings.allowed_hosts)
-            await self._router(scope, receive, send_with_headers)
+            await self._routes.find(scope)(scope, receive, send_with_headers)
         except ClientDisconnect:
             return
         except Exception as error:
@@ -125,3 +125,10 @@ class Application:
                 error=str(error.__cause__ or error),
                 **error.log_fields,
             )
+
+
+def _with_default_headers(headers: list[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:
+    own = dict(headers)
+    if own.keys().isdisjoint(DEFAULT_HEADERS):  # this is the usual case, and faster
+        return [*headers, *_DEFAULT_PAIRS]
+    return [*headers, *(each for each in _DEFAULT_PAIRS if each[0] not in own)]

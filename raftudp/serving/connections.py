@@ -30,7 +30,6 @@ from raftudp.limits import (
 )
 from raftudp.serving.application import Application
 from raftudp.serving.request_heads import (
-    Headers,
     check_head,
     head_too_large,
     invalid_request,
@@ -118,7 +117,7 @@ class Connection(asyncio.Protocol):
         """What the parser has not got yet. A request waits here while an earlier one is running."""
         self._follows_cr = False
         self._url = b""
-        self._headers: Headers = []
+        self._headers: list[tuple[bytes, bytes]] = []
         self._framing_bytes = 0
         """What the parser has got since it completed a head or a part of a body."""
         self._body_bytes_left = 0
@@ -276,7 +275,8 @@ class Connection(asyncio.Protocol):
         self._framing_bytes, self._body_bytes_left = 0, body_bytes
         exchange = _Exchange(self, scope, keep_alive=parser.should_keep_alive())
         self._running = self._receiving = exchange
-        self._connections.tasks.add(self._loop.create_task(self._run(exchange)))
+        exchange.task = self._loop.create_task(self._run(exchange))
+        self._connections.tasks.add(exchange.task)
 
     def on_body(self, part: bytes) -> None:
         """Pass a part of the body to the request."""
@@ -335,15 +335,15 @@ class Connection(asyncio.Protocol):
                 await self.writable.wait()
             scope, application = exchange.scope, self._connections.application
             share = self.urgent_share if application.is_urgent(scope) else self.share
-            await share.take(2 * CALL_WORK)
+            await share.take(CALL_WORK)
             if self.closed.done():
                 return
             if scope["method"] == "GET":  # nobody would read the answer
-                self.task_to_cancel = asyncio.current_task()
+                self.task_to_cancel = exchange.task
             await application(scope, exchange.receive, exchange.send)
         finally:
             self.task_to_cancel = None
-            self._connections.tasks.discard(cast("asyncio.Task[None]", asyncio.current_task()))
+            self._connections.tasks.discard(exchange.task)
             if not self.closed.done():
                 self._end(exchange)
 
@@ -432,6 +432,8 @@ class Connection(asyncio.Protocol):
 
 class _Exchange:
     """One request and its answer. `receive` and `send` are those of ASGI."""
+
+    task: asyncio.Task[None]
 
     def __init__(self, connection: Connection, scope: Scope, *, keep_alive: bool) -> None:
         self._connection = connection

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import re
-from typing import Final, TypeAlias
+from typing import Final
 
 import httptools
 
 from raftudp.limits import HTTP_HEAD_BYTES_MAXIMUM
 from raftudp.serving.responses import HttpError
 
-Headers: TypeAlias = list[tuple[bytes, bytes]]
 _EMPTY_LINE: Final = re.compile(rb"\n\r?\n")
 _WHOLE_URL: Final = re.compile(rb"https?://([^/?#:][^/?#]*)/?(.*)", re.IGNORECASE)
 _HOST: Final = re.compile(rb"(?:[\w.~%!$&'()*+,;=-]*|\[[\w.~%:-]+\])(?::[0-9]*)?")
@@ -41,7 +40,9 @@ def version_of(given: str) -> str:
     return given if given == "1.0" else "1.1"
 
 
-def check_head(method: str, url: bytes, version: str, headers: Headers) -> tuple[bytes, int]:
+def check_head(
+    method: str, url: bytes, version: str, headers: list[tuple[bytes, bytes]]
+) -> tuple[bytes, int]:
     """Returns the path with its query, and the size of a body without chunks. Raises HttpError.
 
     A caller that takes the server for a proxy sends `http://HOST/PATH`. That host replaces the one

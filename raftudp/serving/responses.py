@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Mapping
-from typing import Final
+from collections.abc import Iterable
+from typing import Final, TypeAlias
 
 from starlette.responses import Response
 
 from raftudp.errors import RaftudpError
 
+Headers: TypeAlias = Iterable[tuple[bytes, bytes]]
+JSON: Final = b"application/json"
 DONE: Final = "done"
 NOT_DONE: Final = "not done"
 UNKNOWN: Final = "unknown"
@@ -49,8 +51,18 @@ class HttpError(RaftudpError):
         return response
 
 
-def json_response(
-    fields: object, status: int = 200, headers: Mapping[str, str] | None = None
-) -> Response:
+class BytesResponse(Response):
+    """A response from parts that are encoded already, which is faster."""
+
+    def __init__(
+        self, body: bytes, content_type: bytes, status: int = 200, headers: Headers = ()
+    ) -> None:
+        """The names of headers are in lower case."""
+        self.status_code, self.body, self.background = status, body, None
+        length = (b"content-length", b"%d" % len(body))
+        self.raw_headers = [*headers, length, (b"content-type", content_type)]
+
+
+def json_response(fields: object, status: int = 200, headers: Headers = ()) -> Response:
     """JSON in ASCII, with a line end for terminals."""
-    return Response(f"{json.dumps(fields)}\n", status, headers, "application/json")
+    return BytesResponse(f"{json.dumps(fields)}\n".encode(), JSON, status, headers)

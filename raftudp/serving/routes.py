@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias
 
+from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
-from starlette.types import Receive, Scope, Send
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 OpenHandler: TypeAlias = Callable[[Request], Awaitable[Response]]
 
@@ -17,6 +18,28 @@ OpenHandler: TypeAlias = Callable[[Request], Awaitable[Response]]
 def open_route(path: str, **handlers: OpenHandler) -> Route:
     """As in `open_route("/livez", GET=live)`. It checks no token."""
     return Route(path, _Endpoint(path.replace(":rest", ""), handlers), methods=[*handlers])
+
+
+class RouteTable:
+    """Finds the route of a request. starlette's router tries one after the other, which is slow."""
+
+    def __init__(self, routes: Sequence[Route]) -> None:
+        self._by_path = {each.path: each for each in routes if not each.param_convertors}
+        self._with_parameters = [each for each in routes if each.param_convertors]
+
+    def find(self, scope: Scope) -> ASGIApp:
+        """Parameters are added to the scope as text. Raises HTTPException with 404 or 405."""
+        route = self._by_path.get(scope["path"])
+        if route is None:
+            for route in self._with_parameters:
+                if match := route.path_regex.fullmatch(scope["path"]):
+                    scope["path_params"] = match.groupdict()
+                    break
+            else:
+                raise HTTPException(404)
+        if route.methods and scope["method"] not in route.methods:
+            raise HTTPException(405, headers={"Allow": ", ".join(sorted(route.methods))})
+        return route.app
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,9 +19,11 @@ from raftudp.gateway.unsupported_headers import refuse_unsupported_headers
 from raftudp.gateway.versioned_keys import Lifetime, Versioned
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp.serving.requests import read_body
-from raftudp.serving.responses import DONE, HttpError, json_response
+from raftudp.serving.responses import DONE, JSON, BytesResponse, HttpError, json_response
 
 _PATH: Final = b"/v1/keys/"
+_FOR_EVER: Final = Lifetime()
+_WRITTEN: Final = b'{"outcome": "done", "revision": %d}\n'
 
 
 def _key(request: Request, query: Query) -> bytes:
@@ -34,8 +36,8 @@ def _key(request: Request, query: Query) -> bytes:
 async def _get(request: Request, caller: Caller) -> Response:
     query = Query(request, "key", "revision", "stale")
     key, conditions = _key(request, query), Conditions(request)
-    revision = query.revision()
-    found = await caller.get(key, revision=revision, stale=query.flag("stale"))
+    revision, stale = (query.revision(), query.flag("stale")) if query else (None, False)
+    found = await caller.get(key, revision=revision, stale=stale)
     if found is None and revision is not None:
         raise HttpError(404, f"there was no key {quoted(key)} at revision {revision}")
     if found is None:
@@ -43,25 +45,27 @@ async def _get(request: Request, caller: Caller) -> Response:
     conditions.check_match(found.version)
     headers = _headers_of(found)
     if conditions.excludes(found.version):
-        return Response(status_code=304, headers=headers)
+        response = Response(status_code=304)
+        response.raw_headers += headers
+        return response
     return value_response(found.item.value, headers)
 
 
-def _headers_of(found: Versioned) -> dict[str, str]:
+def _headers_of(found: Versioned) -> list[tuple[bytes, bytes]]:
     item = found.item
-    headers = {
-        "ETag": etag_of(found.version),
-        "Raftudp-Revision": str(item.revision),
-        "Raftudp-Create-Revision": str(item.create_revision),
-        "Raftudp-Version": str(item.version),
-    }
+    headers = [
+        (b"etag", etag_of(found.version).encode()),
+        (b"raftudp-revision", b"%d" % item.revision),
+        (b"raftudp-create-revision", b"%d" % item.create_revision),
+        (b"raftudp-version", b"%d" % item.version),
+    ]
     if item.lease:
-        headers["Raftudp-Lease"] = lease_text(item.lease)
+        headers.append((b"raftudp-lease", lease_text(item.lease).encode()))
     return headers
 
 
 async def _get_or_list(request: Request, caller: Caller) -> Response:
-    if path_after(request, _PATH) or "key" in request.query_params:
+    if len(request.scope["path"]) > len(_PATH) or "key" in request.query_params:
         return await _get(request, caller)
     refuse_unsupported_headers(request, has_etag=False)
     wanted = page_wanted(request)
@@ -74,12 +78,17 @@ async def _get_or_list(request: Request, caller: Caller) -> Response:
     return json_response({"items": items, **page_fields(wanted, page)})
 
 
-async def _put(request: Request, caller: Caller) -> Response:
-    query = Query(request, "key", "ttl", "lease", "keep_lease")
-    key = _key(request, query)
+def _lifetime(query: Query) -> Lifetime:
     lifetime = Lifetime(query.ttl_s(), query.lease("lease"), query.flag("keep_lease"))
     if sum(map(bool, lifetime)) > 1:
         raise HttpError(400, "a key has one lifetime: use only one of ttl, lease and keep_lease")
+    return lifetime
+
+
+async def _put(request: Request, caller: Caller) -> Response:
+    query = Query(request, "key", "ttl", "lease", "keep_lease")
+    key = _key(request, query)
+    lifetime = _lifetime(query) if query else _FOR_EVER
     value = await read_body(request, VALUE_BYTES_MAXIMUM)
     if conditions := Conditions(request):
         version = await conditions.change(
@@ -87,8 +96,8 @@ async def _put(request: Request, caller: Caller) -> Response:
         )
     else:
         version = await caller.put(key, value, lifetime)
-    fields = {"outcome": DONE, "revision": version.revision}
-    return json_response(fields, headers={"ETag": etag_of(version)})
+    etag = (b"etag", etag_of(version).encode())
+    return BytesResponse(_WRITTEN % version.revision, JSON, headers=[etag])
 
 
 async def _delete(request: Request, caller: Caller) -> Response:
