@@ -43,12 +43,12 @@ from raftudp.serving.quota import Quota
 from raftudp.serving.requests import address_of, header
 from raftudp.serving.responses import HttpError, json_response
 from raftudp.serving.routes import open_route
-from raftudp.serving.turns import CALL_WORK, Share, Turns
+from raftudp.serving.turns import CALL_WORK, PLAIN_CALL_WORK, Share, Turns
 
 HEALTH_TIMEOUT_S: Final = 2.0
 INTERVAL_S: Final = 1.0
-CALLS_WITHOUT_TURNS: Final = 96
-"""So many calls are little work together, and turns would only divide their batches."""
+WORK_WITHOUT_TURNS: Final = 96 * CALL_WORK
+"""While the running calls have so little work together, turns would only divide their batches."""
 FEW_CALLS: Final = 4
 """A connection can always have so many, so that other callers can't lock it out."""
 CALL_BYTES: Final = 5 * KIB
@@ -61,7 +61,8 @@ class EtcdApi(Application):
     def __init__(self, server: ApiServer, settings: EtcdSettings) -> None:
         self.shared = SharedState(server, settings)
         self._space = server.client.keys
-        self._calls = 0
+        self._work = 0
+        """Of the running calls."""
         self._slots = Slots(ETCD_SERVER_CALLS_MAXIMUM)
         self._waiting = Quota(ETCD_WAITING_BYTES_MAXIMUM, "bytes of waiting calls")
         self._answers = Share(Turns())
@@ -145,17 +146,19 @@ class EtcdApi(Application):
         assert method.answer is not None, "a method has one of the two"
         if needs_slot := caller.origin.earlier_calls >= FEW_CALLS:
             await self._take_slot(request, call.token_name)
-        self._calls += 1
+        is_plain = caller.origin.is_grpc and method.is_plain(request)
+        work = PLAIN_CALL_WORK if is_plain else CALL_WORK
+        self._work += work
         try:
-            if self._calls > CALLS_WITHOUT_TURNS:
-                await caller.share.take(CALL_WORK)
+            if self._work > WORK_WITHOUT_TURNS:
+                await caller.share.take(work)
             if method.needs_token:
                 await caller.known.confirm()  # the request may have arrived long after the token
             response = await method.answer(caller, request)
-            if self._calls > CALLS_WITHOUT_TURNS:
-                await self._answers.take(CALL_WORK)
+            if self._work > WORK_WITHOUT_TURNS:
+                await self._answers.take(work)
         finally:
-            self._calls -= 1
+            self._work -= work
             if needs_slot:
                 self._slots.release()
         return response

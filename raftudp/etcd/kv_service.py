@@ -147,6 +147,16 @@ async def compact(caller: EtcdCaller, request: Proto) -> Proto:
 # -- requests -------------------------------------------------------------------------------------
 
 
+def is_plain_range(request: Proto) -> bool:
+    """Whether it has nothing but its key."""
+    return len(request.ListFields()) == 1
+
+
+def is_plain_put(request: Proto) -> bool:
+    """Whether it has nothing but its key and value."""
+    return not (request.lease or request.prev_kv or request.ignore_value or request.ignore_lease)
+
+
 def _put(request: Proto) -> tuple[Step, ...]:
     """The previous value is read by a step before the change."""
     key = key_of(request)

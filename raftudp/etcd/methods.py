@@ -24,6 +24,8 @@ class Method(NamedTuple):
     answer: Callable[[EtcdCaller, Proto], Awaitable[Proto]] | None = None
     stream: Callable[[EtcdCaller, MessageStream], Awaitable[None]] | None = None
     needs_token: bool = True
+    is_plain: Callable[[Proto], bool] = lambda _request: False
+    """Whether a request is much less work than most."""
 
     @property
     def path(self) -> str:
@@ -32,8 +34,14 @@ class Method(NamedTuple):
 
 
 METHODS: Final = (
-    Method("KV/Range", "kv/range", pb.RangeRequest, kv_service.read_range),
-    Method("KV/Put", "kv/put", pb.PutRequest, kv_service.put),
+    Method(
+        "KV/Range",
+        "kv/range",
+        pb.RangeRequest,
+        kv_service.read_range,
+        is_plain=kv_service.is_plain_range,
+    ),
+    Method("KV/Put", "kv/put", pb.PutRequest, kv_service.put, is_plain=kv_service.is_plain_put),
     Method("KV/DeleteRange", "kv/deleterange", pb.DeleteRangeRequest, kv_service.delete_range),
     Method("KV/Txn", "kv/txn", pb.TxnRequest, kv_service.transact),
     Method("KV/Compact", "kv/compaction", pb.CompactionRequest, kv_service.compact),
