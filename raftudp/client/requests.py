@@ -37,12 +37,12 @@ from raftudp.store.commands import Operation as LoggedOperation
 from raftudp.store.keys.commands import (
     Compare,
     DeletePrefix,
-    DeleteRange,
     KeyspaceWrite,
     Page,
     PlainPut,
     PutKey,
     Range,
+    Refuse,
     RestoreKey,
     RevokeLease,
     Target,
@@ -64,6 +64,8 @@ WriteOperation: TypeAlias = (
 )
 
 LONG_VALUE_BYTES: Final = 256 * KIB
+PART_OVERHEAD_BYTES: Final = 32
+"""An upper limit for what the encoding adds to the keys and values of a part of a transaction."""
 WAIT_MS: Final = 1_000
 """How long a replica waits for a change of a quiet prefix. A client notices within this time that
 the replica has failed.
@@ -350,32 +352,42 @@ def _check_keyspace(operation: KeyspaceWrite) -> None:
         case DeletePrefix(prefix):
             _check_key_length("a prefix", prefix)
         case Txn():
-            count = _count_parts(operation, 1)
+            count, size_bytes = _measure_parts(operation, 1)
             if count > TRANSACTION_KEYS_MAXIMUM:
                 raise InvalidRequest(
                     f"a transaction has at most {TRANSACTION_KEYS_MAXIMUM:,} parts, not {count:,}"
                 )
-            _check_transaction_size(operation)
+            # A command has room for twice that, so most need no check.
+            if size_bytes + PART_OVERHEAD_BYTES * count > VALUE_BYTES_MAXIMUM:
+                _check_transaction_size(operation)
         case _:
             pass  # `client.keys` checks the numbers
 
 
-def _count_parts(branches: Txn, depth: int) -> int:
-    """Check the parts of one of etcd's transactions, and return their number."""
+def _measure_parts(branches: Txn, depth: int) -> tuple[int, int]:
+    """Check the parts of one of etcd's transactions. Returns their number, and the size of their
+    keys and values.
+    """
     if depth > TRANSACTION_DEPTH_MAXIMUM:
         raise InvalidRequest(f"transactions can be nested {TRANSACTION_DEPTH_MAXIMUM} deep at most")
-    count = 1
+    count, size_bytes = 1, sum([PART_OVERHEAD_BYTES + len(one) for one in branches.within or ()])
     for part in (*branches.compares, *branches.success, *branches.failure):
-        count += _count_parts(part, depth + 1) if isinstance(part, Txn) else 1
-        if isinstance(part, PutKey):
+        count += 1
+        if isinstance(part, Txn):
+            nested_count, nested_bytes = _measure_parts(part, depth + 1)
+            count, size_bytes = count + nested_count - 1, size_bytes + nested_bytes
+        elif isinstance(part, PutKey):
             _check_key(part.key)
             _check_value("value", part.value)
             _check_number("the ID of a lease", part.lease)
-        elif isinstance(part, Compare):
-            _check_operand(part.target, part.operand)
-        if isinstance(part, Compare | Range | DeleteRange):
+            size_bytes += len(part.key) + len(part.value)
+        elif not isinstance(part, Refuse):
+            if isinstance(part, Compare):
+                _check_operand(part.target, part.operand)
+                size_bytes += len(part.operand) if isinstance(part.operand, bytes) else 0
             _check_key_length("the start or end of a range", max(part.key, part.end, key=len)[1:])
-    return count
+            size_bytes += len(part.key) + len(part.end)
+    return count, size_bytes
 
 
 def _check_operand(target: Target, operand: bytes | int) -> None:

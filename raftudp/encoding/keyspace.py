@@ -49,6 +49,10 @@ from raftudp.store.keys.commands import (
 from raftudp.store.keys.records import LONG_HEAD_BYTES, head_bytes
 
 _Checks: TypeAlias = tuple[Callable[[object], object], ...]
+_FAILURES: Final = tuple(Failure)
+_TARGETS: Final = tuple(Target)
+_RELATIONS: Final = tuple(Relation)
+"""By their numbers. A call of an enum takes much longer."""
 
 
 def signed(value: object) -> int:
@@ -63,7 +67,7 @@ def bound(value: object) -> bytes:
 
 def failure_from(value: object) -> Failure:
     """The `Failure` with this number. Raises DecodeError if there is none."""
-    return Failure(integer(value, len(Failure) - 1))
+    return _FAILURES[integer(value, len(_FAILURES) - 1)]
 
 
 def record_from(value: object) -> bytes:
@@ -96,8 +100,8 @@ _FIELDS: Final[dict[type[Any], _Checks]] = {
     Compare: (
         bound,
         bound,
-        lambda value: Target(integer(value, len(Target) - 1, minimum=Target.VERSION)),
-        lambda value: Relation(integer(value, len(Relation) - 1)),
+        lambda value: _TARGETS[integer(value, len(_TARGETS) - 1, minimum=Target.VERSION)],
+        lambda value: _RELATIONS[integer(value, len(_RELATIONS) - 1)],
         _operand,
     ),
     commands.Range: (bound, bound, lambda v: None if v is None else integer(v), boolean),
@@ -135,12 +139,15 @@ _KINDS: Final = (
     commands.Refuse,
 )
 """The elements of a transaction. The position is the number of the kind."""
+_STEP_KINDS: Final = tuple(kind for kind in _KINDS if kind is not Compare)
+_BRANCH_KINDS: Final[tuple[Sequence[type[Any]], ...]] = ((Compare,), _STEP_KINDS, _STEP_KINDS)
+"""What its comparisons and its two branches can have."""
 
 
 def encode_operation(operation: KeyspaceOperation) -> bytes:
     """The fields of an operation."""
     if isinstance(operation, Txn):
-        return cbor.encode(tuple(elements_of(operation)))
+        return cbor.encode(tuple(_elements_of(operation)))
     if isinstance(operation, RevokeLease):
         return cbor.encode((operation.lease, *_optional(operation.within)))
     if type(operation) in _LAST_OMITTED and operation[-1] == _LAST_OMITTED[type(operation)]:
@@ -159,14 +166,16 @@ def _split_within(fields: object, count: int) -> tuple[object, Prefixes | None]:
     return fields, None
 
 
-def elements_of(element: Any) -> Iterator[tuple[Any, ...]]:
+def _elements_of(txn: Txn) -> list[tuple[Any, ...]]:
     """A transaction as a flat sequence."""
-    if isinstance(element, Txn):
-        yield (0, *map(len, element[:3]), *_optional(element.within))
-        for part in (*element.compares, *element.success, *element.failure):
-            yield from elements_of(part)
-    else:
-        yield (_KINDS.index(type(element)), *element)
+    compares, success, failure, within = txn
+    elements = [(0, len(compares), len(success), len(failure), *_optional(within))]
+    for part in (*compares, *success, *failure):
+        if isinstance(part, Txn):
+            elements += _elements_of(part)
+        else:
+            elements.append((_KINDS.index(type(part)), *part))
+    return elements
 
 
 def decode_operation(kind: type[Any], data: bytes) -> KeyspaceOperation:
@@ -225,13 +234,11 @@ def _element_from(elements: Iterator[object], kinds: Sequence[type[Any]], depth_
     counts, within = _split_within(fields[1:], 3)
     if within is not None and depth_left < TRANSACTION_DEPTH_MAXIMUM:
         raise DecodeError("a nested transaction has prefixes")
-    compares: list[type[Any]] = [Compare]
-    steps: list[type[Any]] = [each for each in _KINDS if each is not Compare]
-    parts: list[tuple[Step, ...]] = [
-        tuple([_element_from(elements, allowed, depth_left - 1) for _ in range(integer(count))])
-        for allowed, count in zip((compares, steps, steps), array(counts, 3), strict=True)
-    ]
-    return Txn._make((*parts, within))
+    parts: list[tuple[Step, ...]] = []
+    for allowed, count in zip(_BRANCH_KINDS, array(counts, 3), strict=True):
+        places = range(integer(count))
+        parts.append(tuple([_element_from(elements, allowed, depth_left - 1) for _ in places]))
+    return new_tuple(Txn, (*parts, within))
 
 
 def encode_result(receipt: Receipt, pages: Sequence[Page | None]) -> bytes:
