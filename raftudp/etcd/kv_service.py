@@ -96,11 +96,26 @@ async def delete_range(caller: EtcdCaller, request: Proto) -> Proto:
 
 async def transact(caller: EtcdCaller, request: Proto) -> Proto:
     """KV.Txn."""
+    if len(success := request.success) == 1 and len(request.ListFields()) == 1:
+        if (only := success[0]).HasField("request_put") and is_plain_put(only.request_put):
+            return await _transact_one_put(caller, only.request_put)
     count = _count_parts(request, ETCD_OPERATIONS_MAXIMUM)
     if count <= SMALL_TRANSACTION_PARTS:
         return await _transact(caller, request, 0)
     async with caller.origin.large_calls:
         return await _transact(caller, request, PART_WORK * count)
+
+
+async def _transact_one_put(caller: EtcdCaller, request: Proto) -> Proto:
+    """Without comparisons it is an ordinary put, which is much less work for the replicas."""
+    key, value = key_of(request), request.value
+    caller.may_write(key, b"")
+    with caller.audited("transaction", key, size_bytes=len(key) + len(value)):
+        revision = (await caller.space.put(PutKey(key, value))).revision
+    response = caller.response(pb.TxnResponse, revision)
+    response.succeeded = True
+    response.responses.add().response_put.header.revision = revision
+    return response
 
 
 async def _transact(caller: EtcdCaller, request: Proto, step_work: int) -> Proto:

@@ -1,4 +1,4 @@
-"""A plain read or write of etcd's API becomes a get or a put, with the same result."""
+"""The client's shorter ways for small calls of etcd's API have the same results."""
 
 from __future__ import annotations
 
@@ -7,11 +7,13 @@ from typing import Any
 
 import pytest
 
-from raftudp.client.keys import Range, ReservedKey
-from raftudp.client.requests import Get
+from raftudp.client.keys import Range
+from raftudp.client.requests import Get, check_limits
+from raftudp.errors import InvalidRequest
 from raftudp.feature_level import KEYSPACE
+from raftudp.limits import COMMAND_BYTES_MAXIMUM, KEY_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
 from raftudp.store.commands import Put
-from raftudp.store.keys.commands import PlainPut, PutKey, Txn
+from raftudp.store.keys.commands import Compare, DeleteRange, PutKey, Relation, Target, Txn
 from tests.gateway.memory_store import MemoryClient, MemoryStore
 
 
@@ -70,23 +72,26 @@ def test_a_get_that_a_recovery_interrupts_is_not_used() -> None:
     asyncio.run(main())
 
 
-def test_a_transaction_of_one_put_is_a_put() -> None:
-    """Its result is that of a transaction, and it can't write a reserved key."""
+def test_nested_transactions_count_once() -> None:
+    """The client accepts as many parts as the replicas do."""
+    nested = Txn((), (PutKey(b"a"),) * (TRANSACTION_KEYS_MAXIMUM - 2))
+    check_limits(Txn((), (nested,)))
+    with pytest.raises(InvalidRequest, match="parts"):
+        check_limits(Txn((), (nested, PutKey(b"b"))))
 
-    async def main() -> None:
-        client, kinds = recording(MemoryStore())
-        async with client:
-            step = PutKey(b"a", b"1")
-            whole = await client.keys.txn(Txn((), (step,), (step,)))
-            plain = await client.keys.txn(Txn((), (step,)))
-            assert kinds == [Txn, PlainPut]
-            revision = whole.revision + 1
-            assert plain == (
-                revision,
-                whole.outcomes,
-                (whole.steps[0]._replace(revision=revision),),
-            )
-            with pytest.raises(ReservedKey):
-                await client.keys.txn(Txn((), (PutKey(b"raftudp/locks/a"),)))
 
-    asyncio.run(main())
+@pytest.mark.parametrize(
+    "part",
+    [
+        PutKey(b"a", bytes(KEY_BYTES_MAXIMUM)),
+        PutKey(bytes(KEY_BYTES_MAXIMUM)),
+        DeleteRange(b"a", bytes(KEY_BYTES_MAXIMUM)),
+        Txn((Compare(b"a", b"", Target.VALUE, Relation.EQUAL, bytes(KEY_BYTES_MAXIMUM)),)),
+    ],
+)
+def test_each_field_counts_for_the_size_of_a_transaction(part: Any) -> None:
+    """A small transaction is not encoded for this check."""
+    count = COMMAND_BYTES_MAXIMUM // KEY_BYTES_MAXIMUM
+    check_limits(Txn((), (part,) * (count - 8)))
+    with pytest.raises(InvalidRequest, match="bytes of keys and values"):
+        check_limits(Txn((), (part,) * count))

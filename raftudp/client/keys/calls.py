@@ -207,10 +207,11 @@ class Keyspace:
         self, wanted: PutKey, *, within: Prefixes | None = None, timeout: float | None = None
     ) -> StepResult:
         """Write a key. `within` is as for `txn`."""
-        if not _is_plain_put(wanted):
+        key, value, lease, keeps_value, keeps_lease = wanted
+        if lease or keeps_value or keeps_lease or not USER_KEYS.shows(key):
             return (await self.txn(Txn((), (wanted,)), within=within, timeout=timeout)).steps[0]
         timeout_s = call_timeout(timeout, self._timeout_s)
-        written = await self._result_of(new_tuple(commands.PlainPut, wanted[:2]), timeout_s)
+        written = await self._result_of(new_tuple(commands.PlainPut, (key, value)), timeout_s)
         if isinstance(written, Written):
             return new_tuple(StepResult, (written.revision, (), 0))
         raise written if isinstance(written, ClientError) else error_of(Failure.FORGOTTEN)
@@ -279,11 +280,6 @@ class Keyspace:
         """The same, but `finish` reads the keys of the ranges with `read_rest`. It gets the first
         page of each, and may empty that list. It runs again if the transaction does.
         """
-        if not txn.compares and not txn.failure and len(txn.success) == 1 and txn.within is None:
-            if type(step := txn.success[0]) is PutKey and _is_plain_put(step):
-                written = await self.put(step, timeout=timeout)
-                result = new_tuple(TxnResult, (written.revision, (True,), (written,)))
-                return await finish(result, {}, [])
         may_write = txn.may_write
         if may_write and txn.leases:
             txn = await self._restricted(txn, within, timeout)
@@ -577,12 +573,6 @@ def _is_plain_key(wanted: Range) -> bool:
     """Whether it reads the present value of one key, without filters. A limit changes nothing."""
     key, end, _limit, *options = wanted
     return not (end or any(options)) and 0 < len(key) <= KEY_BYTES_MAXIMUM and USER_KEYS.shows(key)
-
-
-def _is_plain_put(wanted: PutKey) -> bool:
-    """Whether it can't fail, and needs no receipt."""
-    key, _value, lease, keeps_value, keeps_lease = wanted
-    return not (lease or keeps_value or keeps_lease) and USER_KEYS.shows(key)
 
 
 def _key_value(item: Item) -> KeyValue:
