@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from typing import Any, Final
 from urllib.parse import unquote
 
@@ -11,10 +12,13 @@ from starlette.types import Message, Scope
 from raftudp.etcd.http2.compression import encode
 from raftudp.etcd.http2.stream import Stream
 from raftudp.etcd.http2_socket import Call, Http2Socket
+from raftudp.limits import HTTP_DISCARDED_BYTES_MAXIMUM
 from raftudp.serving.application import Application
 from raftudp.serving.connections import CONNECTION, Connection
 from raftudp.serving.turns import CALL_WORK
 
+DISCARD_S: Final = 5.0
+"""An error waits so long for the rest of its request."""
 _CONTINUE: Final = encode([(b":status", b"100")])
 
 
@@ -93,9 +97,26 @@ class Http2Request(Call):
             await self._wait_for_bytes()
         return {"type": "http.disconnect"}
 
+    async def _discard_body(self) -> None:
+        """An answer before the end of its request is followed by a reset, and curl then shows only
+        that. A body without a length may be a stream, which never ends.
+        """
+        stream = self._stream
+        if (
+            self._may_continue
+            or not 0 < (stream.head.body_bytes or 0) <= HTTP_DISCARDED_BYTES_MAXIMUM
+        ):
+            return
+        with suppress(TimeoutError):
+            async with asyncio.timeout(DISCARD_S):
+                while not (stream.has_all or stream.is_closed):
+                    await self._receive()
+
     async def _send(self, message: Message) -> None:
         """Send a part of the answer. This waits while the caller does not read."""
         stream = self._stream
+        if message.get("status", 0) >= 400:
+            await self._discard_body()
         self._socket.flush_soon()
         if message["type"] == "http.response.start":
             self._may_continue = False

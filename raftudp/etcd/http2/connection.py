@@ -179,6 +179,7 @@ class Http2Connection:
     def allow_streams(self, maximum: int) -> None:
         """Raise the limit of open streams."""
         self.streams_maximum = maximum
+        self._credit.maximum = max(floods.CREDIT_MAXIMUM, 2 * maximum * floods.RESET_COST)
         setting = SETTING.pack(Setting.MAX_CONCURRENT_STREAMS, maximum)
         self.sender.add(frames.SETTINGS, 0, 0, setting)
 
@@ -274,9 +275,13 @@ class Http2Connection:
             payload = frames.without_padding(payload)
         if not payload and not flags & END_STREAM:
             self._credit.spend(floods.FRAME_COST, self._now_s)
+        elif not payload and stream is None:
+            self._credit.spend(floods.RESET_COST, self._now_s)
         if stream is None:
             self._give_back(size_bytes)
             return
+        if self._acknowledged >= self._receive_window:
+            self._give_back(0)  # streams that wait are using up the rest of the window
         stream.unacknowledged += size_bytes
         stream.receive_window -= size_bytes
         if stream.has_all:

@@ -23,6 +23,8 @@ class Credit:
     """How many such frames a connection may still send (RFC 9113, section 10.5)."""
 
     def __init__(self) -> None:
+        self.maximum = CREDIT_MAXIMUM
+        """It must allow a reset for each of the streams that may be open."""
         self.earned = 0
         """Since the last `spend`."""
         self._left: float = CREDIT_MAXIMUM
@@ -31,7 +33,7 @@ class Credit:
     def spend(self, cost: int, now_s: float) -> None:
         """Raises Violation if nothing is left."""
         earned = self.earned + (now_s - self._spent_at_s) * CREDIT_PER_SECOND
-        self._left = min(self._left + earned, CREDIT_MAXIMUM) - cost
+        self._left = min(self._left + earned, self.maximum) - cost
         self.earned, self._spent_at_s = 0, now_s
         if self._left < 0:
             raise Violation(Reason.ENHANCE_YOUR_CALM, "too many frames that ask for nothing")

@@ -79,12 +79,12 @@ def _head_of(fields: list[Field], bytes_maximum: int) -> Head:
 
 
 def _is_request(by_name: dict[bytes, bytes]) -> bool:
-    """CONNECT has no path, so it is refused. The authority may be anything: etcd's client for Go
-    has named a list of endpoints there.
+    """The server is no proxy, so CONNECT is refused. The authority may be anything: etcd's client
+    for Go has named a list of endpoints there.
     """
     host = by_name.get(b"host")
     return bool(
-        by_name.get(b":method")
+        by_name.get(b":method") not in (None, b"", b"CONNECT")
         and by_name.get(b":scheme")
         and _PATH.fullmatch(by_name.get(b":path", b""))
         and (host is None or host.lower() == by_name.get(b":authority", host).lower())
