@@ -22,6 +22,7 @@ with atheris.instrument_imports(include=["raftudp"]):
     from raftudp.errors import DecodeError, EnvelopeError
     from raftudp.wire import codec, envelope
     from tests.encoding import test_snapshots as streams
+    from tests.etcd_api import test_http2_machine as http2
     from tests.fuzz.examples import INPUT_BYTES_MAXIMUM, examples
     from tests.wire import strategies
     from tests.wire.test_codec import decode_or_refuse
@@ -126,6 +127,8 @@ TARGETS: dict[str, tuple[Callable[[bytes], None], st.SearchStrategy[bytes]]] = {
     "answer": (read_answer, strategies.answers.map(codec.encode_answer)),
     "command": (read_command, strategies.commands.map(records.encode_command)),
     "snapshot": (read_snapshot, streams.snapshots().map(streams.stream_of)),
+    "http2": (http2.check_frames, http2.CONNECTIONS),
+    "http2-headers": (http2.check_blocks, http2.blocks()),
     "cbor": (read_cbor, strategies.messages.map(codec.encode_message)),
 }
 
