@@ -61,7 +61,7 @@ async def read_range(caller: EtcdCaller, request: Proto) -> Proto:
     caller.may_read(part.key, part.end)
     if part.end and (part.limit != 1 or ranges.needs_all(part)):
         return await read_many(caller, part, stale=request.serializable)
-    result = await caller.shared.reads.short_range(part, stale=request.serializable)
+    result = await caller.shared.reads.read_short((part, request.serializable))
     if result.items and len(result.items[0].value) > HTTP_SMALL_BYTES:
         large = one_large_key(caller, result)
         del result  # many callers may wait

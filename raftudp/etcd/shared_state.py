@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from functools import partial
 
+from raftudp.client.keys import Range, RangeResult
 from raftudp.client.keys.renewals import Renewals
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.lease_rights import LeaseRights
 from raftudp.etcd.open_streams import OpenStreams
-from raftudp.etcd.shared_reads import Shared, SharedReads
 from raftudp.etcd.watch_sources import AllChanges, CatchUps
 from raftudp.limits import ETCD_WATCHES_MAXIMUM
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.change_feed import ChangeFeed
 from raftudp.serving.quota import Memory, Quota
+from raftudp.serving.shared_reads import SharedReads
 from raftudp.serving.turns import Share, Turns
 
 
@@ -23,8 +24,10 @@ class SharedState:
     def __init__(self, server: ApiServer, settings: EtcdSettings) -> None:
         space = server.client.keys
         self.settings = settings
-        self.reads = SharedReads(space)
-        self.first_pages = Shared(space.first_page)
+        self.reads: SharedReads[tuple[Range, bool], RangeResult] = SharedReads(
+            lambda read: space.range(read[0], stale=read[1])
+        )
+        self.first_pages = SharedReads(space.first_page)
         self.answer_memory = Memory(settings.answer_bytes_maximum)
         self.renewals = Renewals(space)
         self.lease_rights = LeaseRights(space)

@@ -20,6 +20,7 @@ from raftudp.errors import Compacted, NoAnswer
 from raftudp.limits import KEY_BYTES_OLD, LEASE_MS_MAXIMUM, LIST_BYTES_MAXIMUM
 from raftudp.replica.lease_expiry import MARGIN_DIVISOR
 from raftudp.serving.access.rights import KeySet
+from raftudp.serving.shared_reads import SharedReads
 from raftudp.store.keys.commands import Prefixes
 from raftudp.store.keys.items import Item
 
@@ -65,6 +66,9 @@ class VersionedKeys:
 
     def __init__(self, client: AsyncClient) -> None:
         self._client = client
+        self._reads: SharedReads[tuple[bytes, int | None, bool], Item | None] = SharedReads(
+            lambda read: client.get(read[0], revision=read[1], stale=read[2])
+        )
 
     async def now(self) -> Position:
         """A position after all writes that have ended."""
@@ -77,7 +81,7 @@ class VersionedKeys:
     ) -> Versioned | None:
         """None if the key is absent."""
         before = self._client.cluster
-        item = await self._client.get(key, revision=revision, stale=stale)
+        item = await self._reads.read_short((key, revision, stale))
         if before is None or before != self._client.cluster:
             before = await self._cluster()
             item = await self._client.get(key, revision=revision, stale=stale)

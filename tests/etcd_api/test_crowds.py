@@ -19,9 +19,9 @@ from raftudp.etcd.json_call import json_of
 from raftudp.etcd.key_ranges import prefix_end
 from raftudp.etcd.lease_rights import LeaseRights
 from raftudp.etcd.messages import pb
-from raftudp.etcd.shared_reads import SharedReads
 from raftudp.limits import ETCD_WATCHES_MAXIMUM
 from raftudp.serving.key_ranges import KeyRange, RangeIndex, in_range
+from raftudp.serving.shared_reads import SharedReads
 from raftudp.serving.turns import Share, Turns
 from raftudp.store.keys.commands import Failure, PlainPut
 from raftudp.wire.client_messages import LeaseAnswer
@@ -111,16 +111,16 @@ def test_the_rights_on_a_lease_cost_a_page_for_each_prefix(foreign: bytes | None
 
 
 def test_reads_of_one_key_share_a_request_while_an_equal_one_runs() -> None:
-    """The first one has its own, which no later read joins."""
+    """The first one has its own, which no later read joins. The next time, all share one."""
     space: Any = Space()
 
     async def main() -> None:
-        reads = SharedReads(space)
-        for _ in range(2):
-            calls = [reads.short_range(Range(key), stale=False) for key in (b"a", b"a", b"a", b"b")]
+        reads = SharedReads(space.range)
+        for requests in (3, 2):
+            calls = [reads.read_short(Range(key)) for key in (b"a", b"a", b"a", b"b")]
             callers = [*map(asyncio.create_task, calls)]
             await settle()
-            assert space.reads == 3
+            assert space.reads == requests
             for caller in callers:
                 caller.cancel()
             await settle()
@@ -134,8 +134,8 @@ def test_a_shared_read_ends_with_its_last_caller() -> None:
     space: Any = Space()
 
     async def main() -> None:
-        reads = SharedReads(space)
-        callers = [asyncio.create_task(reads.range(Range(b"a"), stale=False)) for _ in range(2)]
+        reads = SharedReads(space.range)
+        callers = [asyncio.create_task(reads.read(Range(b"a"))) for _ in range(2)]
         for caller in callers:
             await settle()
             assert space.reads == 1

@@ -16,9 +16,9 @@ from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, Sessi
 from raftudp.etcd.failures import etcd_error
 from raftudp.etcd.key_ranges import covers
 from raftudp.etcd.messages import pb
-from raftudp.etcd.shared_reads import SharedReads
 from raftudp.serving.access.rights import KeySet
 from raftudp.serving.key_ranges import in_range
+from raftudp.serving.shared_reads import SharedReads
 
 BOUNDS = st.lists(st.sampled_from(b"\x00\x01\xfe\xff"), max_size=2).map(bytes)
 KEYS = [bytes(key) for size in range(4) for key in product(b"\x00\x01\x02\xfe\xff", repeat=size)]
@@ -64,17 +64,17 @@ def test_a_read_never_joins_a_request_that_was_sent_before_it_arrived() -> None:
     class Space:
         answers = asyncio.Event()
 
-        async def range(self, wanted: Range, *, stale: bool) -> int:
+        async def range(self, wanted: Range) -> int:
             sent.append(wanted)
             number = len(sent)
             await self.answers.wait()
             return number
 
     async def read_all() -> list[Any]:
-        reads = SharedReads(Space())
+        reads = SharedReads(Space().range)
 
         def start(key: bytes) -> asyncio.Task[Any]:
-            return asyncio.create_task(reads.range(Range(key), stale=False))
+            return asyncio.create_task(reads.read(Range(key)))
 
         gone, *tasks = map(start, (b"a", b"a", b"a", b"b"))
         while not sent:

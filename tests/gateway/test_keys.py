@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from raftudp.client.requests import Get
-from raftudp.errors import StoreFull
+from raftudp.errors import NoAnswer, StoreFull
 from raftudp.limits import TRANSACTION_KEYS_MAXIMUM
 from raftudp.store.commands import Put
-from tests.gateway.memory_store import failing, no_fault
+from tests.gateway.memory_store import Pause, failing, no_fault
 from tests.gateway.world import Served, World
 
 
@@ -158,3 +158,28 @@ def test_a_bug_gives_an_unknown_outcome(http: Served, world: World) -> None:
     assert (answer.status, answer["outcome"]) == (500, "unknown")
     assert b"detail" not in answer.body and "detail" in world.take_failure()
     assert http("GET /v1/keys/a").body == b"1"
+
+
+def test_readers_of_one_key_share_only_requests_that_were_not_sent(
+    http: Served, world: World
+) -> None:
+    """So each sees the writes that ended before it began. Each gets an error too."""
+    world.store.write(Put(b"a", b"old"))
+    pause = http.client.after = Pause(lambda operation: isinstance(operation, Get))
+    early = http.begin("GET /v1/keys/a")
+    world.until(lambda: pause.is_reached)
+    world.store.write(Put(b"a", b"new"))
+    sent: list[object] = []
+
+    async def note(operation: object) -> None:
+        sent.append(operation)
+
+    http.client.before = note
+    late = [http.begin("GET /v1/keys/a") for _ in range(8)]
+    assert {call.answer().body for call in late} == {b"new"}
+    assert len(sent) < len(late)
+    pause.resume()
+    assert early.answer().body == b"old"
+    http.client.before = failing(NoAnswer("no answer", "silent"), lambda _: True)
+    failed = [http.begin("GET /v1/keys/a") for _ in range(8)]
+    assert {call.answer().status for call in failed} == {503}

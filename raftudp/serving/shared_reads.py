@@ -1,0 +1,74 @@
+"""Lets equal reads that arrive together share one request to the cluster."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Hashable
+from typing import Generic, TypeAlias, TypeVar
+
+RequestT = TypeVar("RequestT", bound=Hashable)
+ResultT = TypeVar("ResultT")
+_Callers: TypeAlias = dict[asyncio.Future[ResultT], None]
+"""Those that still wait, in the order of their arrival."""
+
+
+class SharedReads(Generic[RequestT, ResultT]):
+    """Many clients often read the same keys, such as the name of a leader.
+
+    A read joins only a request that has not been sent yet. So it stays linearizable: the cluster
+    answers it at a moment after it has arrived.
+    """
+
+    def __init__(self, ask: Callable[[RequestT], Awaitable[ResultT]]) -> None:
+        self._ask = ask
+        self._unsent: dict[RequestT, tuple[asyncio.Task[None], _Callers[ResultT]]] = {}
+        self._alone: set[RequestT] = set()
+        self._popular: RequestT | None = None
+        """The last shared request, if it had several callers."""
+
+    async def read(self, request: RequestT) -> ResultT:
+        """The result of `ask`. A read ends when all its callers have gone."""
+        loop = asyncio.get_running_loop()
+        if (read := self._unsent.get(request)) is None:
+            read = self._unsent[request] = (loop.create_task(self._send(request)), {})
+        task, callers = read
+        result: asyncio.Future[ResultT] = loop.create_future()
+        callers[result] = None
+        try:
+            return await result
+        except asyncio.CancelledError:
+            del callers[result]
+            if not callers:
+                if self._unsent.get(request) is read:
+                    del self._unsent[request]
+                task.cancel()
+            raise
+
+    async def read_short(self, request: RequestT) -> ResultT:
+        """The same for one key. There, a request with one caller is cheaper without sharing. So a
+        read shares only while an equal one runs, or if the last shared one was equal.
+        """
+        if request in self._alone or request == self._popular:
+            return await self.read(request)
+        self._alone.add(request)
+        try:
+            return await self._ask(request)
+        finally:
+            self._alone.remove(request)
+
+    async def _send(self, request: RequestT) -> None:
+        _, callers = self._unsent.pop(request)
+        self._popular = request if len(callers) > 1 else None
+        try:
+            result = await self._ask(request)
+        except Exception as error:
+            for each in callers:
+                if not each.done():
+                    each.set_exception(error)
+        else:
+            for each in callers:
+                if not each.done():
+                    each.set_result(result)
+        finally:
+            for each in callers:
+                each.cancel()  # only if this task was cancelled, it is not done yet
