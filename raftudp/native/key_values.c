@@ -4,8 +4,6 @@
 
 #include <string.h>
 
-/* As in store/keys/records.py. */
-enum { LONG_FLAG = 0x40, SHORT_HEAD_BYTES = 8, LONG_HEAD_BYTES = 40 };
 /* The wire types of protobuf. A tag has one byte if the number of its field is at most 15. */
 enum { VARINT = 0, LENGTH = 2, FIELD_MAXIMUM = 15 };
 
@@ -23,8 +21,8 @@ static int read_key_value(PyObject *key, PyObject *record, KeyValue *item)
         return -1;
     }
     const unsigned char *head = (const unsigned char *)record_data;
-    int is_long = record_size > 0 && (head[0] & LONG_FLAG);
-    Py_ssize_t head_size = is_long ? LONG_HEAD_BYTES : SHORT_HEAD_BYTES;
+    Py_ssize_t head_size = head_bytes(record_data, record_size);
+    int is_long = head_size == LONG_HEAD_BYTES;
     if (record_size < head_size) {
         PyErr_SetString(PyExc_ValueError, "a record is too short");
         return -1;

@@ -237,6 +237,65 @@ static PyObject *decode_read_answer(Codec *codec, Reader *reader)
     return instance_of(codec->classes[READ_ANSWER], 2, index, results);
 }
 
+static PyObject *decode_part(Codec *codec, Reader *reader)
+{
+    uint64_t transfer, number, count, total;
+    if (!read_number(reader, &transfer) || !read_number(reader, &number)
+        || !read_head(reader, NUMBER, codec->limits[PARTS], &count) || number >= count
+        || !read_head(reader, NUMBER, codec->limits[MESSAGE_BYTES], &total) || total == 0)
+        return NULL;
+    PyObject *data = read_bytes(reader, 0, codec->limits[PART_DATA_BYTES]);
+    return data == NULL ? NULL : instance_of(
+        codec->classes[PART], 5, PyLong_FromUnsignedLongLong(transfer),
+        PyLong_FromUnsignedLongLong(number), PyLong_FromUnsignedLongLong(count),
+        PyLong_FromUnsignedLongLong(total), data);
+}
+
+static PyObject *decode_key(Codec *codec, Reader *reader)
+{
+    return read_bytes(reader, 0, codec->limits[KEY_BYTES]);
+}
+
+static PyObject *decode_record(Codec *codec, Reader *reader)
+{
+    PyObject *record = read_bytes(reader, 0, LONG_HEAD_BYTES + codec->limits[VALUE_BYTES]);
+    if (record != NULL
+        && PyBytes_Size(record) < head_bytes(PyBytes_AsString(record), PyBytes_Size(record)))
+        Py_CLEAR(record);
+    return record;
+}
+
+static PyObject *decode_page(Codec *codec, Reader *reader)
+{
+    uint64_t total, most = codec->limits[LIST_ITEMS];
+    if (!read_array(reader, 3) || !read_number(reader, &total))
+        return NULL;
+    PyObject *keys = read_items(codec, reader, total < most ? total : most, decode_key);
+    if (keys == NULL)
+        return NULL;
+    PyObject *records = read_items(codec, reader, most, decode_record);
+    if (records != NULL && PyTuple_Size(records) != PyTuple_Size(keys))
+        Py_CLEAR(records);
+    PyObject *number = records == NULL ? NULL : PyLong_FromUnsignedLongLong(total);
+    return instance_of(codec->classes[PAGE], 3, number, keys, records);
+}
+
+/* Pages without a failure. */
+static PyObject *decode_range_page(Codec *codec, Reader *reader)
+{
+    uint64_t failure;
+    PyObject *request = read_integer(reader);
+    int is_usual = request != NULL && read_head(reader, NUMBER, 0, &failure);
+    PyObject *revision = is_usual ? read_integer(reader) : NULL;
+    PyObject *current = revision == NULL ? NULL : read_integer(reader);
+    PyObject *start = current == NULL ? NULL : read_bytes(reader, 0, codec->limits[KEY_BYTES] + 1);
+    PyObject *page = start == NULL ? NULL : decode_page(codec, reader);
+    PyObject *has_indexes = page == NULL ? NULL : read_boolean(reader);
+    PyObject *is_last = has_indexes == NULL ? NULL : read_boolean(reader);
+    return instance_of(codec->classes[RANGE_PAGE], 8, request, Py_NewRef(codec->no_failure),
+                       revision, current, start, page, has_indexes, is_last);
+}
+
 /* ---- messages between servers */
 
 /* Entries with a whole command. Others, such as a membership, are rare. */
@@ -321,15 +380,17 @@ static const struct {
     {SERVER, 2, 8, decode_append_entries_response},
     {REQUEST, 21, 4, decode_write},
     {REQUEST, 22, 3, decode_read},
+    {ANSWER, 30, 6, decode_part},
     {ANSWER, 41, 3, decode_written},
     {ANSWER, 43, 3, decode_read_answer},
+    {ANSWER, 86, 9, decode_range_page},
 };
 
 PyObject *decode_body(Codec *codec, int kind, const unsigned char *body, Py_ssize_t size)
 {
     Reader reader = {body, body + size};
     uint64_t count, code;
-    if (!read_head(&reader, ARRAY, 8, &count) || !read_number(&reader, &code))
+    if (!read_head(&reader, ARRAY, 9, &count) || !read_number(&reader, &code))
         return NULL;
     for (size_t i = 0; i < sizeof DECODERS / sizeof DECODERS[0]; i++) {
         if ((int)DECODERS[i].kind != kind || DECODERS[i].code != code || DECODERS[i].count != count)
@@ -468,10 +529,12 @@ PyObject *encode_message(Codec *codec, PyObject *message)
 static const char *const CLASS_NAMES[CLASS_COUNT] = {
     "Write", "Read", "GetRequest", "WriteAnswer", "WriteResult", "ReadAnswer", "GetResult",
     "LongGetResult", "AppendEntries", "AppendEntriesResponse", "Entry", "DecryptedDatagram",
+    "Part", "RangePage", "Page",
 };
 static const char *const LIMIT_NAMES[LIMIT_COUNT] = {
     "COMMANDS_PER_REQUEST_MAXIMUM", "COMMAND_BYTES_MAXIMUM", "KEY_BYTES_MAXIMUM",
     "VALUE_BYTES_MAXIMUM", "ENTRIES_PER_MESSAGE_MAXIMUM", "ENTRY_DATA_BYTES_MAXIMUM",
+    "PARTS_MAXIMUM", "MESSAGE_BYTES_MAXIMUM", "DATAGRAM_BYTES_MAXIMUM", "LIST_ITEMS_MAXIMUM",
 };
 
 static const char *const NAMES[NAME_COUNT] = {
@@ -515,6 +578,7 @@ static int fill(Codec *codec, PyObject *parts)
     }
     if ((codec->outcomes = take(parts, "outcomes")) == NULL
         || (codec->command_kind = take(parts, "command_kind")) == NULL
+        || (codec->no_failure = take(parts, "no_failure")) == NULL
         || (codec->codes = take(parts, "codes")) == NULL
         || (codec->invalid_tag = take(parts, "InvalidTag")) == NULL)
         return 0;
@@ -546,6 +610,7 @@ static void codec_free(PyObject *self)
         Py_XDECREF(codec->names[i]);
     Py_XDECREF(codec->outcomes);
     Py_XDECREF(codec->command_kind);
+    Py_XDECREF(codec->no_failure);
     Py_XDECREF(codec->invalid_tag);
     Py_XDECREF(codec->codes);
     free_instance(self);

@@ -11,7 +11,7 @@
 #include <stdint.h>
 
 /* Must be equal to INTERFACE in __init__.py. Increase both if a function or its arguments change. */
-#define INTERFACE 6
+#define INTERFACE 7
 
 /* Names that are looked up often: attributes, methods, and reasons for a refusal. */
 enum name_index {
@@ -21,11 +21,12 @@ enum name_index {
 /* The Python classes and limits that messages need. Filled once by Codec() and never changed. */
 enum class_index {
     WRITE, READ, GET_REQUEST, WRITTEN, WRITE_RESULT, READ_ANSWER, GET_RESULT, LONG_GET_RESULT,
-    APPEND_ENTRIES, APPEND_ENTRIES_RESPONSE, ENTRY, DECRYPTED_DATAGRAM, CLASS_COUNT
+    APPEND_ENTRIES, APPEND_ENTRIES_RESPONSE, ENTRY, DECRYPTED_DATAGRAM, PART, RANGE_PAGE, PAGE,
+    CLASS_COUNT
 };
 enum limit_index {
     COMMANDS_PER_REQUEST, COMMAND_BYTES, KEY_BYTES, VALUE_BYTES, ENTRIES_PER_MESSAGE,
-    ENTRY_DATA_BYTES, LIMIT_COUNT
+    ENTRY_DATA_BYTES, PARTS, MESSAGE_BYTES, PART_DATA_BYTES, LIST_ITEMS, LIMIT_COUNT
 };
 typedef struct {
     PyObject_HEAD
@@ -33,6 +34,7 @@ typedef struct {
     uint64_t limits[LIMIT_COUNT];
     PyObject *outcomes;      /* tuple(Outcome), by number */
     PyObject *command_kind;  /* EntryKind.COMMAND */
+    PyObject *no_failure;    /* Failure.NONE */
     PyObject *codes;         /* dict: message class -> type code */
     PyObject *invalid_tag;   /* cryptography's exception for a datagram that is not authentic */
     PyObject *names[NAME_COUNT];
@@ -52,6 +54,14 @@ PyObject *decode_body(Codec *codec, int kind, const unsigned char *body, Py_ssiz
 
 /* Encode a message. NULL without an exception: has a field that only the Python code can encode. */
 PyObject *encode_message(Codec *codec, PyObject *message);
+
+/* The size of what comes before the value in a record of store/keys/records.py. It may be above
+   the size of the record, which is not valid then. */
+enum { SHORT_HEAD_BYTES = 8, LONG_HEAD_BYTES = 40, LONG_FLAG = 64 };
+static inline Py_ssize_t head_bytes(const char *record, Py_ssize_t size)
+{
+    return size > 0 && (record[0] & LONG_FLAG) ? LONG_HEAD_BYTES : SHORT_HEAD_BYTES;
+}
 
 uint64_t read_big_endian(const unsigned char *data, int size);
 void write_big_endian(unsigned char *data, uint64_t value, int size);

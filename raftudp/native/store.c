@@ -12,8 +12,7 @@ enum {
     KEY_BYTES_OLD = 1024,     /* as in limits.py; longer keys depend on the feature level */
     RECORD_BYTES = 8192,      /* larger values are in several log entries */
     REVISION_BYTES = 8,
-    LONG_FLAG = 0x40,         /* of a long record; see store/keys/records.py */
-    MODIFIED_AT = 8, CREATED_AT = 16, VERSION_AT = 24, LEASE_AT = 32, LONG_HEAD_BYTES = 40,
+    MODIFIED_AT = 8, CREATED_AT = 16, VERSION_AT = 24, LEASE_AT = 32, /* in a long record */
     OUTCOME_BITS = 3          /* below the revision of a result; 0 is Outcome.DONE */
 };
 

@@ -10,12 +10,15 @@ from raftudp import limits, native
 from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
 from raftudp.consensus.vocabulary import Entry, EntryKind
 from raftudp.store.commands import Outcome
+from raftudp.store.keys.commands import Failure, Page
 from raftudp.wire.client_decoders import ANSWERS, REQUESTS
 from raftudp.wire.client_messages import (
     Admin,
     GetRequest,
     GetResult,
     LongGetResult,
+    Part,
+    RangePage,
     Read,
     ReadAnswer,
     Write,
@@ -42,6 +45,9 @@ _CLASSES: Final = (
     AppendEntriesResponse,
     Entry,
     DecryptedDatagram,
+    Part,
+    RangePage,
+    Page,
 )
 _LIMITS: Final = (
     "COMMANDS_PER_REQUEST_MAXIMUM",
@@ -50,6 +56,10 @@ _LIMITS: Final = (
     "VALUE_BYTES_MAXIMUM",
     "ENTRIES_PER_MESSAGE_MAXIMUM",
     "ENTRY_DATA_BYTES_MAXIMUM",
+    "PARTS_MAXIMUM",
+    "MESSAGE_BYTES_MAXIMUM",
+    "DATAGRAM_BYTES_MAXIMUM",
+    "LIST_ITEMS_MAXIMUM",
 )
 _ENCODED_IN_PYTHON: Final = (Admin, WriteRefused)
 """`wire.codec` changes these before it encodes them."""
@@ -71,6 +81,7 @@ def make_codec() -> _native.Codec | None:
             **{name: getattr(limits, name) for name in _LIMITS},
             "outcomes": tuple(Outcome),
             "command_kind": EntryKind.COMMAND,
+            "no_failure": Failure.NONE,
             "codes": codes,
             "InvalidTag": InvalidTag,
         }

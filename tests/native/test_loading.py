@@ -15,6 +15,7 @@ import pytest
 
 from raftudp import limits, native
 from raftudp.store import sessions
+from raftudp.store.keys import records
 
 FOLDER = Path(native.__file__).parent
 
@@ -76,6 +77,9 @@ def test_a_missing_module_is_explained(
     ("file", "name", "expected"),
     [
         ("native.h", "INTERFACE", native.INTERFACE),
+        ("native.h", "SHORT_HEAD_BYTES", limits.REVISION_BYTES),
+        ("native.h", "LONG_HEAD_BYTES", records.LONG_HEAD_BYTES),
+        ("native.h", "LONG_FLAG", records.LONG_FLAG),
         ("encryption.c", "WINDOW_BITS", limits.REPLAY_WINDOW_BITS),
         ("store.c", "KEY_BYTES_OLD", limits.KEY_BYTES_OLD),
         ("store.c", "REVISION_BYTES", limits.REVISION_BYTES),

@@ -15,6 +15,7 @@ from raftudp.consensus.vocabulary import Entry, EntryKind
 from raftudp.encoding import cbor
 from raftudp.errors import DecodeError
 from raftudp.store.commands import Outcome
+from raftudp.store.keys.commands import Failure, Page
 from raftudp.wire import client_messages as w
 from raftudp.wire import codec
 from raftudp.wire.envelope import Kind
@@ -29,11 +30,14 @@ FAMILIES: dict[Kind, tuple[Callable[[Any], bytes], Callable[[bytes], Any], Any]]
     Kind.ANSWER: (codec.encode_answer, codec.decode_answer, strategies.answers),
 }
 PROCESS = b"p" * 16
+PAGE = Page(3, (b"a", b"b"), (bytes(9), b"\x40" + bytes(40)))
 COMMON = [
     (Kind.REQUEST, w.Write(PROCESS, 7, (b"command", b""))),
     (Kind.REQUEST, w.Read(False, (w.GetRequest(1, b"key"), w.GetRequest(2, b"")))),
     (Kind.ANSWER, w.WriteAnswer(PROCESS, (w.WriteResult(2**40, Outcome.ABSENT, 3),))),
     (Kind.ANSWER, w.ReadAnswer(9, (w.GetResult(1, b"value", 4), w.GetResult(2, None, 0)))),
+    (Kind.ANSWER, w.Part(2**50, 1, 2, 9, b"data")),
+    (Kind.ANSWER, w.RangePage(1, Failure.NONE, 7, 9, b"a", PAGE, False, True)),
     (Kind.SERVER, m.AppendEntries(4, 1, 9, 3, 8, (Entry(3, EntryKind.COMMAND, b"data"),) * 30)),
     (Kind.SERVER, m.AppendEntriesResponse(4, 1, True, 10, 0, 0, 0)),
 ]
@@ -105,6 +109,13 @@ def test_random_bytes_are_decoded_in_the_same_way(kind: Kind, body: bytes):
     check(kind, body)
 
 
+def range_page(total: int, keys: list[bytes], records: list[bytes], start: bytes = b"") -> object:
+    return 86, 1, 0, 7, 9, start, (total, (*keys,), (*records,)), False, True
+
+
+KEYS, KEY, VALUE = limits.LIST_ITEMS_MAXIMUM, limits.KEY_BYTES_MAXIMUM, limits.VALUE_BYTES_MAXIMUM
+
+
 @pytest.mark.parametrize(
     ("kind", "is_valid", "message"),
     [
@@ -118,6 +129,22 @@ def test_random_bytes_are_decoded_in_the_same_way(kind: Kind, body: bytes):
         (Kind.ANSWER, False, (41, PROCESS, ((1, len(Outcome), 1),))),
         (Kind.ANSWER, True, (43, 1, ((1, bytes(limits.VALUE_BYTES_MAXIMUM), 1),))),
         (Kind.ANSWER, False, (43, 1, ((1, bytes(limits.VALUE_BYTES_MAXIMUM + 1), 1),))),
+        (Kind.ANSWER, True, (30, 1, 0, limits.PARTS_MAXIMUM, limits.MESSAGE_BYTES_MAXIMUM, b"")),
+        (Kind.ANSWER, False, (30, 1, 0, limits.PARTS_MAXIMUM + 1, 1, b"")),
+        (Kind.ANSWER, False, (30, 1, 0, 1, limits.MESSAGE_BYTES_MAXIMUM + 1, b"")),
+        (Kind.ANSWER, False, (30, 1, 0, 1, 1, bytes(limits.DATAGRAM_BYTES_MAXIMUM + 1))),
+        (Kind.ANSWER, False, (30, 1, 0, 1, 0, b"")),
+        (Kind.ANSWER, False, (30, 1, 1, 1, 1, b"")),
+        (Kind.ANSWER, True, range_page(KEYS, [b""] * KEYS, [bytes(8)] * KEYS)),
+        (Kind.ANSWER, False, range_page(KEYS + 1, [b""] * (KEYS + 1), [bytes(8)] * (KEYS + 1))),
+        (Kind.ANSWER, True, range_page(1, [bytes(KEY)], [bytes(40 + VALUE)], bytes(KEY + 1))),
+        (Kind.ANSWER, False, range_page(1, [bytes(KEY + 1)], [bytes(8)])),
+        (Kind.ANSWER, False, range_page(1, [b""], [bytes(41 + VALUE)])),
+        (Kind.ANSWER, False, range_page(1, [b""], [bytes(8)], bytes(KEY + 2))),
+        (Kind.ANSWER, False, range_page(1, [b""], [bytes(7)])),
+        (Kind.ANSWER, False, range_page(1, [b""], [b"\x40" + bytes(38)])),
+        (Kind.ANSWER, False, range_page(0, [b""], [bytes(8)])),
+        (Kind.ANSWER, False, range_page(1, [b""], [])),
         (Kind.SERVER, True, (1, 5, 1, 9, 4, 8, ((4, 1, bytes(limits.ENTRY_DATA_BYTES_MAXIMUM)),))),
         (Kind.SERVER, False, (1, 5, 1, 9, 4, 8, ((4, 1, bytes(769)),))),
         (Kind.SERVER, False, (1, 5, 1, 9, 4, 8, ((3, 1, b""),))),

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from random import Random
 from typing import Final
 
@@ -238,8 +237,10 @@ class Link:
             return True
         server = self._addresses.server_of(address)
         source = new_tuple(Source, (server, sender, process, cluster))
-        with suppress(RemoteError):  # an answer in parts is not valid; the request is sent again
+        try:  # noqa: SIM105  # `suppress` would cost a tenth of the time for a part
             session.receive_answer(source, answer, time_us)
+        except RemoteError:
+            pass  # an answer in parts is not valid; the request is sent again
         return False
 
     def _send_request(

@@ -249,6 +249,11 @@ class Session:
     ) -> None:
         """Give an answer to its request. Only answers without a number in `pending` have a case."""
         match answer:
+            case Part():
+                address = source.server if server is None else server.address
+                body = self._transport.receive_part(address, source.process, answer, now_us)
+                if body is not None:
+                    self._receive_whole(source, decode_answer(body), now_us)
             case WriteAnswer():
                 self._writes_of(answer.client_id).receive_results(source, answer)
             case Called():
@@ -260,11 +265,6 @@ class Session:
                     get = self._requests.by_number.get(result.request)
                     if type(get) is PendingGet:
                         get.receive_value(server, result, applied_index, is_first=place == 0)
-            case Part():
-                address = source.server if server is None else server.address
-                body = self._transport.receive_part(address, source.process, answer, now_us)
-                if body is not None:
-                    self._receive_whole(source, decode_answer(body), now_us)
             case PartsArrived() | PartsReceived():
                 self._transport.receive_acknowledgement(answer, now_us)
             case RequestRefused():
