@@ -16,7 +16,7 @@ from raftudp.store.keys.commands import Failure, Page, Range
 from raftudp.store.keys.intervals import range_after
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.range_reads import estimate_page, read_page
-from raftudp.store.keys.records import head_bytes, index_of
+from raftudp.store.keys.records import head_bytes, index_of, page_bytes
 from raftudp.store.keys.visibility import USER_KEYS, View, view_of
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps, work_of
@@ -81,7 +81,7 @@ def series(state: ReplicatedState, origin: Origin, request: RangeRead) -> Series
             page = readable
         total, keys, records = page.page
         limit = wanted.fetch.limit and wanted.fetch.limit - len(keys)
-        size_bytes = sum(map(len, keys + records)) - sum(map(head_bytes, records))
+        size_bytes = page_bytes(keys, records)
         is_last = not 0 < len(keys) < total or limit == 0 or size_bytes >= wanted.size_bytes
         if not _is_of_old_client(request):
             yield page._replace(is_last=is_last)

@@ -34,7 +34,7 @@ from raftudp.limits import (
 from raftudp.store.keys.commands import Failure, Page, Range
 from raftudp.store.keys.intervals import range_after
 from raftudp.store.keys.items import Item, item_of
-from raftudp.store.keys.records import head_bytes, index_of, key_value_of, revision_of
+from raftudp.store.keys.records import index_of, key_value_of, page_bytes, revision_of
 from raftudp.wire import client_messages as wire
 
 STARTS_MAXIMUM: Final = 5
@@ -251,7 +251,7 @@ class PendingRange(PendingQuestion):
         keys, records, sink = tuple(page.items), page.records, self._wanted.sink
         self._start = keys[-1] + b"\0"
         if self._wanted.size_bytes:
-            self._size_bytes += sum(map(len, keys + records)) - sum(map(head_bytes, records))
+            self._size_bytes += page_bytes(keys, records)
         if sink is None:
             self._items += map(key_value_of, keys, records)
             return

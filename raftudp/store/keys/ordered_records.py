@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
-from itertools import pairwise
+from itertools import chain, pairwise
 from typing import Final
 
 from raftudp.store.untracked import untracked
@@ -132,11 +132,14 @@ class OrderedRecords:
 
     def items_between(self, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
         """The same keys with their records."""
+        return chain.from_iterable(self._blocks_between(start, end))
+
+    def _blocks_between(self, start: bytes, end: bytes) -> Iterator[Iterator[tuple[bytes, bytes]]]:
         first, last = self._positions(start, end)
         for position in range(first, last + 1):
             block = self.blocks[position]
             keys = sorted(block if first < position < last else _inside(block, start, end))
-            yield from zip(keys, map(block.__getitem__, keys), strict=True)
+            yield zip(keys, map(block.__getitem__, keys), strict=True)
 
     def count(self, start: bytes, end: bytes) -> int:
         """The number of these keys. Only the keys of the first and last block are visited."""

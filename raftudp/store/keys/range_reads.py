@@ -7,8 +7,9 @@ replica has. So no command may read one.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Sequence
-from itertools import islice
+from itertools import accumulate, islice
 from typing import Final, NamedTuple
 
 from raftudp.limits import LIST_BYTES_MAXIMUM, LIST_ITEMS_MAXIMUM, SMALL_WORK
@@ -74,17 +75,28 @@ def read_page(
         while start < end and total < wanted and total == len(keys):
             items, start = yield from window_at(store, start, end, place, wanted - total)
             total += len(items)
-            for key, whole in islice(items, limit - len(keys)):
-                record = whole[: head_bytes(whole)] if fetch.keys_only else whole
-                room -= len(key) + len(record) + ITEM_OVERHEAD_BYTES
-                if room < 0 and (keys or not is_alone):
-                    break
-                keys.append(key)
-                records.append(record)
+            del items[limit - len(keys) :]
+            more_keys, more_records = [key for key, _ in items], [record for _, record in items]
+            if fetch.keys_only:
+                more_records = [record[: head_bytes(record)] for record in more_records]
+            count, room = _fitting(more_keys, more_records, room)
+            count = max(count, is_alone and not keys)
+            keys += more_keys[:count]
+            records += more_records[:count]
         if start < end and counts:
             total += yield from _count_at(store, start, end, place)
     yield work_of(0, sum(map(len, keys + records)))
     return Page(total if counts else min(total, len(keys) + 1), tuple(keys), tuple(records))
+
+
+def _fitting(keys: list[bytes], records: list[bytes], room: int) -> tuple[int, int]:
+    """How many of the first keys fit, and the room that is left. That is negative if not all do."""
+    left = room - sum(map(len, keys)) - sum(map(len, records)) - ITEM_OVERHEAD_BYTES * len(keys)
+    if left >= 0:
+        return len(keys), left
+    pairs = zip(keys, records, strict=True)
+    sizes = accumulate([len(key) + len(record) + ITEM_OVERHEAD_BYTES for key, record in pairs])
+    return bisect_right([*sizes], room), left
 
 
 def estimate_page(store: KeyValueStore, fetch: Range, place: Place, view: View = USER_KEYS) -> int:

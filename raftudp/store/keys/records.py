@@ -11,6 +11,7 @@ Below the feature level `KEYSPACE` all records are short. So raising the level c
 from __future__ import annotations
 
 import struct
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from raftudp.common.quick import new_tuple
@@ -77,6 +78,13 @@ def key_value_of(key: bytes, record: bytes) -> KeyValue:
 def head_bytes(record: bytes) -> int:
     """The size of what comes before the value."""
     return LONG_HEAD_BYTES if record[0] & LONG_FLAG else REVISION_BYTES
+
+
+def page_bytes(keys: Sequence[bytes], records: Sequence[bytes]) -> int:
+    """The size of the keys and values together."""
+    long_count = sum([record[0] & LONG_FLAG for record in records]) // LONG_FLAG
+    heads = REVISION_BYTES * (len(records) - long_count) + LONG_HEAD_BYTES * long_count
+    return sum(map(len, keys)) + sum(map(len, records)) - heads
 
 
 def index_of(record: bytes) -> int:
