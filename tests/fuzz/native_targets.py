@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TypeAlias
 
+from raftudp import native
 from raftudp.encoding.records import decode_command
+from raftudp.etcd.answer_formats import encode_key_values
 from raftudp.network.udp import UdpSocket
+from raftudp.store.keys.records import KeyValue, record_of
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire import batches, codec
 from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, Kind
@@ -134,10 +138,26 @@ def store() -> Run:
     return run
 
 
+def key_values() -> Run:
+    """Records of keys, valid and damaged ones."""
+    encode_natively = native.encode_key_values
+    assert encode_natively is not None
+    examples = [bytes(8), record_of(1, KeyValue(b"", b"v" * 200, 2, 2**40, 4, -5))]
+
+    def run(chance: random.Random, change: Change) -> None:
+        records = tuple(map(change, chance.choices(examples, k=chance.randrange(3))))
+        keys = tuple([chance.randbytes(chance.randrange(200)) for _ in records])
+        with suppress(ValueError):  # a record is too short, or a number is no revision
+            assert encode_natively(2, keys, records) == encode_key_values(2, keys, records)
+
+    return run
+
+
 TARGETS: dict[str, Callable[[], Run]] = {
     "decode": decode,
     "encode": encode,
     "decrypt": decrypt,
     "sockets": sockets,
     "store": store,
+    "key-values": key_values,
 }
