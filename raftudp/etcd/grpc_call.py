@@ -223,7 +223,7 @@ class GrpcCall(Call):
 
     async def _hold(self, size_bytes: int) -> None:
         self._acknowledge(0)  # those that wait must leave the connection's window to the others
-        self._reservation = Reservation(self._memory)
+        self._reservation = Reservation(self._memory, self.token_name)
         await self._reservation.wait_for(size_bytes)
 
     def _release(self) -> None:

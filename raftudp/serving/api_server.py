@@ -14,7 +14,7 @@ from raftudp.limits import (
 )
 from raftudp.serving.authentication import Authenticator
 from raftudp.serving.certificate import Certificate
-from raftudp.serving.quota import Memory, Quota
+from raftudp.serving.quota import Memory
 from raftudp.serving.server_log import ServerLog
 from raftudp.serving.settings import ServerSettings
 from raftudp.serving.turns import Turns
@@ -38,7 +38,6 @@ class ApiServer:
         """For new work."""
         self.urgent_turns = Turns()
         """For renewals of locks, probes, and what running requests depend on."""
-        self.body_quota = Quota(HTTP_BUFFER_BYTES_MAXIMUM, "bytes of large bodies")
         self.body_memory = Memory(HTTP_BUFFER_BYTES_MAXIMUM)
         """For requests that are not small."""
         self.written_bytes: Counter[str] = Counter()

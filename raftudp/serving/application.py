@@ -48,7 +48,7 @@ class Application:
             "headers": dict(scope["headers"]),
             "route": "other",
             "token_name": None,
-            "body_bytes": 0,
+            "body_memory": None,
         }
         request, began_s, has_started = Request(scope, receive), time.monotonic(), False
 
@@ -70,8 +70,8 @@ class Application:
             if not has_started:
                 await response(scope, receive, send_with_headers)
         finally:
-            if state["body_bytes"]:
-                self.server.body_quota.give_back(state["body_bytes"], state["token_name"])
+            if state["body_memory"] is not None:
+                state["body_memory"].release()
 
     def is_urgent(self, scope: Scope) -> bool:
         """Whether a request goes before new work."""

@@ -13,7 +13,7 @@ from raftudp.serving.settings import NO_LIMITS, TokenLimits
 
 
 class Quota:
-    """A number of watches, requests or bytes."""
+    """A number of watches, requests or bytes. Further ones are refused."""
 
     def __init__(
         self,
@@ -91,6 +91,13 @@ class Memory:
         """How many callers wait."""
         return len(self._waiting)
 
+    def by_token(self) -> Counter[str]:
+        """How many bytes each token has."""
+        used: Counter[str] = Counter()
+        for holder in self._holders:
+            used[holder.token_name] += holder.size
+        return used
+
     def _has_room(self, more_bytes: int, arrival: int) -> bool:
         if self.used + more_bytes > self.maximum:
             return False
@@ -120,8 +127,9 @@ class Memory:
 class Reservation:
     """One caller's part of a `Memory`. It must `release` it, also if it is cancelled."""
 
-    def __init__(self, memory: Memory) -> None:
+    def __init__(self, memory: Memory, token_name: str = "") -> None:
         self._memory = memory
+        self.token_name = token_name
         self.size = 0
         self.arrival = next(memory._arrivals)
 

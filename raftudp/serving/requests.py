@@ -11,6 +11,7 @@ from starlette.types import Message
 from raftudp.limits import HTTP_SMALL_BYTES, HTTP_TRANSFER_TIMEOUT_S
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.proxies import caller_address
+from raftudp.serving.quota import Reservation
 from raftudp.serving.responses import HttpError
 
 HAS_WHOLE_BODY: Final = "raftudp.has_whole_body"
@@ -37,17 +38,20 @@ def header(request: Request, name: bytes) -> str | None:
 async def read_body(request: Request, bytes_maximum: int) -> bytes:
     """The whole body. One that is announced as too large is refused before it is read."""
     # The parser limits the number, but not its leading zeros. `int` refuses very many digits.
-    if int((header(request, b"content-length") or "").lstrip("0") or 0) > bytes_maximum:
+    announced_bytes = int((header(request, b"content-length") or "").lstrip("0") or 0)
+    if announced_bytes > bytes_maximum:
         raise _too_large(bytes_maximum)
     state = request.scope["state"]
     if "body" not in state:
-        state["body"] = await _receive_body(request, bytes_maximum)
+        state["body"] = await _receive_body(request, announced_bytes or bytes_maximum)
     body: bytes = state["body"]
     return body
 
 
 async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
-    """A large body counts for the quota as it arrives. `Application` gives that back."""
+    """When a body becomes large, it waits for the memory for all of it. `Application` gives that
+    back.
+    """
     state, body, more = request.scope["state"], bytearray(), True
     clock = asyncio.get_running_loop().time
     began_s = clock()
@@ -64,10 +68,27 @@ async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
         more = message["more_body"]
         if len(body) > bytes_maximum:
             raise _too_large(bytes_maximum)
-        if len(body) > HTTP_SMALL_BYTES:
-            server_of(request).body_quota.take(len(body) - state["body_bytes"], state["token_name"])
-            state["body_bytes"] = len(body)
+        if len(body) > HTTP_SMALL_BYTES and state["body_memory"] is None:
+            await _wait_for_memory(request, bytes_maximum if more else len(body))
+    if (reservation := state["body_memory"]) is not None:
+        reservation.resize(min(len(body), reservation.size))
     return bytes(body)
+
+
+async def _wait_for_memory(request: Request, size_bytes: int) -> None:
+    state, memory = request.scope["state"], server_of(request).body_memory
+    reservation = state["body_memory"] = Reservation(memory, state["token_name"] or "")
+    try:
+        async with asyncio.timeout(HTTP_TRANSFER_TIMEOUT_S):
+            await reservation.wait_for(size_bytes)
+    except TimeoutError:
+        error = HttpError(
+            429,
+            f"this gateway has reached its limit of {memory.maximum:,} bytes of large bodies, and"
+            f" this one has waited for {HTTP_TRANSFER_TIMEOUT_S} s: try again later, or run more"
+            " gateways",
+        )
+        raise error.naming_top_token(memory.by_token()) from None
 
 
 async def _receive_until(request: Request, end_s: float) -> Message:

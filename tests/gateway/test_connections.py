@@ -47,7 +47,7 @@ def test_the_discarded_rest_has_a_limit(http: Served, monkeypatch: pytest.Monkey
 
 
 def test_a_body_counts_with_its_real_size(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Small chunked bodies pass while a large one has used up the memory for bodies."""
+    """Small chunked bodies pass while a large one has used up the memory. Large ones wait."""
     monkeypatch.setattr(api_server, "HTTP_BUFFER_BYTES_MAXIMUM", 1)
     http, large = world.gateway(), bytes(HTTP_SMALL_BYTES + 1)
     pause = http.client.before = Pause(lambda _: True)
@@ -57,9 +57,11 @@ def test_a_body_counts_with_its_real_size(world: World, monkeypatch: pytest.Monk
     for call in calls:
         call.send(b"0\r\n\r\n")
     assert {call.answer().status for call in calls} == {200}
-    assert http("PUT /v1/keys/large", large).status == 429
+    second = http.begin("PUT /v1/keys/large", large)
+    world.until(lambda: http.server.body_memory.waiting_count)
     pause.resume()
-    assert first.answer().status == http("PUT /v1/keys/large", large).status == 200
+    assert first.answer().status == second.answer().status == 200
+    world.until(lambda: not http.server.body_memory.used)
 
 
 @pytest.mark.parametrize(("framing", "body"), [({}, b"abc"), (CHUNKED, b"3\r\nabc\r\n0\r\n\r\n")])

@@ -8,7 +8,8 @@ import pytest
 
 from raftudp.client.requests import Get, Question
 from raftudp.errors import NotDone, OutcomeUnknown, StoreFull
-from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES
+from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, HTTP_TRANSFER_TIMEOUT_S
+from raftudp.serving.quota import Reservation
 from raftudp.store.commands import Delete, Put
 from tests.gateway.memory_store import Pause, failing, no_fault
 from tests.gateway.world import Served, World
@@ -113,8 +114,11 @@ def test_a_retry_whose_body_has_no_room(http: Served, world: World) -> None:
     """The gateway can't find out whether it is a retry."""
     other, large = world.gateway(), bytes(HTTP_SMALL_BYTES + 1)
     assert http("PUT /v1/keys/a", large, NAMED).status == 200
-    with other.server.body_quota.use(HTTP_BUFFER_BYTES_MAXIMUM, "greedy"):
-        assert other("PUT /v1/keys/a", large, NAMED)["outcome"] == "unknown"
+    assert Reservation(other.server.body_memory, "greedy").resize(HTTP_BUFFER_BYTES_MAXIMUM)
+    retry = other.begin("PUT /v1/keys/a", large, NAMED)
+    world.until(lambda: other.server.body_memory.waiting_count)
+    world.skip(HTTP_TRANSFER_TIMEOUT_S)
+    assert retry.answer()["outcome"] == "unknown"
     assert world.lines("http_refused")[-1]["top_token_name"] == "greedy"
 
 
