@@ -26,8 +26,8 @@ from raftudp.store.keys.intervals import NO_END
 NO_WATCH: Final = -1
 """The ID in a response that is about no single watch."""
 BURST_S: Final = 0.02
-"""For so long after a stream has asked the cluster for its revision, its new watches start after
-the latest one that the server knows. Go's client waits for each watch before it creates the next.
+"""A watch that follows another one of its stream so soon does not ask the cluster for its revision.
+Go's client waits for each watch before it creates the next.
 """
 UNSENT_BYTES_MAXIMUM: Final = 256 * KIB
 UNSENT_BYTES_PER_WATCH: Final = 2 * KIB
@@ -232,7 +232,7 @@ class _Watches:
                 case "create_request":
                     if not is_recent:
                         await self._latest.refresh(requires_leader=self._open.requires_leader)
-                        is_recent, self._burst_ends_s = True, time.monotonic() + BURST_S
+                    is_recent, self._burst_ends_s = True, time.monotonic() + BURST_S
                     self._create(request.create_request, self._latest.revision)
                 case "cancel_request":
                     self._cancel(request.cancel_request.watch_id, self._latest.revision)
