@@ -70,7 +70,8 @@ _OPTIONS: Final = (
         default="",
         show_default=False,
         metavar="[NAME=]N,...",
-        help="How many watches each token, or the named one, may have.  [default: no limit]",
+        help="How many watches each token, or the named one, may have.  [default: a part of the"
+        " server's limit]",
     ),
     option(
         "--marker", metavar=METAVAR, help="The marker file, for better advice after a data loss."

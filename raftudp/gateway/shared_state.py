@@ -9,7 +9,12 @@ from raftudp.gateway.idempotency import RequestRecords
 from raftudp.gateway.sign_in import SignIn
 from raftudp.gateway.versioned_keys import VersionedKeys
 from raftudp.gateway.watches import SharedWatches
-from raftudp.limits import HTTP_LOCK_WAITS_MAXIMUM, HTTP_WATCHES_MAXIMUM, LONG_CALLS_AT_A_TIME
+from raftudp.limits import (
+    HTTP_LOCK_WAITS_MAXIMUM,
+    HTTP_TOKEN_WATCHES_MAXIMUM,
+    HTTP_WATCHES_MAXIMUM,
+    LONG_CALLS_AT_A_TIME,
+)
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.quota import Quota
 from raftudp.serving.settings import TokenLimits
@@ -30,7 +35,9 @@ class Gateway:
         self.watches = SharedWatches(client, server.turns)
         self.list_slots = Slots(LISTS_MAXIMUM)
         self.long_lists = Slots(LONG_CALLS_AT_A_TIME)
-        self.watch_quota = Quota(HTTP_WATCHES_MAXIMUM, "watches", settings.watches_per_token)
+        self.watch_quota = Quota(
+            HTTP_WATCHES_MAXIMUM, "watches", settings.watches_per_token, HTTP_TOKEN_WATCHES_MAXIMUM
+        )
         self.lock_quota = Quota(
             HTTP_LOCK_WAITS_MAXIMUM, "requests that wait for a lock", waiting_locks_per_token
         )

@@ -37,7 +37,8 @@ feed's watchers, because they share the batches.
 """
 PAUSE_S_PER_WATCHER: Final = 0.002
 PAUSE_S_MINIMUM: Final = 0.01
-"""After a batch, a feed pauses. So a gateway sends about 500 batches per second at most, however
+PAUSE_S_MAXIMUM: Final = 2.0
+"""After a batch, a feed pauses. So 1,000 watchers get about 500 batches per second at most, however
 fast keys change. A change after a quiet time is sent at once.
 """
 HEARTBEAT_S: Final = 10.0
@@ -209,7 +210,8 @@ class SharedWatches:
         return _Watcher(feed, open_source, start, Share(self._turns))
 
     def _pause_s(self, read: Changes) -> float:
-        return max(PAUSE_S_MINIMUM, self._watchers * PAUSE_S_PER_WATCHER if read.changes else 0)
+        pause_s = self._watchers * PAUSE_S_PER_WATCHER if read.changes else 0
+        return min(max(PAUSE_S_MINIMUM, pause_s), PAUSE_S_MAXIMUM)
 
     async def _send_contents(self, keys: KeySet, send: SendEvents, token_name: str) -> Position:
         async with self._starts:

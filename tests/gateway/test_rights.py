@@ -128,6 +128,16 @@ def test_the_log_names_who_has_all_watches(
     assert (line["token_name"], line["top_token_name"]) == ("administrator", "reports")
 
 
+def test_one_token_cannot_have_all_watches(world: World, token: str) -> None:
+    """A program with 2,000 keys has room, and one with more does not lock the others out."""
+    http = world.gateway()
+    http.gateway.watch_quota.take(2_000, "reports")
+    http.begin("GET /v1/watch", token=token).events(b"ready")
+    http.gateway.watch_quota.take(shared_state.HTTP_TOKEN_WATCHES_MAXIMUM - 2_001, "reports")
+    assert http("GET /v1/watch", token=token).status == 429
+    http.begin("GET /v1/watch").events(b"ready")
+
+
 @pytest.mark.parametrize("text", ["many", "1,2", "a=1,a=2", "a=", "-1", "a/b=1", "²"])
 def test_a_wrong_limit(text: str) -> None:
     """The error has an example."""
