@@ -195,9 +195,7 @@ def test_a_client_that_ignores_the_window(server: Served, client: RawClient) -> 
     """6.9.1: the server does not collect the bytes of a call that is not reading."""
     server.client.before = Pause(lambda operation: "held" in repr(operation))
     client.send(headers(1, PUT), frame(DATA, 0, 1, put(b"held")))
-    client.until(lambda: server.client.before.is_reached or client.works())
+    client.until(lambda: server.client.before.is_reached)
     client.send(frame(DATA, 0, 1, READ * (FRAME_BYTES // len(READ))) * 400)
     client.until(lambda: client.goaways or client.responses[1].has_ended)
-    response = client.responses[1]
-    codes = {response.reset, *(code for _, code in client.goaways)}
-    assert Error.FLOW_CONTROL in codes or response.status == 3
+    assert Error.FLOW_CONTROL in (client.responses[1].reset, *(code for _, code in client.goaways))
