@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from typing import Final
 
 from raftudp.client.keys import Range, RangeResult
 from raftudp.client.keys.renewals import Renewals
@@ -17,6 +18,9 @@ from raftudp.serving.quota import Memory, Quota
 from raftudp.serving.shared_reads import SharedReads
 from raftudp.serving.turns import Share, Turns
 
+JOIN_S: Final = 0.005
+"""A range waits for so long for an equal one to end, because a page costs far more than a key."""
+
 
 class SharedState:
     """Services reach it through their `EtcdCaller`."""
@@ -27,7 +31,7 @@ class SharedState:
         self.reads: SharedReads[tuple[Range, bool], RangeResult] = SharedReads(
             lambda read: space.range(read[0], stale=read[1])
         )
-        self.first_pages = SharedReads(space.first_page)
+        self.first_pages = SharedReads(space.first_page, JOIN_S)
         self.answer_memory = Memory(settings.answer_bytes_maximum)
         self.renewals = Renewals(space)
         self.lease_rights = LeaseRights(space)

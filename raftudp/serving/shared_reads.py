@@ -19,8 +19,11 @@ class SharedReads(Generic[RequestT, ResultT]):
     answers it at a moment after it has arrived.
     """
 
-    def __init__(self, ask: Callable[[RequestT], Awaitable[ResultT]]) -> None:
+    def __init__(self, ask: Callable[[RequestT], Awaitable[ResultT]], wait_s: float = 0) -> None:
+        """A request waits for up to `wait_s` while an equal one runs, so that more can join it."""
         self._ask = ask
+        self._wait_s = wait_s
+        self._sent: dict[RequestT, asyncio.Task[None]] = {}
         self._unsent: dict[RequestT, tuple[asyncio.Task[None], _Callers[ResultT]]] = {}
         self._alone: set[RequestT] = set()
         self._popular: RequestT | None = None
@@ -57,7 +60,10 @@ class SharedReads(Generic[RequestT, ResultT]):
             self._alone.remove(request)
 
     async def _send(self, request: RequestT) -> None:
-        _, callers = self._unsent.pop(request)
+        if self._wait_s and (earlier := self._sent.get(request)):
+            await asyncio.wait([earlier], timeout=self._wait_s)
+        task, callers = self._unsent.pop(request)
+        self._sent[request] = task
         self._popular = request if len(callers) > 1 else None
         try:
             result = await self._ask(request)
@@ -70,5 +76,7 @@ class SharedReads(Generic[RequestT, ResultT]):
                 if not each.done():
                     each.set_result(result)
         finally:
+            if self._sent.get(request) is task:
+                del self._sent[request]
             for each in callers:
                 each.cancel()  # only if this task was cancelled, it is not done yet

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from base64 import b64encode
 from typing import Any
@@ -20,8 +21,10 @@ from raftudp.etcd.loading import etcd_api
 from raftudp.etcd.messages import Proto, pb
 from raftudp.limits import HTTP_TRANSFER_TIMEOUT_S, INTEGER_MAXIMUM, KIB, MIB
 from raftudp.serving.quota import Memory, Reservation
+from raftudp.serving.shared_reads import SharedReads
 from raftudp.store.commands import Put
 from raftudp.store.keys.records import KeyValue, record_of
+from tests.client.test_renewals import settle
 from tests.etcd_api.test_connections import Http2, framed
 from tests.gateway.conftest import world as world  # noqa: PLC0414  # the fixture
 from tests.gateway.world import ADMINISTRATOR_TOKEN, World
@@ -69,6 +72,28 @@ def test_the_maximum_is_an_option() -> None:
     for text in ("much", "200"):
         with pytest.raises(ConfigurationError, match="--answer-bytes-maximum"):
             parse_etcd_settings(None, "", text)
+
+
+def test_ranges_that_arrive_while_an_equal_one_runs_share_the_next_request() -> None:
+    """They never get the answer of the running one."""
+    sent: list[str] = []
+    answers = asyncio.Event()
+
+    async def ask(request: str) -> int:
+        sent.append(request)
+        number = len(sent)
+        await answers.wait()
+        return number
+
+    async def main() -> list[int]:
+        reads, tasks = SharedReads(ask, wait_s=3_600), []
+        for request in "aaab":
+            tasks.append(asyncio.create_task(reads.read(request)))
+            await settle()
+        answers.set()
+        return await asyncio.gather(*tasks)
+
+    assert asyncio.run(main()) == [1, 3, 3, 2]
 
 
 class Server:
