@@ -237,7 +237,7 @@ class Link:
             return True
         server = self._addresses.server_of(address)
         source = new_tuple(Source, (server, sender, process, cluster))
-        try:  # noqa: SIM105  # `suppress` would cost a tenth of the time for a part
+        try:  # noqa: SIM105  # a context manager is slow, and this runs for each datagram
             session.receive_answer(source, answer, time_us)
         except RemoteError:
             pass  # an answer in parts is not valid; the request is sent again
