@@ -404,6 +404,8 @@ HTTP_LOCK_WAITS_MAXIMUM = 1_024
 HTTP_LOCK_WAIT_S_MAXIMUM = 3_600
 HTTP_TRANSFER_TIMEOUT_S = 30
 """For the head of a request, and for a caller that has stopped sending its body or reading."""
+HTTP_PROGRESS_BYTES = 16 * KIB
+"""In that time, a request that holds memory or has no token must grow by so much."""
 HTTP_IDLE_TIMEOUT_S = 75
 """Longer than the 60 s of many proxies, so that they don't use a connection that is closing."""
 TOKEN_RECORD_PREFIX = SYSTEM_PREFIX + b"tokens/"

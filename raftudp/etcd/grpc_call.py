@@ -12,6 +12,7 @@ from urllib.parse import quote
 
 from google.protobuf.message import DecodeError
 
+from raftudp.etcd.deadlines import INVALID_TIMEOUT, TOO_LATE, seconds_of
 from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.http2.compression import Field, encode
 from raftudp.etcd.http2.frames import DEFAULT_WINDOW_BYTES, Reason
@@ -23,30 +24,25 @@ from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     ETCD_HEAD_BYTES_MAXIMUM,
     ETCD_MESSAGE_BYTES_MAXIMUM,
+    HTTP_PROGRESS_BYTES,
     HTTP_SMALL_BYTES,
     HTTP_TRANSFER_TIMEOUT_S,
-    KIB,
 )
 from raftudp.serving.quota import Memory, Reservation
 from raftudp.serving.turns import Share, work_of
 
-PROGRESS_BYTES: Final = 16 * KIB
-"""A request that has begun must grow by so much in each `HTTP_TRANSFER_TIMEOUT_S`."""
 TIMER_ERROR_S: Final = 0.002
 """Timers round to milliseconds. A client must see its own deadline pass before the server's."""
 _TXN_PATH: Final = b"/etcdserverpb.KV/Txn"
 _PREFIX: Final = struct.Struct(">BI")
 """Before each message: whether it is compressed, and its length."""
 _CONTENT_TYPE: Final = re.compile(rb"application/grpc([+;].*)?", re.IGNORECASE)
-_TIMEOUT: Final = re.compile(rb"([0-9]{1,8})([HMSmun])")
-_UNITS_S: Final = {b"H": 3_600, b"M": 60, b"S": 1, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
 _ZLIB_FORMATS: Final = {b"gzip": 16 + zlib.MAX_WBITS, b"deflate": zlib.MAX_WBITS}
 _GRPC: Final = (b"content-type", b"application/grpc")
 _ENCODINGS: Final = (b"grpc-accept-encoding", b"identity,deflate,gzip")
 _HEADERS: Final = encode([(b":status", b"200"), _GRPC])
 _OK: Final = encode([(b"grpc-status", b"0")])
 _UNESCAPED: Final = bytes(range(0x20, 0x7F)).replace(b"%", b"")
-_TOO_LATE: Final = Code.DEADLINE_EXCEEDED, "context deadline exceeded"
 
 
 def is_grpc(headers: dict[bytes, bytes]) -> bool:
@@ -105,21 +101,20 @@ class GrpcCall(Call):
             self._finish(EtcdError(Code.INTERNAL, text), b"405", (b"allow", b"POST"))
 
     def _start_timer(self, timeout: bytes) -> asyncio.TimerHandle | None:
-        if (parts := _TIMEOUT.fullmatch(timeout)) is None:
-            text = "malformed grpc-timeout: send up to 8 digits and a unit, such as 500m"
-            self._finish(EtcdError(Code.INTERNAL, text), b"400")
+        if (timeout_s := seconds_of(timeout)) is None:
+            self._finish(EtcdError(Code.INTERNAL, INVALID_TIMEOUT), b"400")
             return None
         loop = self._socket.loop
-        left_s = self._stream.opened_s - loop.time() + int(parts[1]) * _UNITS_S[parts[2]]
-        if left_s < -TIMER_ERROR_S or not int(parts[1]):
-            self._finish(EtcdError(*_TOO_LATE))
+        left_s = self._stream.opened_s - loop.time() + timeout_s
+        if left_s < -TIMER_ERROR_S or not timeout_s:
+            self._finish(EtcdError(*TOO_LATE))
             return None
         return loop.call_later(left_s + TIMER_ERROR_S, self._expire)
 
     def _expire(self) -> None:
         if self._stream.unsent_bytes:  # a status can't follow half a message
             self._http2.reset(self._stream, Reason.CANCEL)
-        self._finish(EtcdError(*_TOO_LATE))
+        self._finish(EtcdError(*TOO_LATE))
         self.abandon()
 
     # -- requests ---------------------------------------------------------------------------------
@@ -179,7 +174,7 @@ class GrpcCall(Call):
         """Also returns if nothing has arrived, and nothing will."""
         stream = self._stream
         while len(stream.received) < size_bytes:
-            next_bytes = min(size_bytes, len(stream.received) + PROGRESS_BYTES)
+            next_bytes = min(size_bytes, len(stream.received) + HTTP_PROGRESS_BYTES)
             try:
                 async with asyncio.timeout(HTTP_TRANSFER_TIMEOUT_S):
                     while len(stream.received) < next_bytes and not stream.has_all:

@@ -15,6 +15,7 @@ from starlette.responses import Response
 from starlette.types import Send
 
 from raftudp.etcd import failures
+from raftudp.etcd.deadlines import INVALID_TIMEOUT, TOO_LATE, seconds_of
 from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.json_messages import DECODER, fields_of, message_from
 from raftudp.etcd.messages import Proto, pb
@@ -59,11 +60,25 @@ class JsonCall:
         self._has_all = False
 
     async def run(self, work: Coroutine[Any, Any, None]) -> None:
-        """Do the work. A stream ends when its caller has gone."""
-        if self._is_stream:
-            await until_first_ends(work, self._wait_for_disconnect())
-        else:
-            await work
+        """Do the work. It ends at its deadline, and a stream also when its caller has gone."""
+        timeout = self._request.scope["state"]["headers"].get(b"grpc-timeout")
+        if timeout is None:
+            await (self._run_stream(work) if self._is_stream else work)
+            return
+        if not (timeout_s := seconds_of(timeout)):
+            work.close()
+            invalid = Code.INVALID_ARGUMENT, INVALID_TIMEOUT
+            raise EtcdError(*(invalid if timeout_s is None else TOO_LATE))
+        try:
+            async with asyncio.timeout(timeout_s):
+                await (self._run_stream(work) if self._is_stream else work)
+        except TimeoutError:
+            if self.has_sent and not self._is_stream:  # an error can't follow half an answer
+                raise ClientDisconnect from None
+            raise EtcdError(*TOO_LATE) from None
+
+    async def _run_stream(self, work: Coroutine[Any, Any, None]) -> None:
+        await until_first_ends(work, self._wait_for_disconnect())
 
     async def _wait_for_disconnect(self) -> None:
         await asyncio.shield(self._request.scope[CONNECTION].closed)

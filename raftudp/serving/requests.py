@@ -8,7 +8,7 @@ from typing import Final
 from starlette.requests import ClientDisconnect, Request
 from starlette.types import Message
 
-from raftudp.limits import HTTP_SMALL_BYTES, HTTP_TRANSFER_TIMEOUT_S
+from raftudp.limits import HTTP_PROGRESS_BYTES, HTTP_SMALL_BYTES, HTTP_TRANSFER_TIMEOUT_S
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.proxies import caller_address
 from raftudp.serving.quota import Reservation
@@ -54,13 +54,11 @@ async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
     """
     state, body, more = request.scope["state"], bytearray(), True
     clock = asyncio.get_running_loop().time
-    began_s = clock()
+    since_s, since_bytes = clock(), 0
     while more:
         if HAS_WHOLE_BODY in request.scope:
             message = await request.receive()
         else:
-            # Only a known caller may hold its connection for as long as it goes on sending.
-            since_s = clock() if state["token_name"] else began_s
             message = await _receive_until(request, since_s + HTTP_TRANSFER_TIMEOUT_S)
         if message["type"] == "http.disconnect":
             raise ClientDisconnect
@@ -70,6 +68,11 @@ async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
             raise _too_large(bytes_maximum)
         if len(body) > HTTP_SMALL_BYTES and state["body_memory"] is None:
             await _wait_for_memory(request, bytes_maximum if more else len(body))
+            since_s, since_bytes = clock(), len(body)
+        # A known caller with a small body may be very slow, because it keeps nobody waiting.
+        is_harmless = state["token_name"] and state["body_memory"] is None
+        if more and len(body) - since_bytes >= (1 if is_harmless else HTTP_PROGRESS_BYTES):
+            since_s, since_bytes = clock(), len(body)
     if (reservation := state["body_memory"]) is not None:
         reservation.resize(min(len(body), reservation.size))
     return bytes(body)
@@ -96,7 +99,7 @@ async def _receive_until(request: Request, end_s: float) -> Message:
         async with asyncio.timeout_at(end_s):
             return await request.receive()
     except TimeoutError:
-        text = f"the rest of the body did not arrive within {HTTP_TRANSFER_TIMEOUT_S} s"
+        text = f"too little of the body has arrived in the last {HTTP_TRANSFER_TIMEOUT_S} s"
         raise HttpError(408, f"{text}: send the request again") from None
 
 

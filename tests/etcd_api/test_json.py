@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from typing import Any
 
@@ -99,6 +100,18 @@ def test_an_invalid_message_ends_an_open_stream(world: World, rest: bytes) -> No
     chunk = b"%x\r\n%b\r\n" % (len(rest), rest)
     chunked = {**TOKEN, "Content-Length": None, "Transfer-Encoding": "chunked"}
     assert serve(world)("POST /v3/watch", chunk, chunked).status == 400
+
+
+@pytest.mark.parametrize(
+    ("timeout", "status", "code"), [("1m", 504, 4), ("0S", 504, 4), ("1", 400, 3)]
+)
+@pytest.mark.parametrize("path", ["kv/put", "watch"])
+def test_grpc_timeout(world: World, path: str, timeout: str, status: int, code: int) -> None:
+    """etcd's gateway takes it too."""
+    http = serve(world)
+    http.client.before = lambda _: asyncio.Event().wait()
+    answer = http(f"POST /v3/{path}", {"key": "YQ=="}, {**TOKEN, "Grpc-Timeout": timeout})
+    assert (answer.status, answer["code"]) == (status, code)
 
 
 def messages(kind: Any, depth: int = 0) -> st.SearchStrategy[dict[str, Any]]:

@@ -11,6 +11,7 @@ import pytest
 from raftudp.limits import (
     HTTP_HEAD_BYTES_MAXIMUM,
     HTTP_IDLE_TIMEOUT_S,
+    HTTP_PROGRESS_BYTES,
     HTTP_SMALL_BYTES,
     HTTP_TRANSFER_TIMEOUT_S,
     VALUE_BYTES_OLD,
@@ -433,7 +434,7 @@ def test_a_slow_sender_keeps_its_connection_until_it_stalls(http: Served, world:
     assert world.store.value(b"a") == b"aaaa"
 
 
-def test_a_sender_without_a_token_has_one_limit_for_its_body(http: Served, world: World) -> None:
+def test_a_sender_without_a_token_must_not_be_very_slow(http: Served, world: World) -> None:
     """Otherwise anybody could hold all connections with a few bytes."""
     call = http.begin("POST /v1/session", b"", {"Content-Length": "4"})
     for _ in range(2):
@@ -442,3 +443,16 @@ def test_a_sender_without_a_token_has_one_limit_for_its_body(http: Served, world
         http.read_what_has_arrived()
         world.skip(HTTP_TRANSFER_TIMEOUT_S / 2)
     assert call.answer().status == 408
+
+
+@pytest.mark.parametrize(("size", "status"), [(HTTP_PROGRESS_BYTES, 200), (1, 408)])
+def test_a_large_body_must_grow(http: Served, world: World, size: int, status: int) -> None:
+    """Others may wait for its memory."""
+    start = bytes(HTTP_SMALL_BYTES + 1)
+    call = http.begin("PUT /v1/keys/a", start, {"Content-Length": str(len(start) + 3 * size)})
+    for _ in range(3):
+        for _ in range(3):
+            http.read_what_has_arrived()
+        world.skip(HTTP_TRANSFER_TIMEOUT_S * 2 / 3)
+        call.send(bytes(size))
+    assert call.answer().status == status
