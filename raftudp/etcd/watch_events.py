@@ -39,8 +39,9 @@ _shared_form: Final = cache(Form)
 
 def form_of(request: Proto, *, is_json: bool) -> Form:
     """The form that a WatchCreateRequest asks for."""
-    filters = request.filters
-    puts, deletions = pb.FilterType.NOPUT not in filters, pb.FilterType.NODELETE not in filters
+    puts = deletions = True
+    if filters := request.filters:
+        puts, deletions = pb.FilterType.NOPUT not in filters, pb.FilterType.NODELETE not in filters
     return _shared_form(is_json, request.prev_kv, puts, deletions, request.fragment)
 
 

@@ -19,6 +19,7 @@ from raftudp.etcd.watch_events import events_of, form_of, with_events
 from raftudp.etcd.watch_sources import RETRY_S, Missing
 from raftudp.limits import KEY_BYTES_MAXIMUM, KIB, MIB
 from raftudp.serving.change_feed import OVERHEAD_BYTES, Batch, FeedReader, Reading
+from raftudp.serving.key_ranges import KeyRange
 from raftudp.serving.responses import HttpError
 from raftudp.serving.turns import CALL_WORK, MESSAGE_WORK, pieces
 from raftudp.store.keys.intervals import NO_END
@@ -55,9 +56,11 @@ class _Watch(FeedReader):
 
     may_change_numbers = False  # so one that starts far in the future can wait in the feed
 
-    def __init__(self, watches: _Watches, watch_id: int, request: Proto, current: int) -> None:
-        after = request.start_revision - 1 if request.start_revision else current
-        super().__init__(watches.feed, (request.key, request.range_end), after)
+    def __init__(
+        self, watches: _Watches, watch_id: int, key_range: KeyRange, request: Proto, current: int
+    ) -> None:
+        after = start - 1 if (start := request.start_revision) else current
+        super().__init__(watches.feed, key_range, after)
         self._watches = watches
         self.id = watch_id
         self.form = form_of(request, is_json=not watches.caller.origin.is_grpc)
@@ -104,15 +107,24 @@ class _Outbox:
         """Where the latest events are from."""
         self._uncounted_bytes = 0
         """Of that reading. Its events take their memory once, however many watches get them."""
+        self._is_sending = False
         self._posted = asyncio.Event()
         self._sent = asyncio.Event()
 
-    def post(self, watch_id: int, revision: int, **fields: object) -> None:
+    def post(self, response: Proto) -> None:
         """Send a response without events."""
-        response = _response(self._caller, watch_id, revision)
-        for name, value in fields.items():
-            setattr(response, name, value)
         self._add(response, OVERHEAD_BYTES)
+
+    async def send(self, response: Proto) -> None:
+        """The same, but if nothing waits, this task sends it. That saves a switch of tasks."""
+        if self._is_sending or self._unsent:
+            self.post(response)
+            return
+        self._is_sending = True
+        await self._stream.send(response)
+        self._is_sending = False
+        if self._unsent:
+            self._posted.set()
 
     def post_events(self, delivery: _Delivery) -> None:
         """Send events."""
@@ -142,8 +154,10 @@ class _Outbox:
         """Send what is posted, until this is cancelled."""
         while await self._posted.wait():
             self._posted.clear()
-            while self._unsent:
+            while self._unsent and not self._is_sending:
+                self._is_sending = True
                 await self._send_some()
+                self._is_sending = False
 
     async def _send_some(self) -> None:
         caller, count = self._caller, min(len(self._unsent), RESPONSES_MAXIMUM)
@@ -227,13 +241,18 @@ class _Watches:
         is_recent = time.monotonic() < self._burst_ends_s
         for request in requests:
             await self.caller.share.take(2 * MESSAGE_WORK)
-            await self.outbox.wait_for_room()
+            if self.outbox.room_bytes <= 0:
+                await self.outbox.wait_for_room()
             match request.WhichOneof("choice"):
                 case "create_request":
                     if not is_recent:
                         await self._latest.refresh(requires_leader=self._open.requires_leader)
                     is_recent, self._burst_ends_s = True, time.monotonic() + BURST_S
-                    self._create(request.create_request, self._latest.revision)
+                    response = self._create(request.create_request, self._latest.revision)
+                    if len(requests) == 1:  # the caller probably waits for it
+                        await self.outbox.send(response)
+                    else:
+                        self.outbox.post(response)
                 case "cancel_request":
                     self._cancel(request.cancel_request.watch_id, self._latest.revision)
                 case "progress_request" if self._running:
@@ -244,28 +263,30 @@ class _Watches:
                     pass  # etcd ignores it too
         return bool(requests)
 
-    def _create(self, request: Proto, current: int) -> None:
-        request.key = request.key or b"\0"
-        if (reason := self._refusal(request)) is not None:
-            self.outbox.post(NO_WATCH, current, created=True, canceled=True, cancel_reason=reason)
-            return
-        watch_id = request.watch_id
+    def _create(self, request: Proto, current: int) -> Proto:
+        """Returns the answer. Send it before any other task runs, so that it precedes events."""
+        response = self.caller.response(pb.WatchResponse, current)
+        response.created = True
+        key_range, watch_id = (request.key or b"\0", request.range_end), request.watch_id
+        if (reason := self._refusal(*key_range, watch_id)) is not None:
+            response.watch_id, response.canceled, response.cancel_reason = NO_WATCH, True, reason
+            return response
         if not watch_id:
             while self._next_id in self._running:
                 self._next_id += 1
             watch_id, self._next_id = self._next_id, self._next_id + 1
-        new = self._running[watch_id] = _Watch(self, watch_id, request, current)
+        new = self._running[watch_id] = _Watch(self, watch_id, key_range, request, current)
         self.outbox.room_bytes += UNSENT_BYTES_PER_WATCH
-        self.outbox.post(watch_id, current, created=True)
         if new.is_new or not new.join(current):
             self.catch_up(new)
         if new.wants_progress and not self._notifies:
             self._notifies = True
             self._open.start(self._notify_of_progress())
+        response.watch_id = watch_id
+        return response
 
-    def _refusal(self, request: Proto) -> str | None:
+    def _refusal(self, key: bytes, end: bytes, watch_id: int) -> str | None:
         """Why a watch is not created. Otherwise it takes its part of the server's limit."""
-        key, end = request.key, request.range_end
         try:
             self.caller.may_read(key, end)
             # A range can begin or end just after the longest key.
@@ -273,7 +294,7 @@ class _Watches:
                 return EtcdError(*failures.TOO_LARGE).cancel_reason
             if end not in (b"", NO_END) and end <= key:
                 return "mvcc: watcher range is empty"
-            if request.watch_id and request.watch_id in self._running:
+            if watch_id and watch_id in self._running:
                 return "mvcc: duplicate watch ID provided on the WatchStream"
             self.caller.shared.watch_quota.take(1, self.caller.token.name)
         except EtcdError as error:
@@ -282,10 +303,12 @@ class _Watches:
             return etcd_error(error).cancel_reason
         return None
 
-    def _cancel(self, watch_id: int, revision: int, **fields: object) -> None:
+    def _cancel(self, watch_id: int, revision: int, compact_revision: int = 0) -> None:
         if watch_id in self._running:
             self._stop(watch_id)
-            self.outbox.post(watch_id, revision, canceled=True, **fields)
+            response = _response(self.caller, watch_id, revision)
+            response.canceled, response.compact_revision = True, compact_revision
+            self.outbox.post(response)
 
     def _cancel_all(self) -> None:
         current = self._latest.revision
@@ -365,7 +388,7 @@ class _Watches:
                 await self.caller.share.take(1 + len(self._running) // MESSAGE_WORK)
                 others = [each for each in self._running.values() if not each.is_current]
                 if self._running and not others and self.feed.revision >= wanted:
-                    self.outbox.post(NO_WATCH, self.feed.revision)
+                    self.outbox.post(_response(self.caller, NO_WATCH, self.feed.revision))
                     break
                 await self.feed.advanced.wait()
                 for each in others:  # each that joins the feed wakes this, so check only one
@@ -382,5 +405,5 @@ class _Watches:
                 await self.outbox.wait_for_room()
                 for each in piece:
                     if each.was_quiet and each.is_current:
-                        self.outbox.post(each.id, self.feed.revision)
+                        self.outbox.post(_response(self.caller, each.id, self.feed.revision))
                     each.was_quiet = True

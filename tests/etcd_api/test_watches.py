@@ -280,6 +280,27 @@ def test_a_slow_caller_misses_nothing_and_takes_little_memory(world: World, serv
     assert got == [values] * count
 
 
+def test_many_watches_far_behind_take_little_memory(world: World, server: Served) -> None:
+    """Their reads begin together, while the stream still has room. Most of them don't fit."""
+    slow, count = Watches(world, server), 30
+    start = slow.create(b"other").header.revision + 1
+    world.store.write(Put(b"a", bytes(300_000)))
+    shared, answered = server.connections.api.shared, []
+    world.until(lambda: shared.feed.revision >= start)
+
+    async def record(operation: Any) -> None:
+        answered.append(operation)
+
+    server.client.after = record
+    ranges = ({"key": b"a", "range_end": b"b%d" % n, "start_revision": start} for n in range(count))
+    requests = (pb.WatchRequest(create_request=each) for each in ranges)
+    slow.caller.send(slow.call, b"".join(map(framed, requests)), ends=False)
+    world.until(lambda: own_reads(answered) >= count)
+    assert unsent_bytes() < 2 * MIB
+    responses = [slow.receive() for _ in range(2 * count)]
+    assert sorted(each.watch_id for each in responses if each.events) == [*range(1, count + 1)]
+
+
 def test_watches_that_are_behind_together_share_their_reads(world: World, server: Served) -> None:
     """As when a program with many watches of one key connects again."""
     stream = Watches(world, server)
