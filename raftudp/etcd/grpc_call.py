@@ -154,6 +154,11 @@ class GrpcCall(Call):
             self._acknowledge()  # the next ones can arrive while these are handled
         return messages
 
+    def _acknowledge(self, buffer_bytes: int = DEFAULT_WINDOW_BYTES) -> None:
+        """Requests without a token are small. Together they stay within the connection's window."""
+        if self.token_name:
+            super()._acknowledge(buffer_bytes)
+
     @property
     def _bytes_maximum(self) -> int:
         if not self.token_name:

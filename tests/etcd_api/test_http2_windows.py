@@ -199,3 +199,13 @@ def test_a_client_that_ignores_the_window(server: Served, client: RawClient) -> 
     client.send(frame(DATA, 0, 1, READ * (FRAME_BYTES // len(READ))) * 400)
     client.until(lambda: client.goaways or client.responses[1].has_ended)
     assert Error.FLOW_CONTROL in (client.responses[1].reset, *(code for _, code in client.goaways))
+
+
+def test_requests_without_a_token_stay_within_the_window(client: RawClient) -> None:
+    """Otherwise anybody could fill the memory with thousands of requests that never end."""
+    assert client.works()
+    window, part = client.credit[0], put(b"a", bytes(16_000))[:15_000]
+    for _ in range(window * 3 // 4 // len(part)):
+        client.begin(grpc_fields("Cluster/MemberList"), part, ends=False)
+    assert client.works()
+    assert client.credit[0] < window // 3
