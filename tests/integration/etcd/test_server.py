@@ -243,6 +243,10 @@ def test_without_a_quorum() -> None:
             assert Json(port).answer("/health")[0] == 503
             until(lambda: client.fields("Status").get("errors") == ["etcdserver: no leader"])
             until(lambda: client.fields("Range", key=b"a", serializable=True).get("count") == "1")
+            new = streams[0].ask(create_request={"key": b"c"})
+            assert new.created and not new.canceled
+            assert streams[0].ask(cancel_request={"watch_id": new.watch_id}).canceled
+            assert streams[0].ask(progress_request={}).watch_id == -1
             for name in followers:
                 cluster.resume(name)
             until(lambda: client.error("Put", key=b"b") is None)
