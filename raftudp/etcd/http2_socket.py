@@ -19,7 +19,8 @@ from raftudp.limits import (
 from raftudp.serving.connections import Connection
 from raftudp.serving.turns import CALL_WORK, work_of
 
-GO_PING_DELAY_S: Final = 0.02
+GO_PING_DELAY_S: Final = 0.5
+"""Go's client widens its windows only after this answer. So a large response ends the delay."""
 LINGER_S: Final = 1.0
 """To close a socket with unread data resets it, and the caller could lose the last frames."""
 MANY_CALLS: Final = 128
@@ -114,6 +115,8 @@ class Http2Socket:
         self._is_stopping = False
         self._has_ended = False
         self._timer: asyncio.TimerHandle | None = None
+        self._sent_bytes = 0
+        """Of large responses, when Go's ping was last answered early."""
         self.flush_soon()
 
     # -- reading ----------------------------------------------------------------------------------
@@ -226,6 +229,9 @@ class Http2Socket:
             self._writing = self.loop.create_task(self._write_in_turns())
 
     def _write(self) -> None:
+        if self.http2.owes_ping and self.http2.sender.sent_bytes != self._sent_bytes:
+            self._sent_bytes = self.http2.sender.sent_bytes
+            self.http2.answer_ping()
         if data := self.http2.take_output():
             self._transport.write(data)
         self._handle_changes()

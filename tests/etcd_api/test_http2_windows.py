@@ -6,6 +6,8 @@ import random
 
 import pytest
 
+from raftudp.etcd import http2_socket
+from raftudp.etcd.http2.connection import GO_PING
 from raftudp.etcd.messages import pb
 from raftudp.limits import MIB
 from raftudp.store.commands import Put
@@ -18,6 +20,7 @@ from tests.etcd_api.raw_http2 import (
     INITIAL_WINDOW,
     MAX_FRAME,
     PADDED,
+    PING,
     PUT,
     READ,
     WATCH,
@@ -209,3 +212,15 @@ def test_requests_without_a_token_stay_within_the_window(client: RawClient) -> N
         client.begin(grpc_fields("Cluster/MemberList"), part, ends=False)
     assert client.works()
     assert client.credit[0] < window // 3
+
+
+@pytest.mark.usefixtures("stored")
+def test_the_ping_of_go_waits_only_during_small_answers(
+    client: RawClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Go widens its windows after the acknowledgement, which a large answer needs."""
+    monkeypatch.setattr(http2_socket, "GO_PING_DELAY_S", 3_600)
+    client.send(frame(PING, 0, 0, GO_PING))
+    assert client.call(grpc_fields("KV/Missing")).status == 12 and not client.pongs
+    client.begin()
+    client.until(lambda: client.pongs == [GO_PING])

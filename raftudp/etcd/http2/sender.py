@@ -43,7 +43,7 @@ class Sender:
         self._window = DEFAULT_WINDOW_BYTES
         self.initial_window = DEFAULT_WINDOW_BYTES
         self.sent_bytes = 0
-        """Of all data that had to wait."""
+        """Of all data that had to wait: large responses, and those for a full window."""
         self._table_bytes = TABLE_BYTES
         self._block_start = b""
 
