@@ -268,7 +268,7 @@ class _Watches:
         response = self.caller.response(pb.WatchResponse, current)
         response.created = True
         key_range, watch_id = (request.key or b"\0", request.range_end), request.watch_id
-        if (reason := self._refusal(*key_range, watch_id)) is not None:
+        if (reason := self._refusal(request, *key_range)) is not None:
             response.watch_id, response.canceled, response.cancel_reason = NO_WATCH, True, reason
             return response
         if not watch_id:
@@ -285,8 +285,10 @@ class _Watches:
         response.watch_id = watch_id
         return response
 
-    def _refusal(self, key: bytes, end: bytes, watch_id: int) -> str | None:
+    def _refusal(self, request: Proto, key: bytes, end: bytes) -> str | None:
         """Why a watch is not created. Otherwise it takes its part of the server's limit."""
+        if request.start_revision < 0:
+            return failures.COMPACTED[1]
         try:
             self.caller.may_read(key, end)
             # A range can begin or end just after the longest key.
@@ -294,7 +296,7 @@ class _Watches:
                 return EtcdError(*failures.TOO_LARGE).cancel_reason
             if end not in (b"", NO_END) and end <= key:
                 return "mvcc: watcher range is empty"
-            if watch_id and watch_id in self._running:
+            if request.watch_id and request.watch_id in self._running:
                 return "mvcc: duplicate watch ID provided on the WatchStream"
             self.caller.shared.watch_quota.take(1, self.caller.token.name)
         except EtcdError as error:

@@ -147,6 +147,16 @@ def test_a_watch_starts_after_a_write_through_another_server(
     assert [event.kv.value for event in stream.receive().events] == [b"after"]
 
 
+def test_a_watch_from_a_negative_revision_is_refused(world: World, server: Served) -> None:
+    """As in etcd. It must not get the whole history."""
+    world.store.write(Put(b"a", b"old"))
+    stream = Watches(world, server)
+    refusal = stream.ask(create_request={"key": b"a", "start_revision": -5})
+    assert (refusal.created, refusal.canceled, refusal.watch_id) == (True, True, -1)
+    assert refusal.cancel_reason == "etcdserver: mvcc: required revision has been compacted"
+    assert stream.create(b"a").watch_id == 0
+
+
 def test_a_burst_of_watches_asks_the_cluster_once(
     world: World, server: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
