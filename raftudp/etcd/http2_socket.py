@@ -48,6 +48,8 @@ class Call:
         """The task. An answer that is not complete at its end is reset."""
         try:
             await self.answer()
+        except asyncio.CancelledError:
+            pass  # the task would keep its traceback, and so a half-built answer, in a cycle
         finally:
             self._http2.reset(self._stream, Reason.CANCEL)
             self._socket.remove(self._stream)
