@@ -73,7 +73,9 @@ class EtcdApi(Application):
         routes = [Route(path, _JsonEndpoint(self), methods=["POST"]) for path in BY_JSON_PATH]
         routes.append(open_route("/version", GET=self._version))
         routes.append(open_route("/health", GET=self._health_of_cluster))
-        super().__init__(server, routes, Gauges(watches=lambda: self.shared.watch_quota.used))
+        shared = self.shared
+        gauges = Gauges(lambda: shared.watch_quota.used, answer_memory=shared.answer_memory)
+        super().__init__(server, routes, gauges)
 
     def is_urgent(self, scope: Scope) -> bool:
         """Renewals are urgent too."""

@@ -76,7 +76,7 @@ class EtcdCaller:
     def reservation(self) -> Reservation:
         """The memory of its answer. Only a large one needs any."""
         if self._reservation is None:
-            self._reservation = Reservation(self.shared.answer_memory)
+            self._reservation = Reservation(self.shared.answer_memory.part_of(self.share))
         return self._reservation
 
     @property

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import re
 import socket
-from collections.abc import Awaitable, Mapping
+from collections.abc import Awaitable
 from contextlib import suppress
 from functools import lru_cache
-from typing import Any, Final
+from typing import Final
 
 from starlette.requests import Request
 
@@ -91,19 +91,18 @@ class _EtcdConnection(Connection):
         with suppress(AttributeError, OSError):  # not every system has it
             tcp = self.transport.get_extra_info("socket")
             tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES_MAXIMUM)
+        self._body_memory = self._api.server.body_memory.part_of(self.common_scope["client"])
         self._http2 = Http2Socket(self, self._new_call)
 
     def _new_call(self, stream: Stream) -> Call:
         assert self._http2 is not None, "it has called this method"
         self.idle_since_s = stream.opened_s
         if is_grpc(stream.head.by_name):
-            memory = self._api.server.body_memory
-            return GrpcCall(self._http2, stream, self._answer, memory, self.share)
+            return GrpcCall(self._http2, stream, self._answer, self._body_memory, self.share)
         return Http2Request(self._http2, stream, self, self._api, self.certificate_name)
 
     def _answer(self, call: GrpcCall) -> Awaitable[EtcdError | None]:
-        headers = call.headers
-        scope: Mapping[str, Any] = self.common_scope
+        headers, scope = call.headers, self.common_scope
         address: str = (scope["client"] or ("",))[0]
         if trusted := self._api.server.settings.trusted_proxies:
             address = caller_address(Request({**scope, "headers": call.head.fields}), trusted)

@@ -27,6 +27,7 @@ from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
 from raftudp.serving.api_server import ApiServer
+from raftudp.serving.quota import Memory
 from raftudp.serving.routes import open_route
 
 BOUNDS_S: Final = Histogram.DEFAULT_BUCKETS
@@ -39,6 +40,7 @@ class Gauges(NamedTuple):
     watches: Callable[[], int]
     shared_watches: Callable[[], int] = int
     waiting_locks: Callable[[], int] = int
+    answer_memory: Memory | None = None
 
 
 class _Durations:
@@ -98,11 +100,22 @@ class Probes:
         ProcessCollector(registry=registry)
         self.answers = Answers()
         registry.register(self.answers)
+        memories = [each for each in (server.body_memory, gauges.answer_memory) if each is not None]
         for name, text, read in (
             ("ready", "1 if a replica answers.", lambda: server.is_ready),
             ("watches", "Open watches of callers.", gauges.watches),
             ("shared_watches", "Watches at the replicas.", gauges.shared_watches),
             ("waiting_locks", "Requests that wait for a lock.", gauges.waiting_locks),
+            (
+                "reserved_bytes",
+                "Memory of large requests and answers.",
+                lambda: sum(each.used for each in memories),
+            ),
+            (
+                "waiting_for_memory",
+                "Requests that wait for such memory.",
+                lambda: sum(each.waiting_count for each in memories),
+            ),
         ):
             Gauge(f"raftudp_http_{name}", text, registry=registry).set_function(read)
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter, OrderedDict
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 from contextlib import contextmanager
 from itertools import count
+from weakref import WeakValueDictionary
 
 from raftudp.serving.responses import HttpError
 from raftudp.serving.settings import NO_LIMITS, TokenLimits
@@ -79,17 +80,27 @@ class Memory:
     those that wait, but only with bytes that the first of them will not need.
     """
 
-    def __init__(self, maximum: int) -> None:
+    def __init__(self, maximum: int, whole: Memory | None = None) -> None:
         self.maximum = maximum
+        self._whole = whole
+        self._parts: WeakValueDictionary[Hashable, Memory] = WeakValueDictionary()
         self.used = 0
-        self._waiting: OrderedDict[Reservation, tuple[int, asyncio.Future[None]]] = OrderedDict()
-        self._holders: set[Reservation] = set()
+        self._waiting: OrderedDict[_Claim, tuple[int, asyncio.Future[None]]] = OrderedDict()
+        self._holders: set[_Claim] = set()
         self._arrivals = count()
+
+    def part_of(self, connection: Hashable) -> Memory:
+        """What the calls of one connection reserve from. Together they get half of the memory, or
+        more if it is only one call. So a caller that stalls leaves the rest to the others.
+        """
+        if (part := self._parts.get(connection)) is None:
+            part = self._parts[connection] = Memory(self.maximum // 2, self)
+        return part
 
     @property
     def waiting_count(self) -> int:
-        """How many callers wait."""
-        return len(self._waiting)
+        """How many calls wait."""
+        return len(self._waiting) + sum([part.waiting_count for part in self._parts.values()])
 
     def by_token(self) -> Counter[str]:
         """How many bytes each token has."""
@@ -108,10 +119,10 @@ class Memory:
             break
         return True
 
-    def _set(self, reservation: Reservation, size: int) -> None:
-        self.used += size - reservation.size
-        reservation.size = size
-        (self._holders.add if size else self._holders.discard)(reservation)
+    def _set(self, claim: _Claim, size: int) -> None:
+        self.used += size - claim.size
+        claim.size = size
+        (self._holders.add if size else self._holders.discard)(claim)
 
     def _admit(self) -> None:
         while self._waiting:
@@ -125,22 +136,27 @@ class Memory:
 
 
 class Reservation:
-    """One caller's part of a `Memory`. It must `release` it, also if it is cancelled."""
+    """One call's bytes of a `Memory`. It must `release` them, also if it is cancelled."""
 
     def __init__(self, memory: Memory, token_name: str = "") -> None:
-        self._memory = memory
-        self.token_name = token_name
-        self.size = 0
-        self.arrival = next(memory._arrivals)
+        self._claim = _Claim(memory._whole or memory, token_name)
+        self._of_part = _Claim(memory, token_name) if memory._whole else None
+        """It is taken first, so the calls of one connection can't fill the queue of all."""
+        self._part_bytes = memory.maximum
+
+    @property
+    def size(self) -> int:
+        """What it has now."""
+        return self._claim.size
 
     def resize(self, size: int) -> bool:
         """Have this many bytes from now on, if that is possible without waiting."""
-        memory, more_bytes = self._memory, size - self.size
-        if more_bytes > 0 and not memory._has_room(more_bytes, self.arrival):
+        part = self._of_part
+        if part is not None and not part.resize(min(size, self._part_bytes)):
             return False
-        memory._set(self, size)
-        memory._admit()
-        return True
+        if not (is_done := self._claim.resize(size)) and part is not None:
+            part.resize(min(self.size, self._part_bytes))
+        return is_done
 
     def release(self) -> None:
         """Give all bytes back."""
@@ -148,8 +164,31 @@ class Reservation:
 
     async def wait_for(self, size: int) -> None:
         """Give all bytes back, and wait for this many. More than the maximum means all."""
-        memory = self._memory
         self.release()
+        if self._of_part is not None:
+            await self._of_part.wait_for(size)
+        await self._claim.wait_for(size)
+
+
+class _Claim:
+    """A `Reservation` in one `Memory`."""
+
+    def __init__(self, memory: Memory, token_name: str) -> None:
+        self._memory = memory
+        self.token_name = token_name
+        self.size = 0
+        self.arrival = next(memory._arrivals)
+
+    def resize(self, size: int) -> bool:
+        memory, more_bytes = self._memory, size - self.size
+        if more_bytes > 0 and not memory._has_room(more_bytes, self.arrival):
+            return False
+        memory._set(self, size)
+        memory._admit()
+        return True
+
+    async def wait_for(self, size: int) -> None:
+        memory = self._memory
         size, self.arrival = min(size, memory.maximum), next(memory._arrivals)
         if self.resize(size):
             return

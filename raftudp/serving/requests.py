@@ -80,7 +80,8 @@ async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
 
 async def _wait_for_memory(request: Request, size_bytes: int) -> None:
     state, memory = request.scope["state"], server_of(request).body_memory
-    reservation = state["body_memory"] = Reservation(memory, state["token_name"] or "")
+    part = memory.part_of(request.scope["client"])
+    reservation = state["body_memory"] = Reservation(part, state["token_name"] or "")
     try:
         async with asyncio.timeout(HTTP_TRANSFER_TIMEOUT_S):
             await reservation.wait_for(size_bytes)

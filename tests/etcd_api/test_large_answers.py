@@ -25,6 +25,7 @@ from raftudp.serving.shared_reads import SharedReads
 from raftudp.store.commands import Put
 from raftudp.store.keys.records import KeyValue, record_of
 from tests.client.test_renewals import settle
+from tests.etcd_api.raw_http2 import PUT, RawClient, grpc_fields, message, put
 from tests.etcd_api.test_connections import Http2, framed
 from tests.gateway.conftest import world as world  # noqa: PLC0414  # the fixture
 from tests.gateway.world import ADMINISTRATOR_TOKEN, World
@@ -230,3 +231,20 @@ def test_a_range_that_loses_its_revision_begins_again(world: World) -> None:
 
     server.served.client.after = lose_revision
     assert keys_of(server.range()().kvs) == server.keys and len(lost) == 1
+
+
+def test_a_connection_that_stalls_leaves_half_of_the_memory(world: World) -> None:
+    """However many calls it has. Others don't wait for their 30 s, and the metrics show it."""
+    server = Server(world, 4 * MIB, [100 * KIB] * 8)
+    stalled = RawClient(world, server.served)
+    for _ in range(8):
+        stalled.begin(grpc_fields("KV/Range"), message(pb.RangeRequest(**ALL)))
+    world.until(lambda: server.memory.waiting_count >= 3)
+    assert server.memory.used <= 2 * MIB
+    assert keys_of(server.range()().kvs) == server.keys
+    assert b"raftudp_http_waiting_for_memory 6.0" in server.served("GET /metrics").body
+
+    for _ in range(100):
+        stalled.begin(grpc_fields("KV/Put"), put(b"a", bytes(MIB))[:100], ends=False)
+    assert stalled.call(grpc_fields("KV/Missing")).status == 12
+    assert RawClient(world, server.served).call(PUT, put(b"a", bytes(MIB))).status == 0
