@@ -6,85 +6,115 @@ A `Flight` holds no data and sends nothing. Its owner decides what to send again
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable, Iterator
+from operator import attrgetter
 from typing import Final
 
 from raftudp.congestion.path import NEVER, TIMER_US, Path, Sent
 
 OVERTAKEN_BY: Final = 3
 """A datagram is lost when one has arrived that was sent so many datagrams later."""
+_FIRST: Final = attrgetter("first")
+_SERIAL: Final = attrgetter("serial")
+
+
+def single(key: int) -> range:
+    """The keys of a run of one datagram."""
+    return range(key, key + 1)
+
+
+class _Run:
+    """Datagrams that left together, with the keys from `first` to `end - 1`."""
+
+    __slots__ = ("end", "first", "is_repeated", "sent", "serial")
+
+    def __init__(self, first: int, end: int, serial: int, is_repeated: bool, sent: Sent) -> None:
+        self.first, self.end = first, end
+        self.serial = serial
+        """Of the first one. All datagrams of a flight are counted in the order of sending."""
+        self.is_repeated = is_repeated
+        self.sent = sent
 
 
 class Flight:
-    """Each datagram has a key that its owner chooses, such as the number of a piece."""
+    """Each datagram has a key that its owner chooses, such as the number of a piece. A run of
+    datagrams with consecutive keys is one record, until only some of them arrive.
+    """
 
-    __slots__ = ("_arrived_serial", "_datagrams", "_quiet_since_us", "_serial", "path")
+    __slots__ = ("_arrived_serial", "_by_key", "_in_order", "_quiet_since_us", "_serial", "path")
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self._datagrams: OrderedDict[int, tuple[int, bool, Sent]] = OrderedDict()
-        """By key, in the order of sending: a serial number, whether it is a repetition, and the
-        path's record.
-        """
+        self._by_key: list[_Run] = []
+        self._in_order: list[_Run] = []
+        """The same runs, in the order of sending."""
         self._serial = 0
         self._arrived_serial = 0
         """The highest serial number that is known to have arrived."""
         self._quiet_since_us = 0
         """The latest time when a datagram was sent or acknowledged, or a timeout passed."""
 
-    def __len__(self) -> int:
-        return len(self._datagrams)
+    def __bool__(self) -> bool:
+        return bool(self._by_key)
 
     def __contains__(self, key: int) -> bool:
-        return key in self._datagrams
+        place = bisect_right(self._by_key, key, key=_FIRST)
+        return place > 0 and key < self._by_key[place - 1].end
 
-    def __iter__(self) -> Iterator[int]:
+    def __iter__(self) -> Iterator[range]:
         """The keys, in the order of sending."""
-        return iter(self._datagrams)
+        return (range(run.first, run.end) for run in self._in_order)
 
-    def sent(self, key: int, size_bytes: int, now_us: int, is_repeated: bool = False) -> None:
-        """Record a datagram whose key is not in flight. `is_repeated`: it was sent before."""
-        assert key not in self._datagrams
-        self._serial += 1
-        self._datagrams[key] = (self._serial, is_repeated, self.path.sent(size_bytes, now_us))
+    def sent(self, keys: range, size_bytes: int, now_us: int, is_repeated: bool = False) -> None:
+        """Record a run of datagrams with this size together. None of their keys may be in flight.
+        `is_repeated`: they were sent before.
+        """
+        sent, by_key = self.path.sent(size_bytes, now_us), self._by_key
+        run = _Run(keys.start, keys.stop, self._serial + 1, is_repeated, sent)
+        if not by_key or by_key[-1].end <= run.first:
+            by_key.append(run)
+        else:
+            place = bisect_left(by_key, run.end, key=_FIRST)
+            assert not place or by_key[place - 1].end <= run.first, "a key is in flight"
+            by_key.insert(place, run)
+        self._in_order.append(run)
+        self._serial += len(keys)
         self._quiet_since_us = now_us
 
-    def arrived(self, keys: Iterable[int], now_us: int) -> None:
-        """Record one acknowledgement. Keys that are not in flight are ignored.
+    def arrived(self, ranges: Iterable[range], now_us: int) -> int:
+        """Record one acknowledgement. Returns how many of its keys were in flight.
 
-        `keys` must not be an iterator over this flight.
+        `ranges` must not be an iterator over this flight.
         """
         count = size_bytes = latest_serial = latest_repeated = 0
         timed, measures_base, first_repeated = None, False, NEVER
-        for key in keys:
-            found = self._datagrams.pop(key, None)
-            if found is None:
-                continue
-            serial, is_repeated, sent = found
-            count += 1
-            size_bytes += sent[0]
-            if not is_repeated:
-                measures_base |= sent[4]
-                if serial > latest_serial:
-                    latest_serial, timed = serial, sent
-            elif 2 * (now_us - sent[1]) >= self.path.rtt_us:  # otherwise it was the first copy
-                first_repeated = min(first_repeated, serial)
-                latest_repeated = max(latest_repeated, serial)
+        for run in [run for keys in ranges for run in self._take(keys)]:
+            sent, last_serial = run.sent, run.serial + run.end - run.first - 1
+            count += run.end - run.first
+            size_bytes += sent.size_bytes
+            if not run.is_repeated:
+                measures_base |= sent.measures_base
+                if last_serial > latest_serial:
+                    latest_serial, timed = last_serial, sent
+            elif 2 * (now_us - sent.sent_us) >= self.path.rtt_us:  # otherwise it was the first copy
+                first_repeated = min(first_repeated, run.serial)
+                latest_repeated = max(latest_repeated, last_serial)
         if not count:
-            return
+            return 0
         if latest_repeated > latest_serial:
             # Taking a first copy for the second one would make all that was sent between them count
             # as lost. So only one repetition counts, and only if nothing else explains the answer.
             # An older datagram is not timed, because its own acknowledgement may have been lost.
             latest_serial, timed = latest_serial or first_repeated, None
-        elif measures_base and timed is not None and not timed[4]:
-            timed = (*timed[:4], True)  # they arrived together, so it met no queue either
+        elif timed is not None:
+            timed.measures_base = measures_base  # they arrived together, so it met no queue either
         self._arrived_serial = max(self._arrived_serial, latest_serial)
         self._quiet_since_us = now_us
         self.path.arrived(count, size_bytes, timed, now_us)
+        return count
 
-    def take_lost(self, now_us: int) -> list[int]:
+    def take_lost(self, now_us: int) -> list[range]:
         """Remove the datagrams that count as lost now, and return their keys. Call this after
         `arrived`, and at `deadline_us`.
 
@@ -92,54 +122,80 @@ class Flight:
         The answer to its repetition shows what else is missing.
         """
         lost = self.take_overtaken(now_us)
-        if self._datagrams and not lost and now_us >= self._quiet_since_us + self.path.timeout_us:
-            key, (_, _, sent) = self._datagrams.popitem()
-            self.path.forget(sent)
+        if self._by_key and not lost and now_us >= self._quiet_since_us + self.path.timeout_us:
+            end = self._in_order[-1].end
+            lost.append(single(end - 1))
+            self.forget(lost[0])
             self.path.timed_out()
             self._quiet_since_us = now_us
-            lost.append(key)
         return lost
 
     def deadline_us(self) -> int:
         """When `take_lost` must be called at the latest. NEVER if nothing is in flight."""
-        if not self._datagrams:
+        if not self._by_key:
             return NEVER
         return min(self.overtaken_deadline_us(), self._quiet_since_us + self.path.timeout_us)
 
-    def take_overtaken(self, now_us: int) -> list[int]:
+    def take_overtaken(self, now_us: int) -> list[range]:
         """`take_lost` without timeouts, for a sender whose heartbeats are its probes."""
         lost = []
-        for key, (serial, _, sent) in self._datagrams.items():
-            if serial > self._arrived_serial or (
-                serial + OVERTAKEN_BY > self._arrived_serial and now_us < self._overdue_us(sent)
-            ):
+        while self._in_order and (run := self._in_order[0]).serial < self._arrived_serial:
+            count = run.end - run.first
+            if now_us < self._overdue_us(run.sent):
+                count = min(count, self._arrived_serial - OVERTAKEN_BY + 1 - run.serial)
+            if count <= 0:
                 break
-            lost.append(key)
-        for key in lost:
-            self.path.lost(self._datagrams.pop(key)[2])
+            lost.append(range(run.first, run.first + count))
+            self.path.lost(self._take(lost[-1])[0].sent, count)
         return lost
 
     def overtaken_deadline_us(self) -> int:
         """When `take_overtaken` must be called at the latest, or NEVER."""
-        for serial, _, sent in self._datagrams.values():
-            return self._overdue_us(sent) if serial < self._arrived_serial else NEVER
+        if self._in_order and self._in_order[0].serial < self._arrived_serial:
+            return self._overdue_us(self._in_order[0].sent)
         return NEVER
 
-    def forget(self, key: int) -> None:
-        """Remove a datagram that counts neither as arrived nor as lost, if it is in flight."""
-        found = self._datagrams.pop(key, None)
-        if found is not None:
-            self.path.forget(found[2])
+    def forget(self, keys: range) -> None:
+        """Remove datagrams that count neither as arrived nor as lost, if they are in flight."""
+        for run in self._take(keys):
+            self.path.forget(run.sent)
 
     def clear(self) -> None:
         """Forget all datagrams. Call this when a transfer ends early: otherwise they would fill the
         path's window forever.
         """
-        for _, _, sent in self._datagrams.values():
-            self.path.forget(sent)
-        self._datagrams.clear()
+        for run in self._by_key:
+            self.path.forget(run.sent)
+        self._by_key.clear()
+        self._in_order.clear()
+
+    def _take(self, keys: range) -> list[_Run]:
+        """Remove these keys. A run that has others too is divided."""
+        if not keys:
+            return []
+        begin, end = self._divide_at(keys.start), self._divide_at(keys.stop)
+        runs, in_order = self._by_key[begin:end], self._in_order
+        del self._by_key[begin:end]
+        for run in runs:
+            del in_order[
+                0 if in_order[0] is run else bisect_left(in_order, run.serial, key=_SERIAL)
+            ]
+        return runs
+
+    def _divide_at(self, key: int) -> int:
+        """Returns the place of the first run that begins at this key or later."""
+        place = bisect_left(self._by_key, key, key=_FIRST)
+        if place and key < (run := self._by_key[place - 1]).end:
+            sent = run.sent.split_off(
+                run.sent.size_bytes * (run.end - key) // (run.end - run.first)
+            )
+            rest = _Run(key, run.end, run.serial + key - run.first, run.is_repeated, sent)
+            run.end = key
+            self._by_key.insert(place, rest)
+            insort(self._in_order, rest, key=_SERIAL)
+        return place
 
     def _overdue_us(self, sent: Sent) -> int:
         """When a datagram that was overtaken counts as lost. Until then it may only be late."""
         rtt_us = self.path.rtt_us
-        return sent[1] + rtt_us + max(rtt_us // 8, TIMER_US)
+        return sent.sent_us + rtt_us + max(rtt_us // 8, TIMER_US)

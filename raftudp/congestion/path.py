@@ -10,7 +10,7 @@ This module has no clock and no I/O. All times are microseconds.
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftudp.limits import DATAGRAM_BYTES_MINIMUM, IN_FLIGHT_BYTES_MAXIMUM
 
@@ -51,11 +51,34 @@ RTT_US_MAXIMUM: Final = 3_000_000
 timeouts were, and both would grow without end.
 """
 
-Sent: TypeAlias = tuple[int, int, int, int, bool]
-"""A datagram in flight: its size, the time when it was sent, `delivered_bytes` and
-`in_flight_bytes` at that time, and whether it measures the base round trip. A plain tuple, because
-there are many.
-"""
+
+class Sent:
+    """A run of datagrams in flight, or a single one."""
+
+    __slots__ = ("delivered_bytes", "in_flight_bytes", "measures_base", "sent_us", "size_bytes")
+
+    def __init__(
+        self,
+        size_bytes: int,
+        sent_us: int,
+        delivered_bytes: int,
+        in_flight_bytes: int,
+        measures_base: bool,
+    ) -> None:
+        self.size_bytes = size_bytes
+        self.sent_us = sent_us
+        self.delivered_bytes = delivered_bytes
+        self.in_flight_bytes = in_flight_bytes
+        """These two are the path's figures when its last datagram had left."""
+        self.measures_base = measures_base
+        """Whether its first datagram meets no queue of this sender."""
+
+    def split_off(self, size_bytes: int) -> Sent:
+        """Remove so much from the end of the run, and return it."""
+        rest = Sent(size_bytes, self.sent_us, self.delivered_bytes, self.in_flight_bytes, False)
+        self.size_bytes -= size_bytes
+        self.in_flight_bytes -= size_bytes
+        return rest
 
 
 class Path:
@@ -138,6 +161,26 @@ class Path:
             self.in_flight_bytes < self.window_bytes and self._paced_us <= now_us + TIMER_US
         ) or self.may_probe
 
+    def room_bytes(self, now_us: int) -> int:
+        """How much may leave now as one run; 0 if `may_send` is false. The last datagram of the run
+        may go beyond it.
+        """
+        if not self.may_send(now_us):
+            return 0
+        room_bytes = self.window_bytes - self.in_flight_bytes
+        if us_per_byte := self._us_per_byte:
+            paced_us = max(self._paced_us, now_us - self._burst_us(us_per_byte))
+            room_bytes = min(room_bytes, int((now_us + TIMER_US - paced_us) / us_per_byte) + 1)
+        return max(room_bytes, 1)
+
+    @property
+    def _us_per_byte(self) -> float:
+        """A window leaves in 4/5 of a round trip, so that late timers don't leave it unused."""
+        return 0.8 * self._base_rtt_us / self.window_bytes
+
+    def _burst_us(self, us_per_byte: float) -> float:
+        return BURST_DATAGRAMS * self._datagram_bytes * us_per_byte
+
     def next_send_us(self) -> int:
         """When a sender that has more to send should ask `may_send` again. NEVER if the window is
         full: then only an acknowledgement or a loss makes room.
@@ -188,7 +231,7 @@ class Path:
             self.loss += (lost - self.loss * count) / max(self._counted, count)
 
     def sent(self, size_bytes: int, now_us: int) -> Sent:
-        """Record a datagram. Later, pass the result to `arrived`, `lost` or `forget`."""
+        """Record a datagram or a run. Later, pass the result to `arrived`, `lost` or `forget`."""
         # Such a datagram meets no queue of this sender.
         measures_base = not self.in_flight_bytes
         # A heartbeat does not wait for the window, so it may leave before the queue is drained.
@@ -198,11 +241,10 @@ class Path:
         in_flight_bytes = self.in_flight_bytes = self.in_flight_bytes + size_bytes
         if in_flight_bytes >= self.window_bytes:
             self._cycle.was_full = True
-        # A window leaves in 4/5 of a round trip, so that late timers don't leave it unused.
-        us_per_byte = 0.8 * self._base_rtt_us / self.window_bytes
-        earliest_us = now_us - BURST_DATAGRAMS * self._datagram_bytes * us_per_byte
+        us_per_byte = self._us_per_byte
+        earliest_us = now_us - self._burst_us(us_per_byte)
         self._paced_us = max(self._paced_us, earliest_us) + size_bytes * us_per_byte
-        return size_bytes, now_us, self.delivered_bytes, in_flight_bytes, measures_base
+        return Sent(size_bytes, now_us, self.delivered_bytes, in_flight_bytes, measures_base)
 
     def arrived(self, count: int, size_bytes: int, timed: Sent | None, now_us: int) -> None:
         """Record an acknowledgement of `count` datagrams with `size_bytes` in all.
@@ -223,13 +265,13 @@ class Path:
         if timed is not None:
             self._measure(timed, now_us)
 
-    def lost(self, sent: Sent) -> None:
-        """Record that a datagram counts as lost."""
+    def lost(self, sent: Sent, count: int = 1) -> None:
+        """Record that a run of `count` datagrams counts as lost."""
         self.forget(sent)
-        self.note_outcome(0, 1)
+        self.note_outcome(0, count)
         cycle = self._cycle
-        cycle.lost += 1
-        cycle.lost_bytes += sent[0]
+        cycle.lost += count
+        cycle.lost_bytes += sent.size_bytes
         if cycle.lost_bytes > self.window_bytes:
             # Repetitions measure nothing. Without this, a window that is far too large would be
             # filled with them forever.
@@ -240,7 +282,7 @@ class Path:
 
     def forget(self, sent: Sent) -> None:
         """Stop counting a datagram whose outcome no longer matters."""
-        self.in_flight_bytes -= sent[0]
+        self.in_flight_bytes -= sent.size_bytes
 
     def timed_out(self) -> None:
         """Nothing was acknowledged for `timeout_us`. One datagram may leave as a probe, even if the
@@ -262,17 +304,17 @@ class Path:
         return min(max(wanted_us, self._base_rtt_us // 10, QUEUE_US_MINIMUM), QUEUE_US_MAXIMUM)
 
     def _measure(self, timed: Sent, now_us: int) -> None:
-        _, sent_us, delivered_before_bytes, in_flight_bytes, measures_base = timed
+        sent_us = timed.sent_us
         rtt_us = min(now_us - sent_us, RTT_US_MAXIMUM) or 1
         self.note_round_trip(rtt_us)
         # The base also rises: after a change of the route, or beside a stream that keeps a queue.
-        if measures_base or rtt_us < self._base_rtt_us or not self._base_rtt_us:
+        if timed.measures_base or rtt_us < self._base_rtt_us or not self._base_rtt_us:
             self._base_rtt_us = rtt_us
             self._lowest_rtt_us = min(self._lowest_rtt_us, rtt_us)
             # The previous base may have included an outage, and so has set a far too slow pace.
             self._paced_us = min(self._paced_us, now_us + rtt_us)
         # Late acknowledgements of older datagrams must not count as a higher rate.
-        delivered_bytes = min(self.delivered_bytes - delivered_before_bytes, in_flight_bytes)
+        delivered_bytes = min(self.delivered_bytes - timed.delivered_bytes, timed.in_flight_bytes)
         pipe_bytes = delivered_bytes * (self._base_rtt_us + QUEUE_US_MINIMUM) // rtt_us
         cycle = self._cycle
         cycle.pipe_bytes = max(cycle.pipe_bytes, pipe_bytes)

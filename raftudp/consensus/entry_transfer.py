@@ -11,9 +11,10 @@ Nothing here affects safety: only acceptances move the match index.
 from __future__ import annotations
 
 from collections import OrderedDict
+from itertools import chain
 from typing import Final
 
-from raftudp.congestion.flight import Flight
+from raftudp.congestion.flight import Flight, single
 from raftudp.congestion.path import Path
 from raftudp.consensus.vocabulary import Index
 from raftudp.limits import DATAGRAM_BYTES_MINIMUM, ENVELOPE_BYTES_MAXIMUM
@@ -69,7 +70,7 @@ class EntryTransfer:
         else:
             self._messages[previous] = (last, size_bytes, round_)
             self.unacknowledged_bytes += size_bytes
-        self.flight.sent(previous, size_bytes + ENVELOPE_BYTES_MAXIMUM, now_us, is_repeated)
+        self.flight.sent(single(previous), size_bytes + ENVELOPE_BYTES_MAXIMUM, now_us, is_repeated)
 
     def last_index_of(self, previous: Index) -> Index:
         """Where a message that was sent ends. A repetition must end there too: the follower finds
@@ -84,10 +85,10 @@ class EntryTransfer:
         if len(self._watched) == WATCHED_ROUNDS_MAXIMUM:
             oldest = next(iter(self._watched))
             del self._watched[oldest]
-            self.flight.forget(-oldest)
+            self.flight.forget(single(-oldest))
             self.flight.path.note_outcome(0, 1)
         self._watched[round_] = answers
-        self.flight.sent(-round_, 0, now_us)
+        self.flight.sent(single(-round_), 0, now_us)
 
     # ---- answers
 
@@ -96,7 +97,7 @@ class EntryTransfer:
         missing = self._watched.get(round_)
         if missing == 1:
             del self._watched[round_]
-            self.flight.arrived((-round_,), now_us)
+            self.flight.arrived((single(-round_),), now_us)
         elif missing:
             self._watched[round_] = missing - 1
 
@@ -118,7 +119,7 @@ class EntryTransfer:
         if self.lost:
             self.lost.difference_update(arrived)
         if arrived:
-            self.flight.arrived(arrived, now_us)
+            self.flight.arrived((range(arrived[0], arrived[-1] + 1),), now_us)
 
     def will_continue_after(self, index: Index) -> bool:
         """Whether the entry after `index` is in a message that is in flight or will be sent again.
@@ -138,11 +139,11 @@ class EntryTransfer:
         # An earlier round was a heartbeat with the same `previous_log_index`.
         if message is not None and round_ >= message[2]:
             self.lost.discard(previous)
-            self.flight.arrived((previous,), now_us)
+            self.flight.arrived((single(previous),), now_us)
 
     def find_losses(self, now_us: int) -> None:
         """Add the messages that count as lost now to `lost`."""
-        for key in self.flight.take_overtaken(now_us):
+        for key in chain(*self.flight.take_overtaken(now_us)):
             if key < 0:
                 del self._watched[-key]
             else:
@@ -151,7 +152,7 @@ class EntryTransfer:
     def clear(self) -> None:
         """Forget the messages with entries, because the leader continues elsewhere in its log."""
         for previous in self._messages:
-            self.flight.forget(previous)
+            self.flight.forget(single(previous))
         self._messages.clear()
         self.lost.clear()
         self._lone = None

@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator
 from heapq import heappop, heappush
+from itertools import chain
 
-from raftudp.congestion.flight import Flight
+from raftudp.congestion.flight import Flight, single
 from raftudp.congestion.path import Path
 from raftudp.consensus.messages import InstallSnapshotResponse, PiecesReceived
 from raftudp.consensus.vocabulary import Index, ServerId
@@ -102,12 +103,12 @@ class SnapshotTransfer:
         else:
             number = self._next_number
             self._next_number += 1
-        self.flight.sent(number, size_bytes, now_us, is_repeated)
+        self.flight.sent(single(number), size_bytes, now_us, is_repeated)
         return number
 
     def find_losses(self, now_us: int) -> None:
         """Find the pieces that count as lost now."""
-        for number in self.flight.take_lost(now_us):
+        for number in chain(*self.flight.take_lost(now_us)):
             self._send_again(number)
             if self.flight.path.may_probe:
                 # Read the next report in full. A late report from before the follower dropped its
@@ -133,13 +134,11 @@ class SnapshotTransfer:
         self._next_number = max(self._next_number, self.received_below)
         self._lost.difference_update(arrived)
         self._is_moving = self._is_moving or bool(arrived)
-        before = len(self.flight)
-        self.flight.arrived(arrived, now_us)
-        is_in_vain = self._has_timed_out and len(self.flight) == before
+        is_in_vain = not self.flight.arrived(map(single, arrived), now_us) and self._has_timed_out
         if is_in_vain and self.received_below in self.flight:
             # An old follower reports no piece after its first gaps, so it can't confirm the probe.
             # The first missing piece becomes the next probe.
-            self.flight.forget(self.received_below)
+            self.flight.forget(single(self.received_below))
             self._send_again(self.received_below)
         self._has_timed_out = False
 

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator
+from itertools import chain
 from typing import Final
 
-from raftudp.congestion.flight import Flight
+from raftudp.congestion.flight import Flight, single
 from raftudp.congestion.path import NEVER, Path
 from raftudp.limits import (
     KIB,
@@ -132,7 +133,7 @@ class PartSender:
         if message.has_ended:
             return
         for key in _keys(message, ((1 << message.sent_below) - 1) & ~message.arrived):
-            self._flight.forget(key)
+            self._flight.forget(single(key))
         if message.sent_below < message.count:
             self._queues[message.size_bytes > SHORT_BYTES].remove(message)
         if not message.sent_below:
@@ -168,7 +169,7 @@ class PartSender:
                 keys += _keys(message, new)
                 if message.arrived.bit_count() == message.count:
                     self._end(message)
-        self._flight.arrived(keys, now_us)
+        self._flight.arrived(map(single, keys), now_us)
         if not keys and isinstance(acknowledgement, PartsReceived):
             self._repeat_missing(acknowledgement, now_us)
 
@@ -186,7 +187,7 @@ class PartSender:
         for number in acknowledgement.missing:
             key = message.transfer << _NUMBER_BITS | number
             if key in self._flight:
-                self._flight.forget(key)
+                self._flight.forget(single(key))
                 self._lost.append(key)
 
     def take_parts(self, now_us: int, maximum: int) -> list[Part]:
@@ -197,14 +198,14 @@ class PartSender:
         if now_us - self._heard_us >= TRANSFER_SILENCE_US:
             self.cancel_all()
         path, flight = self.path, self._flight
-        self._lost.extend(flight.take_lost(now_us))
+        self._lost.extend(chain(*flight.take_lost(now_us)))
         parts: list[Part] = []
         while len(parts) < maximum and self._has_more() and path.may_send(now_us):
             is_repeated = bool(self._lost)
             part = self._lost_part(now_us) if is_repeated else self._new_part(now_us)
             if part is not None:
                 key = part.transfer << _NUMBER_BITS | part.number
-                flight.sent(key, len(part.data), now_us, is_repeated)
+                flight.sent(single(key), len(part.data), now_us, is_repeated)
                 parts.append(part)
         return parts
 

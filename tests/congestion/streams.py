@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 from typing import Final
 
-from raftudp.congestion.flight import Flight
+from raftudp.congestion.flight import Flight, single
 from raftudp.congestion.path import NEVER, Path
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.simulation.links import Link, Links
@@ -66,12 +66,12 @@ class Stream:
 
     def _send(self) -> None:
         now_us = self._schedule.now_us
-        self._lost += self._flight.take_lost(now_us)
+        self._lost += [number for lost in self._flight.take_lost(now_us) for number in lost]
         while (self._lost or self._next < self._count) and self.path.may_send(now_us):
             is_repeated = bool(self._lost)
             number = self._lost.pop() if is_repeated else self._next
             self._next += not is_repeated
-            self._flight.sent(number, DATAGRAM_BYTES, now_us, is_repeated)
+            self._flight.sent(single(number), DATAGRAM_BYTES, now_us, is_repeated)
             self.sent_bytes += DATAGRAM_BYTES
             if (answer_us := self._bottleneck.answer_us()) is not None:
                 self._schedule.at(answer_us, self._acknowledge, number)
@@ -90,7 +90,7 @@ class Stream:
         self._arrived.add(number)
         if len(self._arrived) == self._count:
             self.done_us = min(self.done_us, self._schedule.now_us)
-        self._flight.arrived([number], self._schedule.now_us)
+        self._flight.arrived([single(number)], self._schedule.now_us)
         self._send()
 
 

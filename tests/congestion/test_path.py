@@ -108,7 +108,7 @@ def test_the_window_has_a_limit() -> None:
     for _ in range(20):
         sent = path.sent(path.window_bytes, now_us)
         now_us += 100_000
-        path.arrived(1, sent[0], sent, now_us)
+        path.arrived(1, sent.size_bytes, sent, now_us)
     assert path.window_bytes == IN_FLIGHT_BYTES_MAXIMUM
 
 

@@ -31,7 +31,7 @@ HAPPENINGS = st.lists(
 
 def in_flight(progress: Progress) -> int:
     """The sum that `in_flight_bytes` keeps."""
-    return sum(sent[0] for _, _, sent in progress.entries.flight._datagrams.values())
+    return sum(run.sent.size_bytes for run in progress.entries.flight._by_key)
 
 
 @settings(max_examples=60, deadline=None)

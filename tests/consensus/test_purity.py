@@ -44,6 +44,8 @@ allocated. Only type checkers import `typing_extensions`.
 """
 SHARED = {
     "raftudp.congestion.flight",
+    "raftudp.congestion.ranges",
+    "raftudp.congestion.runs",
     "raftudp.congestion.path",
     "raftudp.errors",
     "raftudp.feature_level",

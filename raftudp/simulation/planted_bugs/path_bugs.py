@@ -53,4 +53,5 @@ def _forget_lost_pieces(transfer: SnapshotTransfer, now_us: int) -> None:
 @replaces(Flight, "clear")
 def _clear_without_the_path(flight: Flight) -> None:
     """The datagrams of a transfer that has ended still count as in flight."""
-    flight._datagrams.clear()
+    flight._by_key.clear()
+    flight._in_order.clear()

@@ -1,0 +1,49 @@
+"""Consecutive pieces of something large, as one object.
+
+On the network each piece is a datagram with a whole message, so a loss costs only that piece.
+The transport cuts a run into these messages, and joins those that arrive together. All other code
+works once for each run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final, NamedTuple
+
+from raftudp.limits import GSO_BYTES_MAXIMUM, GSO_DATAGRAMS_MAXIMUM
+
+RUN_BYTES_MAXIMUM: Final = 4 * GSO_BYTES_MAXIMUM
+RUN_PIECES_MAXIMUM: Final = 4 * GSO_DATAGRAMS_MAXIMUM
+
+
+class Run(NamedTuple):
+    """Two or more pieces that differ only in `number`, which rises by 1, and in `data`.
+
+    A single piece is never a run. `piece_of` and `run_of` let code treat both alike.
+    """
+
+    message: Any
+    """The first piece, but with the data of all. Its last field is `data`."""
+    piece_bytes: int
+    """The data of each piece. The last one may have less, but not nothing."""
+
+
+def run_of(message: Any, piece_bytes: int) -> Any:
+    """What is sent for a message that has the data of one piece or more."""
+    return Run(message, piece_bytes) if len(message.data) > piece_bytes else message
+
+
+def piece_of(received: Any) -> tuple[Any, int, range]:
+    """For a run or a single piece: the message, the size of its first piece, and their numbers."""
+    if type(received) is not Run:
+        return received, len(received.data), range(received.number, received.number + 1)
+    message, piece_bytes = received
+    count = -(-len(message.data) // piece_bytes)
+    return message, piece_bytes, range(message.number, message.number + count)
+
+
+def cut(run: Run) -> Iterator[Any]:
+    """The messages of a run, one for each datagram."""
+    message, piece_bytes = run
+    for number, at in enumerate(range(0, len(message.data), piece_bytes), message.number):
+        yield message._replace(number=number, data=message.data[at : at + piece_bytes])
