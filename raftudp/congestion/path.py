@@ -153,6 +153,13 @@ class Path:
         """The window is half of the pipe for one cycle, to measure the base round trip again."""
         self._measures_base = False
 
+    def resize(self, datagram_bytes: int) -> None:
+        """A full datagram has this size from now on. What was measured in bytes stays true."""
+        self._datagram_bytes = datagram_bytes
+        if not self._base_rtt_us:
+            self.window_bytes = FIRST_WINDOW_DATAGRAMS * datagram_bytes
+            self._pipe_bytes = self.window_bytes // 2
+
     # ---- questions of a sender
 
     def may_send(self, now_us: int) -> bool:

@@ -122,3 +122,14 @@ def test_a_heartbeat_does_not_measure_the_base_before_the_queue_is_drained() -> 
     heartbeat = path.sent(0, bottleneck.schedule.now_us)
     path.arrived(1, 0, heartbeat, bottleneck.schedule.now_us + 120_000)
     assert path.idle_rtt_us < 95_000
+
+
+def test_the_first_window_follows_the_size_of_datagrams() -> None:
+    """A window that was measured does not."""
+    path = Path(DATAGRAM_BYTES)
+    path.resize(9_000)
+    assert path.window_bytes == FIRST_WINDOW_DATAGRAMS * 9_000
+    path.arrived(1, 9_000, path.sent(9_000, 0), 1_000)
+    before_bytes = path.window_bytes
+    path.resize(DATAGRAM_BYTES)
+    assert path.window_bytes == before_bytes
