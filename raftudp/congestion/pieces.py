@@ -1,0 +1,98 @@
+"""One large thing that travels in numbered pieces: what its sender and its receiver know.
+
+Pieces are counted from 0. All have the same size, except that the last one may be shorter.
+"""
+
+from __future__ import annotations
+
+from raftudp.congestion.ranges import Ranges
+
+
+class Progress:
+    """Which pieces are new, lost or acknowledged. It holds no data."""
+
+    __slots__ = ("arrived", "count", "lost", "sent_below")
+
+    def __init__(self, count: int) -> None:
+        self.count = count
+        self.sent_below = 0
+        """All pieces below this number were sent at least once."""
+        self.arrived = Ranges()
+        self.lost = Ranges()
+        """Those that wait to be sent again."""
+
+    @property
+    def has_new(self) -> bool:
+        """Whether a piece was never sent."""
+        return self.sent_below < self.count
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether all pieces are acknowledged."""
+        return self.arrived.count == self.count
+
+    def take_new(self, count_maximum: int) -> range:
+        """The next run of pieces that were never sent. They count as sent now."""
+        numbers = range(self.sent_below, min(self.sent_below + count_maximum, self.count))
+        self.sent_below = numbers.stop
+        return numbers
+
+    def take_lost(self, count_maximum: int) -> range:
+        """The first run of lost pieces. They count as sent again now."""
+        numbers = self.lost.first[:count_maximum]
+        self.lost.remove(numbers)
+        return numbers
+
+    def acknowledge(self, numbers: range) -> list[range]:
+        """Returns those that were not acknowledged before. Pieces that were never sent are
+        ignored.
+        """
+        numbers = range(numbers.start, min(numbers.stop, self.sent_below))
+        if self.lost:
+            self.lost.remove(numbers)
+        return self.arrived.add(numbers)
+
+
+class Joiner:
+    """Joins pieces and runs that arrive in any order, also repeated or overlapping ones.
+
+    It keeps each byte once, so it never holds more than `total_bytes`.
+    """
+
+    __slots__ = ("_data", "arrived", "count", "piece_bytes", "total_bytes")
+
+    def __init__(self, total_bytes: int, piece_bytes: int) -> None:
+        assert total_bytes > 0 and piece_bytes > 0
+        self.total_bytes = total_bytes
+        self.piece_bytes = piece_bytes
+        self.count = -(-total_bytes // piece_bytes)
+        self.arrived = Ranges()
+        self._data: dict[int, bytes] = {}
+        """By the number of the first piece."""
+
+    def fits(self, numbers: range, size_bytes: int) -> bool:
+        """Whether these pieces exist, and have this size together."""
+        end = min(numbers.stop * self.piece_bytes, self.total_bytes)
+        return (
+            0 <= numbers.start < numbers.stop <= self.count
+            and size_bytes == end - numbers.start * self.piece_bytes
+        )
+
+    def add(self, numbers: range, data: bytes) -> list[range]:
+        """Add pieces that fit. Returns those that are new."""
+        assert self.fits(numbers, len(data))
+        added, size = self.arrived.add(numbers), self.piece_bytes
+        for new in added:
+            begin, end = new.start - numbers.start, new.stop - numbers.start
+            self._data[new.start] = data[begin * size : end * size]
+        return added
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether all pieces have arrived."""
+        return self.arrived.count == self.count
+
+    def body(self) -> bytes:
+        """The whole data. Call this only when it is complete."""
+        assert self.is_complete
+        return b"".join([self._data[number] for number in sorted(self._data)])
