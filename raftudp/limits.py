@@ -90,7 +90,9 @@ APPEND_ENTRIES_OVERHEAD_BYTES = 72
 ENTRY_OVERHEAD_BYTES = 16
 """The fields of one entry beside its data."""
 ENTRY_DATA_BYTES_MAXIMUM = 768
-"""A larger command becomes several entries, so that each AppendEntries fits every path."""
+"""Below the feature level `ONE_REVISION`, a larger command becomes several entries. From that
+level on, each command is one entry.
+"""
 ENTRIES_PER_MESSAGE_MAXIMUM = 4_096
 PART_BYTES_OVERHEAD = 26
 """The fields of Part beside its data."""
@@ -457,9 +459,7 @@ assert SNAPSHOT_RECORD_BYTES_MAXIMUM >= VALUE_BYTES_MAXIMUM + KEY_BYTES_MAXIMUM 
 assert SNAPSHOT_BLOCK_BYTES >= SNAPSHOT_PIECE_BYTES_MAXIMUM
 assert SMALL_WORK < ITERATION_SHARE_WORK < STEP_WORK_MAXIMUM
 assert DISK_ENTRIES_PER_RECORD <= ENTRIES_PER_MESSAGE_MAXIMUM
-assert DISK_RECORD_BYTES_MAXIMUM >= (
-    DISK_ENTRIES_PER_RECORD * (ENTRY_DATA_BYTES_MAXIMUM + ENTRY_OVERHEAD_BYTES) + KIB
-), "a record must have room for the largest entries"
+assert DISK_RECORD_BYTES_MAXIMUM >= COMMAND_BYTES_MAXIMUM + KIB, "an entry is in one record"
 assert SEGMENT_BYTES >= 2 * BATCH_BYTES_MAXIMUM
 assert SEGMENT_BYTES % SECTOR_BYTES == 0
 assert SESSION_RESULTS_MAXIMUM >= SESSION_OUTSTANDING_MAXIMUM, "the session in use never expires"

@@ -21,10 +21,13 @@ from __future__ import annotations
 
 import struct
 import zlib
+from bisect import bisect_right
 from collections.abc import Sequence
 from enum import IntEnum
+from itertools import accumulate
 from typing import Final, NamedTuple
 
+from raftudp.consensus.log import entry_bytes
 from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.vocabulary import Cluster, Entry, HardState, Index, Membership, ServerId
 from raftudp.encoding import cbor
@@ -34,6 +37,7 @@ from raftudp.errors import DecodeError
 from raftudp.limits import (
     DISK_ENTRIES_PER_RECORD,
     DISK_RECORD_BYTES_MAXIMUM,
+    KIB,
     SEGMENT_NUMBER_MAXIMUM,
 )
 
@@ -41,6 +45,8 @@ FORMAT: Final = 1
 _FIELDS: Final = struct.Struct(">IBQ")
 _CHECKS: Final = struct.Struct(">II")
 HEAD_BYTES: Final = _FIELDS.size + _CHECKS.size
+_ENTRIES_BYTES_MAXIMUM: Final = DISK_RECORD_BYTES_MAXIMUM - KIB // 2
+"""The entries of one record. The rest is for its other fields."""
 
 
 class RecordType(IntEnum):
@@ -202,13 +208,16 @@ def writing_of(outputs: Outputs, identity: ServerId) -> Writing:
 
 def entry_records(first: Index, entries: Sequence[Entry]) -> list[Record]:
     """Encode entries that start at an index, in as many records as necessary."""
-    step = DISK_ENTRIES_PER_RECORD
-    return [
-        Record(
-            RecordType.ENTRIES, cbor.encode((first + begin, tuple(entries[begin : begin + step])))
-        )
-        for begin in range(0, len(entries), step)
-    ]
+    ends = [0, *accumulate(map(entry_bytes, entries))]
+    records, begin = [], 0
+    while begin < len(entries):
+        fitting = bisect_right(ends, ends[begin] + _ENTRIES_BYTES_MAXIMUM) - 1
+        end = min(fitting, begin + DISK_ENTRIES_PER_RECORD)
+        assert end > begin, "every entry fits a record"
+        payload = cbor.encode((first + begin, tuple(entries[begin:end])))
+        records.append(Record(RecordType.ENTRIES, payload))
+        begin = end
+    return records
 
 
 def any_names(entries: Sequence[Entry], identity: ServerId) -> bool:

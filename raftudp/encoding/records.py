@@ -63,6 +63,7 @@ from raftudp.errors import DecodeError
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import (
     CALL_BYTES_MAXIMUM,
+    COMMAND_BYTES_MAXIMUM,
     DIGEST_BYTES,
     DISMISSED_MAXIMUM,
     ENTRIES_PER_MESSAGE_MAXIMUM,
@@ -141,7 +142,10 @@ _EXPECTED_BYTES: Final = 4
 _MACHINE_VERSION_BYTES: Final = 4
 _RESTORE: Final = struct.Struct(">IIB")
 _COMPARISON: Final = struct.Struct(">q?")
-_KINDS_WITH_BYTES = (EntryKind.COMMAND, EntryKind.COMMAND_PART)
+_DATA_BYTES_MAXIMUM: dict[int, int] = {
+    EntryKind.COMMAND: COMMAND_BYTES_MAXIMUM,
+    EntryKind.COMMAND_PART: ENTRY_DATA_BYTES_MAXIMUM,
+}
 _ENTRY_KINDS = tuple(EntryKind)
 assert all(kind == place for place, kind in enumerate(_ENTRY_KINDS))
 assert INTEGER_MAXIMUM == 2**63 - 1, "the greatest signed integer of 8 bytes"
@@ -389,7 +393,7 @@ def _are_commands(entries: tuple[Any, ...]) -> bool:
         and set(map(type, terms)) == {int}
         and 0 <= min(terms) <= max(terms) <= INTEGER_MAXIMUM
         and set(map(type, datas)) == {bytes}
-        and max(map(len, datas)) <= ENTRY_DATA_BYTES_MAXIMUM
+        and max(map(len, datas)) <= COMMAND_BYTES_MAXIMUM
     )
 
 
@@ -404,8 +408,8 @@ def entry_from(value: object) -> Entry:
         and 0 <= kind < len(_ENTRY_KINDS)
     ):
         raise DecodeError("not an entry")
-    if kind in _KINDS_WITH_BYTES:
-        if type(data) is not bytes or len(data) > ENTRY_DATA_BYTES_MAXIMUM:
+    if kind in _DATA_BYTES_MAXIMUM:
+        if type(data) is not bytes or len(data) > _DATA_BYTES_MAXIMUM[kind]:
             raise DecodeError("not the data of an entry")
     elif kind == EntryKind.MEMBERSHIP:
         data = membership_from(data)

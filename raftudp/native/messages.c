@@ -311,7 +311,7 @@ static PyObject *decode_entry(Codec *codec, Reader *reader)
         Py_DECREF(term);
         return NULL;
     }
-    PyObject *data = read_bytes(reader, 0, codec->limits[ENTRY_DATA_BYTES]);
+    PyObject *data = read_bytes(reader, 0, codec->limits[COMMAND_BYTES]);
     return instance_of(codec->classes[ENTRY], 3, term, Py_NewRef(codec->command_kind), data);
 }
 
@@ -533,7 +533,7 @@ static const char *const CLASS_NAMES[CLASS_COUNT] = {
 };
 static const char *const LIMIT_NAMES[LIMIT_COUNT] = {
     "COMMANDS_PER_REQUEST_MAXIMUM", "COMMAND_BYTES_MAXIMUM", "KEY_BYTES_MAXIMUM",
-    "VALUE_BYTES_MAXIMUM", "ENTRIES_PER_MESSAGE_MAXIMUM", "ENTRY_DATA_BYTES_MAXIMUM",
+    "VALUE_BYTES_MAXIMUM", "ENTRIES_PER_MESSAGE_MAXIMUM",
     "PARTS_MAXIMUM", "MESSAGE_BYTES_MAXIMUM", "DATAGRAM_BYTES_MAXIMUM", "LIST_ITEMS_MAXIMUM",
 };
 

@@ -11,7 +11,7 @@
 #include <stdint.h>
 
 /* Must be equal to INTERFACE in __init__.py. Increase both if a function or its arguments change. */
-#define INTERFACE 7
+#define INTERFACE 8
 
 /* Names that are looked up often: attributes, methods, and reasons for a refusal. */
 enum name_index {
@@ -26,7 +26,7 @@ enum class_index {
 };
 enum limit_index {
     COMMANDS_PER_REQUEST, COMMAND_BYTES, KEY_BYTES, VALUE_BYTES, ENTRIES_PER_MESSAGE,
-    ENTRY_DATA_BYTES, PARTS, MESSAGE_BYTES, PART_DATA_BYTES, LIST_ITEMS, LIMIT_COUNT
+    PARTS, MESSAGE_BYTES, PART_DATA_BYTES, LIST_ITEMS, LIMIT_COUNT
 };
 typedef struct {
     PyObject_HEAD

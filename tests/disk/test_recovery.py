@@ -32,7 +32,7 @@ from raftudp.disk.sectors import BEGINS, ROOM
 from raftudp.disk.snapshot_file import snapshot_name
 from raftudp.errors import ConfigurationError
 from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.limits import SET_ASIDE_MAXIMUM
+from raftudp.limits import COMMAND_BYTES_MAXIMUM, SET_ASIDE_MAXIMUM
 from tests.disk.memory_files import MemoryFile, MemoryFiles, before_sync
 from tests.disk.written_instance import (
     ASIDE,
@@ -567,3 +567,14 @@ def test_a_write_that_is_torn_within_the_head_of_a_record() -> None:
         )
         torn += bool(recovery.notes)
     assert torn > 10
+
+
+def test_the_largest_entries_are_recovered() -> None:
+    """One step may have more bytes than a record or a segment. A start writes them all again."""
+    files, log = begun()
+    sizes = (COMMAND_BYTES_MAXIMUM, 1, COMMAND_BYTES_MAXIMUM, *[4_096] * 2_100)
+    entries = [command(1, bytes([number % 256]) * size) for number, size in enumerate(sizes)]
+    write(log, Outputs(first_index=2, entries=entries))
+    for _ in range(2):
+        kept = kept_of(reopen(files))
+        assert kept is not None and kept.entries[1:] == tuple(entries)

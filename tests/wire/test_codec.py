@@ -269,7 +269,11 @@ LIMITS = {
         lambda n: append(NOOP, previous_log_index=n - 1),
         INTEGER_MAXIMUM,
     ),
-    "entry data": (lambda n: append(command_entry(n)), 768),
+    "entry data": (lambda n: append(command_entry(n)), COMMAND_BYTES_MAXIMUM),
+    "part of a command": (
+        lambda n: append(command_entry(n)._replace(kind=EntryKind.COMMAND_PART)),
+        768,
+    ),
     "entries": (lambda n: append(*[NOOP] * n), ENTRIES_PER_MESSAGE_MAXIMUM),
     "members": (lambda n: m.FirstMembership(membership(n)), MEMBERS_MAXIMUM),
     "name": (lambda n: with_member(name="n" * n), 63),
