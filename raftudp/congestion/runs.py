@@ -7,13 +7,16 @@ works once for each run.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Any, Final, NamedTuple
+from collections.abc import Iterable, Iterator
+from typing import Any, Final, NamedTuple, TypeVar
 
+from raftudp.common.quick import new_tuple
 from raftudp.limits import GSO_BYTES_MAXIMUM, GSO_DATAGRAMS_MAXIMUM
 
 RUN_BYTES_MAXIMUM: Final = 4 * GSO_BYTES_MAXIMUM
 RUN_PIECES_MAXIMUM: Final = 4 * GSO_DATAGRAMS_MAXIMUM
+
+EnvelopeT = TypeVar("EnvelopeT", bound=tuple[Any, ...])
 
 
 class Run(NamedTuple):
@@ -47,3 +50,28 @@ def cut(run: Run) -> Iterator[Any]:
     message, piece_bytes = run
     for number, at in enumerate(range(0, len(message.data), piece_bytes), message.number):
         yield message._replace(number=number, data=message.data[at : at + piece_bytes])
+
+
+def cut_runs(envelopes: Iterable[EnvelopeT], at: int = -1) -> list[EnvelopeT]:
+    """Replace each run by its pieces. An envelope is a tuple with a message at the index `at`."""
+    singles: list[EnvelopeT] = []
+    for envelope in envelopes:
+        if type(envelope[at]) is Run:
+            singles += [with_message(envelope, at, piece) for piece in cut(envelope[at])]
+        else:
+            singles.append(envelope)
+    return singles
+
+
+def with_message(envelope: EnvelopeT, at: int, message: object) -> EnvelopeT:
+    """A copy of the envelope with another message."""
+    fields = list(envelope)
+    fields[at] = message
+    return new_tuple(type(envelope), tuple(fields))
+
+
+def datagram_count(message: object) -> tuple[type, int]:
+    """The class of the messages on the network, and how many they are."""
+    if type(message) is not Run:
+        return type(message), 1
+    return type(message.message), -(-len(message.message.data) // message.piece_bytes)

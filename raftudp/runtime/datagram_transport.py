@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from raftudp.common.quick import new_tuple
+from raftudp.congestion.runs import cut_runs
 from raftudp.consensus.messages import AddressedMessage, AppendEntries, DiscoveryMessage
 from raftudp.consensus.splitting import split
 from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
@@ -20,7 +21,7 @@ from raftudp.network.udp import Datagram, SocketAddress, UdpSocket
 from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest
 from raftudp.runtime.application_datagrams import ApplicationDatagrams
 from raftudp.runtime.duplicate_process import DuplicateProcessWatch
-from raftudp.wire.batches import decrypt_batch, encrypt_answers
+from raftudp.wire.batches import decrypt_batch, encrypt_answers, join_runs
 from raftudp.wire.client_messages import (
     AddressAnswer,
     AddressRequest,
@@ -150,7 +151,7 @@ class DatagramTransport:
                 self._open(opened, address, arrivals, now_us)
             except DecodeError:
                 self.refused["malformed"] += 1
-        return arrivals
+        return Arrivals(join_runs(arrivals.addressed_messages), join_runs(requests, 1))
 
     def _open(
         self, opened: DecryptedDatagram, address: SocketAddress, arrivals: Arrivals, now_us: int
@@ -226,7 +227,7 @@ class DatagramTransport:
         dropped.
         """
         by_receiver: dict[ServerId, list[Datagram]] = {}
-        for addressed in addressed_messages:
+        for addressed in cut_runs(addressed_messages):
             address = self._addresses.address_of(addressed.receiver)
             if address is None:
                 self.without_address += 1
@@ -253,6 +254,7 @@ class DatagramTransport:
 
     def send_answers(self, answers: Sequence[AnswerTo]) -> None:
         """Send answers to clients."""
+        answers = cut_runs(answers)
         self.sent.update([type(answer) for _, answer in answers])
         datagrams: list[Datagram] = []
         if to_applications := [one for one in answers if one.origin.is_application]:

@@ -26,6 +26,7 @@ from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.request_transport import Outgoing
 from raftudp.client.session.roster import Source
+from raftudp.congestion.runs import Run, cut
 from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.errors import ClientError, EnvelopeError, NotDone, OutcomeUnknown, StoreFull
 from raftudp.limits import LEASE_MS_MINIMUM
@@ -40,8 +41,9 @@ from raftudp.simulation.settings import BODY_BYTES
 from raftudp.simulation.tested_machine import TestedMachine
 from raftudp.simulation.transport import AnswerPacket, RequestPacket, Send, address_of, name_at
 from raftudp.store.commands import CompareAndSet, Delete, Put, PutLeased, RenewLease, Transaction
+from raftudp.wire.batches import join_runs
 from raftudp.wire.client_messages import Request, Write
-from raftudp.wire.codec import encode_request
+from raftudp.wire.codec import decode_answer, encode_request
 from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
 
 TIMEOUT_US: Final = 4_000_000
@@ -148,27 +150,23 @@ class SimulatedCaller(ABC):
 
     def receive(self, packets: Sequence[object]) -> None:
         """Handle answers that arrived."""
-        for packet in packets:
-            self._end(self._take(packet, self._schedule.now_us))
+        answers = [opened for packet in packets if (opened := self._open_packet(packet))]
+        for source, receiver, answer in join_runs(answers):
+            if receiver == self._process:
+                self._session.receive_answer(source, answer, self._schedule.now_us)
+                self._end(source.cluster)
         self._settle()
 
-    def _take(self, packet: object, now_us: int) -> Cluster | None:
-        """Handle one answer. Returns the epoch that it came from."""
+    def _open_packet(self, packet: object) -> AnswerPacket | None:
         if isinstance(packet, AnswerPacket):
-            if packet.receiver != self._process:
-                return None
-            self._session.receive_answer(packet.source, packet.answer, now_us)
-            return packet.source.cluster
+            return packet
         name, data, _ = cast("EncryptedPacket", packet)
         try:
             opened = self._decryptor.decrypt(data)
         except EnvelopeError:  # a repeated datagram
             return None
-        if opened.receiver.instance_id != self._process:
-            return None
         source = Source(address_of(name), opened.sender, opened.process, opened.cluster)
-        self._session.receive(source, opened.body, now_us)
-        return opened.cluster
+        return AnswerPacket(source, opened.receiver.instance_id, decode_answer(opened.body))
 
     def _ring(self, when_us: int) -> None:
         if when_us == self._timer_us:
@@ -199,6 +197,11 @@ class SimulatedCaller(ABC):
 
     def _send(self, outgoing: Outgoing) -> None:
         server, body, cluster, request = outgoing
+        if isinstance(request, Run):
+            for part in cut(request):
+                body = b"" if self._encryptor is None else encode_request(part)
+                self._send(Outgoing(server, body, cluster, part))
+            return
         if self._encryptor is None:
             self._sent += 1
             packet: object = RequestPacket(

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from raftudp.congestion.runs import cut_runs
 from raftudp.consensus.messages import AddressedMessage, AppendEntries, InstallSnapshot
 from raftudp.consensus.vocabulary import EntryKind
 from raftudp.disk.files import Files
@@ -38,7 +39,7 @@ the head of an array and the kind of record.
 
 def readable_messages(messages: Sequence[AddressedMessage], level: int) -> list[AddressedMessage]:
     """The messages of other servers that a version with this level can decode."""
-    return [addressed for addressed in messages if _is_readable(addressed, level)]
+    return [addressed for addressed in cut_runs(messages) if _is_readable(addressed, level)]
 
 
 def _is_readable(addressed: AddressedMessage, level: int) -> bool:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any, Final, Protocol
 
+from raftudp.congestion.runs import cut_runs
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.server import ServerConfiguration
@@ -528,7 +529,7 @@ class _CheckedTransport:
     def send_messages(self, addressed_messages: Sequence[AddressedMessage]) -> None:
         process = self._process
         check, send = process.environment.checks.before_send, process.transport.send_messages
-        for addressed in addressed_messages:
+        for addressed in cut_runs(addressed_messages):
             if process.crash_after is not None:
                 process.pass_crash_point()
             check(addressed)

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, cast
 
 from raftudp.client.session.roster import Source
+from raftudp.congestion.runs import cut_runs
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.vocabulary import ANY_INSTANCE, ServerId
 from raftudp.network.addresses import AddressBook
@@ -16,6 +17,7 @@ from raftudp.replica.received import AnswerTo, ReceivedRequest
 from raftudp.runtime.datagram_transport import DatagramTransport
 from raftudp.simulation.network import EncryptedPacket
 from raftudp.simulation.process import Process
+from raftudp.wire.batches import join_runs
 from raftudp.wire.client_messages import Answer, DiagnosisAnswer, DiagnosisRequest, Figure
 from raftudp.wire.codec import encode_answer, encode_message, encode_request
 from raftudp.wire.envelope import KeyRing
@@ -96,7 +98,7 @@ class PlainTransport:
         """Send answers to clients."""
         if self._source.cluster is not self._process.state.cluster:
             self._source = self._source._replace(cluster=self._process.state.cluster)
-        for origin, answer in answers:
+        for origin, answer in cut_runs(answers):
             packet = AnswerPacket(self._source, origin.process, answer)
             self._send(self._process.name, str(origin.address[0]), packet)
 
@@ -116,7 +118,7 @@ class PlainTransport:
                 named = packet.request.cluster
                 if named is None or mine is None or named.cluster_id == mine.cluster_id:
                     self._take(packet.request, requests)
-        return addressed_messages, requests
+        return join_runs(addressed_messages), join_runs(requests, 1)
 
     def _take(self, received: ReceivedRequest, requests: list[ReceivedRequest]) -> None:
         """Like the product's transport, this one answers the question for a diagnosis itself."""

@@ -5,9 +5,16 @@ after the other. Both give the same results (tests/native compares them).
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TypeVar
+from typing import Any, Final, TypeVar
 
 from raftudp.common.quick import new_tuple
+from raftudp.congestion.runs import (
+    RUN_BYTES_MAXIMUM,
+    RUN_PIECES_MAXIMUM,
+    EnvelopeT,
+    Run,
+    with_message,
+)
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.errors import EnvelopeError
 from raftudp.wire.client_messages import Answer, Request
@@ -22,6 +29,10 @@ from raftudp.wire.envelope import (
 from raftudp.wire.native_codec import CODEC
 
 AddressT = TypeVar("AddressT")
+
+JOINED: Final[tuple[type, ...]] = (
+    # The receivers of these messages take runs.
+)
 
 
 def decrypt_batch(
@@ -86,3 +97,44 @@ def encrypt_requests(
 
 def _body(request: Request | bytes) -> bytes:
     return request if isinstance(request, bytes) else encode_request(request)
+
+
+def join_runs(envelopes: Sequence[EnvelopeT], at: int = -1) -> list[EnvelopeT]:
+    """Join neighbours whose messages form a run, and whose other fields are equal.
+
+    An envelope is a tuple with a valid message at the index `at`. `cut_runs` does the opposite.
+    """
+    joined: list[EnvelopeT] = []
+    position = 0
+    while position < len(envelopes):
+        envelope = envelopes[position]
+        length = _run_length(envelopes, position, at) if type(envelope[at]) in JOINED else 1
+        if length > 1:
+            first = envelope[at]
+            data = b"".join([one[at].data for one in envelopes[position : position + length]])
+            envelope = with_message(envelope, at, Run(first._replace(data=data), len(first.data)))
+        joined.append(envelope)
+        position += length
+    return joined
+
+
+def _run_length(envelopes: Sequence[tuple[Any, ...]], start: int, at: int) -> int:
+    """How many pieces from `start` on form a run."""
+    first = envelopes[start][at]
+    piece_bytes = len(first.data)
+    if not piece_bytes:
+        return 1
+    most = min(len(envelopes) - start, RUN_PIECES_MAXIMUM, RUN_BYTES_MAXIMUM // piece_bytes)
+    length = 1
+    while length < most:
+        envelope = envelopes[start + length]
+        piece = envelope[at]
+        if type(piece) is not type(first) or not 0 < len(piece.data) <= piece_bytes:
+            break
+        expected = first._replace(number=first.number + length, data=piece.data)
+        if envelope != with_message(envelopes[start], at, expected):
+            break
+        length += 1
+        if len(piece.data) < piece_bytes:
+            break
+    return length

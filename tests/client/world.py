@@ -17,6 +17,7 @@ from raftudp.client.results import Value, Written
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.roster import Source
+from raftudp.congestion.runs import Run, cut
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, ServerId
 from raftudp.diagnosis.commands import Places
 from raftudp.encoding.changes import encode_changes
@@ -78,7 +79,7 @@ from raftudp.wire.client_messages import (
     WriteRefused,
     WriteResult,
 )
-from raftudp.wire.codec import decode_request, encode_answer
+from raftudp.wire.codec import decode_request, encode_answer, encode_request
 from tests.store.applying import changes_of
 from tests.wire.old_parts import OldIncoming, OldOutgoing
 
@@ -501,9 +502,10 @@ class World:
 
     def _settle(self) -> None:
         self.session.handle_timer(self.now_us)
-        for server, body, cluster, _ in self.session.take_outgoing(self.now_us):
-            assert len(body) <= BODY_BYTES_MINIMUM
-            self._send(server, body, cluster)
+        for server, body, cluster, request in self.session.take_outgoing(self.now_us):
+            for one in map(encode_request, cut(request)) if isinstance(request, Run) else [body]:
+                assert len(one) <= BODY_BYTES_MINIMUM
+                self._send(server, one, cluster)
         for handle, value in self.session.take_completions():
             assert handle not in self.completed
             self.completed[handle] = value

@@ -11,6 +11,7 @@ import random
 from collections.abc import Sequence
 from typing import TypeVar
 
+from raftudp.congestion.runs import cut_runs
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.server import Server, ServerConfiguration
 from raftudp.consensus.trace import TraceEvent
@@ -25,6 +26,7 @@ from raftudp.replica.storage import MemoryStorage
 from raftudp.store.commands import Command, Operation, Put
 from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.wire.batches import join_runs
 from raftudp.wire.client_messages import (
     Action,
     Admin,
@@ -135,10 +137,10 @@ class Node:
         self.identity = identity
 
     def send_messages(self, addressed_messages: Sequence[AddressedMessage]) -> None:
-        self.addressed_messages += addressed_messages
+        self.addressed_messages += cut_runs(addressed_messages)
 
     def send_answers(self, answers: Sequence[AnswerTo]) -> None:
-        self.answers += answers
+        self.answers += cut_runs(answers)
 
 
 class InMemoryCluster:
@@ -200,14 +202,15 @@ class InMemoryCluster:
         """Deliver all messages, encoded and decoded as on the network, until there are none."""
         while any(node.addressed_messages for node in self.nodes.values()):
             for name, node in self.nodes.items():
-                addressed_messages, node.addressed_messages = node.addressed_messages, []
-                for addressed in addressed_messages:
+                sent, node.addressed_messages = node.addressed_messages, []
+                decoded = [
+                    one._replace(message=decode_message(encode_message(one.message)))
+                    for one in sent
+                ]
+                for addressed in join_runs(decoded):
                     receiver = self.nodes.get(addressed.receiver.name)
                     if receiver and not {name, addressed.receiver.name} & self.cut_off:
-                        message = decode_message(encode_message(addressed.message))
-                        receiver.replica.handle(
-                            [addressed._replace(message=message)], [], self.now_us
-                        )
+                        receiver.replica.handle([addressed], [], self.now_us)
 
     def run(self, duration_us: int) -> None:
         """Let time pass."""

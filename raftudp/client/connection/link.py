@@ -21,6 +21,7 @@ from raftudp.client.session.request_transport import Outgoing
 from raftudp.client.session.roster import Source
 from raftudp.common.clock import monotonic_us
 from raftudp.common.quick import new_tuple
+from raftudp.congestion.runs import Run, cut
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.diagnosis.commands import Places
 from raftudp.errors import NotDone, RemoteError
@@ -33,7 +34,7 @@ from raftudp.limits import (
 )
 from raftudp.network.addresses import look_up_for
 from raftudp.network.udp import SocketAddress, UdpSocket
-from raftudp.wire.batches import decrypt_batch, encrypt_requests
+from raftudp.wire.batches import decrypt_batch, encrypt_requests, join_runs
 from raftudp.wire.client_messages import RefusalReason, Request
 from raftudp.wire.codec import decode_answer
 from raftudp.wire.envelope import (
@@ -170,11 +171,18 @@ class Link:
         """
         arrived = self.socket.receive_batch(maximum)
         time_us = monotonic_us()
+        answers = []
         for (_, address), opened in zip(
             arrived, decrypt_batch(self._decryptor, arrived), strict=True
         ):
-            if not isinstance(opened, str):
-                self._take(opened, address, time_us)
+            if not isinstance(opened, str) and opened.kind is Kind.ANSWER:
+                try:
+                    answer = opened.message or decode_answer(opened.body)
+                except RemoteError:
+                    continue  # the request is sent again
+                answers.append((address, opened[:5], answer))
+        for address, header, answer in join_runs(answers):
+            self._take(new_tuple(DecryptedDatagram, (*header, 0, b"", answer)), address, time_us)
         self.session.handle_timer(time_us)
         return time_us
 
@@ -259,8 +267,11 @@ class Link:
         for message in outgoing:
             address = self._addresses.address_of(message.server, time_us)
             if address is not None:
-                _, body, cluster, _ = message
-                requests.append(((address, cluster), body))
+                _, body, cluster, request = message
+                if isinstance(request, Run):
+                    requests += [((address, cluster), part) for part in cut(request)]
+                else:
+                    requests.append(((address, cluster), body))
             else:
                 without_address.add(message.server)
                 if len(self._held) < HELD_MAXIMUM:

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 from raftudp.client.session.request_table import SCOPES, Scope
 from raftudp.client.session.timers import Timer, Timers, retry_us
 from raftudp.congestion.path import NEVER
+from raftudp.congestion.runs import Run
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.limits import PARTS_MAXIMUM, TRANSFER_BYTES_PER_PEER_MAXIMUM, TRANSFER_SILENCE_US
 from raftudp.wire.client_messages import PACED, Part, PartsArrived, PartsReceived, Request
@@ -34,8 +35,8 @@ class Outgoing(NamedTuple):
     """The cluster and recovery epoch in the envelope. Replicas of another one do not execute a
     request that uses the store.
     """
-    request: Request
-    """The request before encoding, for the simulator."""
+    request: Request | Run
+    """The request before encoding, for the simulator. A run of parts has an empty `body`."""
 
 
 class Delivery:

@@ -14,6 +14,7 @@ from random import Random
 from types import UnionType
 from typing import Any
 
+from raftudp.congestion.runs import cut_runs
 from raftudp.consensus.inputs import (
     CommandsProposed,
     CreateRequested,
@@ -60,6 +61,7 @@ from raftudp.simulation.process import WatchedStateMachine
 from raftudp.simulation.watched_server import WatchedServer
 from raftudp.simulation.witness import Model
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.wire.batches import join_runs
 
 CLUSTER = Cluster(b"the-one-cluster!", 1, b"the-first-epoch!")
 BODY_BYTES = 944
@@ -264,7 +266,7 @@ class ScriptedCluster:
                 self.start(machine.identity.name, beside=name != machine.identity.name)
             return outputs
         machine.apply(outputs)
-        waiting = [*machine.messages(outputs)]
+        waiting = cut_runs(machine.messages(outputs))
         if not machine.persists_at_once and machine.state.role is Role.LEADER:
             self._send([sent for sent in waiting if isinstance(sent.message, AppendEntries)])
             waiting = [sent for sent in waiting if not isinstance(sent.message, AppendEntries)]
@@ -346,12 +348,12 @@ class ScriptedCluster:
         return len(chosen)
 
     def deliver_messages(self, messages: Sequence[AddressedMessage]) -> None:
-        """Deliver each message in a separate step, unless its link is cut or the receiver is not
-        running.
+        """Deliver each message or run in a separate step, unless its link is cut or the receiver is
+        not running.
 
         A message to an instance that has ended arrives at the current instance with that name.
         """
-        for sent in messages:
+        for sent in join_runs(messages):
             sender, receiver = (self.key(sent.sender), self.key(sent.receiver))
             reached = [receiver if receiver in self.machines else sent.receiver.name]
             if sent.receiver.instance_id == ANY_INSTANCE:
