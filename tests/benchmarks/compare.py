@@ -7,6 +7,7 @@
     python -m tests.benchmarks.compare --only stress --update          replace only this section
 
 etcd, etcdctl and etcd-benchmark are taken from the PATH. The part `links` needs root.
+All parts run with Ethernet's packet size: see `ethernet.py`.
 A run in which all parts succeed replaces tests/benchmarks/RESULTS.md. Other runs only print, unless
 you give --results or --update.
 """
@@ -23,7 +24,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 from raftudp_shell.signals import ending_by_signals
-from tests.benchmarks import coordination, failover, growth, peers, start_up
+from tests.benchmarks import coordination, failover, growth, peers, start_up, values
+from tests.benchmarks.ethernet import enter_ethernet
 from tests.benchmarks.figures import ROOT, update_results, write_results
 from tests.benchmarks.measuring import AbsentError, tell
 from tests.benchmarks.sides import comparison_parser
@@ -39,6 +41,7 @@ QUICK = {"rounds": 1, "seconds": 0.5, "keys": 10_000}
 def parts(options: argparse.Namespace) -> dict[str, tuple[str, Callable[[], str]]]:
     """The title and the function of each section of the results, in their order."""
     quick, runs = options.quick, (options.rounds, options.seconds)
+    shorter_runs = options.rounds, 0.75 * options.seconds
     starts = 1 if quick else 5 * options.rounds
     kills = (3, 30) if quick else (50, 180)
     stores = [size for size in STORE_SIZES if size <= options.keys]
@@ -50,6 +53,7 @@ def parts(options: argparse.Namespace) -> dict[str, tuple[str, Callable[[], str]
     stress = ["watches", "nested", "--scale=0.1"] if quick else []
     return {
         "peers": ("Compared with other systems", lambda: peers.measure_systems(*runs)),
+        "values": ("Values of 64 bytes to 1 MB", lambda: values.measure(*shorter_runs)),
         "release": ("Compared with the release", lambda: peers.measure_release(*runs)),
         "programs": ("Used from Python programs", lambda: peers.measure_programs(*runs)),
         "coordination": ("Transactions, leases and watches", lambda: coordination.measure(*runs)),
@@ -112,6 +116,10 @@ def main() -> None:
         parser.error("--update needs a file that has results already")
     if options.update and options.quick and not options.results:
         parser.error("the figures of --quick mean little: give --results to update another file")
+    try:
+        enter_ethernet()
+    except AbsentError as error:
+        sys.exit(f"not measured: {error}")
     with ending_by_signals():  # so that SIGTERM also ends all processes
         failed = measure(options)
     if failed:

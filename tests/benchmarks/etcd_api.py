@@ -5,36 +5,31 @@
 
 `etcd`, `etcdctl` and `etcd-benchmark` must be on the PATH.
 
-On loopback, raftudp sends datagrams of 60,000 bytes, which no network carries. So everything runs
-in a network namespace with an MTU of 1,500, and the replicas have an ordinary address there. That
-needs `unshare` and `ip`, and root if the system allows no user namespaces.
+Packets have Ethernet's size: see `ethernet.py`.
 """
 
 from __future__ import annotations
 
-import os
-import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from statistics import median
-from typing import NamedTuple, NoReturn
+from typing import NamedTuple
 
 from raftudp.serving.access.management import add_token, rights_from
 from raftudp_shell.signals import ending_by_signals
 from tests.benchmarks import api_loads as loads
 from tests.benchmarks.api_loads import Generated, Result, Target
-from tests.benchmarks.etcd_members import etcd_program, program
+from tests.benchmarks.etcd_members import etcd_program
+from tests.benchmarks.ethernet import enter_ethernet, packets_text
 from tests.benchmarks.figures import ratio, table
 from tests.benchmarks.http_load import etcd_request, gateway_request, http_load
 from tests.benchmarks.measuring import AbsentError, in_turn, processor_s, tell
 from tests.benchmarks.sides import Etcd, Raftudp, comparison_parser, output_of
 from tests.integration.etcd.servers import OPEN, tcp_ports
 
-HOST = "10.99.0.1"
-NETWORK = f"ip link set lo mtu 1500 up && ip address add {HOST}/32 dev lo"
 PAUSE_S, PAUSES_MAXIMUM = 0.2, 10
 IDLE_SHARE = 0.25
 """Both sides count as idle if they use less of a processor during a pause."""
@@ -115,9 +110,9 @@ class Measured(NamedTuple):
 
 
 @contextmanager
-def targets(host: str, log_level: str) -> Iterator[tuple[Target, Target]]:
+def targets(log_level: str) -> Iterator[tuple[Target, Target]]:
     """raftudp and etcd."""
-    with Etcd() as etcd, Raftudp(on_disk=True, host=host) as side:
+    with Etcd() as etcd, Raftudp(on_disk=True) as side:
         with side.cluster.client() as client:
             client.put("benchmark-000000", loads.VALUE)
             token = add_token(client, "load", rights_from([""], [""], []))
@@ -170,11 +165,10 @@ def report(measured: Sequence[Measured], conditions: str) -> str:
     return "\n\n".join(parts)
 
 
-def conditions_text(host: str, log_level: str, rounds: int, seconds: float) -> str:
+def conditions_text(log_level: str, rounds: int, seconds: float) -> str:
     version = output_of([etcd_program(), "--version"]).split()[2]
-    packets = "Packets have at most 1,500 bytes." if host == HOST else f"Replicas are on {host}."
     return f"""\
-Compared with etcd {version}. Each side has three members on disks. {packets}
+Compared with etcd {version}. Each side has three members on disks. {packets_text()}
 Rounds: {rounds}, of about {seconds:g} s for each side.
 
 - The load comes from etcd's own generator. It can't make the loads with a star, so both sides get
@@ -187,24 +181,12 @@ Rounds: {rounds}, of about {seconds:g} s for each side.
   three members together."""
 
 
-def run_in_own_network() -> NoReturn:
-    """Replace this process by the same command in a network namespace. Raises AbsentError."""
-    advice = "give --host=127.0.0.1 to measure with the large datagrams of loopback"
-    unshare = [program("unshare", advice=advice), "--user", "--map-root-user", "--net", "sh", "-c"]
-    trial = subprocess.run([*unshare, NETWORK], capture_output=True, text=True, check=False)
-    if trial.returncode:
-        raise AbsentError(f"no network namespace ({trial.stderr.strip()}): be root, or {advice}")
-    command = [sys.executable, "-m", "tests.benchmarks.etcd_api", *sys.argv[1:]]
-    os.execv(unshare[0], [*unshare, f'{NETWORK} && exec "$@"', "sh", *command, f"--host={HOST}"])
-
-
 def main() -> None:
     parser = comparison_parser(__doc__)
     parser.set_defaults(rounds=5, seconds=1.5)
     known = ", ".join(row.name for row in (*RATES, *COSTS))
     parser.add_argument("rows", nargs="*", help=f"beginnings of these names: {known}")
     parser.add_argument("--log-level", default="info", help="`warning` has no audit lines")
-    parser.add_argument("--host", help="use no namespace, and give the replicas this address")
     options = parser.parse_args()
     for name in options.rows:
         if not any(row.name.startswith(name) for row in (*RATES, *COSTS)):
@@ -212,10 +194,9 @@ def main() -> None:
     if options.rounds < 1 or options.seconds < 0.1:
         parser.error("--rounds must be at least 1, and --seconds at least 0.1")
     rows = [row for row in (*RATES, *COSTS) if row.name.startswith(tuple(options.rows or [""]))]
-    if options.host is None:
-        run_in_own_network()
-    conditions = conditions_text(options.host, options.log_level, options.rounds, options.seconds)
-    with ending_by_signals(), targets(options.host, options.log_level) as (ours, theirs):
+    enter_ethernet()
+    conditions = conditions_text(options.log_level, options.rounds, options.seconds)
+    with ending_by_signals(), targets(options.log_level) as (ours, theirs):
         measured = [measure(row, ours, theirs, options.rounds, options.seconds) for row in rows]
     print(report(measured, conditions))
 

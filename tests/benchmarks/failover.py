@@ -6,6 +6,7 @@ import tempfile
 import time
 from pathlib import Path
 
+from tests.benchmarks.ethernet import replica_host
 from tests.benchmarks.figures import table
 from tests.benchmarks.measuring import tell
 from tests.integration.replicas import RealCluster, until_timeout
@@ -19,7 +20,7 @@ def measure(times: int, limit_s: float) -> str:
     took_ms: list[float] = []
     with (
         tempfile.TemporaryDirectory(prefix="raftudp-benchmark-") as directory,
-        RealCluster(Path(directory), 3) as cluster,
+        RealCluster(Path(directory), 3, host=replica_host()) as cluster,
         cluster.client(timeout=WRITE_TIMEOUT_S) as client,
     ):
         while len(took_ms) < times and time.monotonic() < deadline:

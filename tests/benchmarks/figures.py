@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftudp.benchmark.latencies import Latencies
+from tests.benchmarks.ethernet import packets_text
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 
@@ -32,6 +33,8 @@ class Figure(NamedTuple):
     """The processor time of all servers for one operation; None if it was not measured."""
     generator_us: float | None = None
     """The same of the load generator."""
+    leader_us: float | None = None
+    """The leader's share of `servers_us`."""
 
     @property
     def processor_us(self) -> float:
@@ -98,7 +101,8 @@ def write_results(path: Path, sections: Mapping[str, str], load_before: float) -
     """
     run = f"One run of `{_command()}`.\n\n{_circumstances(load_before)}"
     text = "".join(f"\n## {title}\n\n{body.strip()}\n" for title, body in sections.items())
-    path.write_text(f"# Benchmark results\n\n{run}\n\n{METHOD}{text}")
+    method = METHOD.format(packets=packets_text())
+    path.write_text(f"# Benchmark results\n\n{run}\n\n{method}{text}")
 
 
 def update_results(
@@ -125,7 +129,7 @@ METHOD = """\
 and where the time goes.
 
 - If nothing else is said: three servers and the load generator on one machine, keys of 16 bytes,
-  values of 64 bytes, rates in operations per second.
+  values of 64 bytes, rates in operations per second. {packets}
 - Absolute figures depend on the machine and on the other programs that ran. A ratio compares two
   sides that took turns within one run: it is the median of the rounds, with the lowest and the
   highest.

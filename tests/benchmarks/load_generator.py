@@ -3,7 +3,7 @@
 Also measures the processor time of the replicas and of the load generator, from the first operation
 to the last one. So the time to load Python and to open sessions does not count.
 
-Usage: `python -m tests.benchmarks.load_generator --servers ... --processes PID,...`.
+Usage: `python -m tests.benchmarks.load_generator --servers ... --processes PID,... ...`.
 """
 
 from __future__ import annotations
@@ -40,13 +40,16 @@ def run(options: argparse.Namespace) -> Figure:
         load.run(iter(puts), Level(options.clients, options.clients), None)
     level = Level(options.clients, options.outstanding)
     replicas_s, own_s = processor_s(replicas), time.process_time()
+    leader_s = processor_s([options.leader])
     load.run(workload.operations(puts), level, options.seconds)
     replicas_s, own_s = processor_s(replicas) - replicas_s, time.process_time() - own_s
+    leader_s = processor_s([options.leader]) - leader_s
     load.close()
     tally = level.reads if is_read else level.writes
     if tally.errors or not tally.latencies.count:
         raise SystemExit(f"{sum(tally.errors.values())} operations failed, or none succeeded")
     figure = Figure.of(level.rate(tally), tally.latencies)
+    figure = figure._replace(leader_us=leader_s * 1e6 / tally.latencies.count)
     return figure.with_processor_time(replicas_s, own_s, tally.latencies.count)
 
 
@@ -55,6 +58,7 @@ def main() -> None:
     parser.add_argument("--servers", required=True)
     parser.add_argument("--key-file", type=Path, required=True)
     parser.add_argument("--processes", required=True, help="the replicas' process IDs")
+    parser.add_argument("--leader", type=int, required=True, help="the leader's process ID")
     parser.add_argument("--kind", choices=["read", "write"], default="write")
     parser.add_argument("--clients", type=int, default=1)
     parser.add_argument("--outstanding", type=int, default=1)

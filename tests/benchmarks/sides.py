@@ -17,13 +17,18 @@ import sys
 import tempfile
 import time
 from abc import ABC, abstractmethod
+from base64 import b64encode
 from collections.abc import Sequence
+from contextlib import closing
+from http import HTTPStatus
+from http.client import HTTPConnection
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import NamedTuple, Self
 
 from raftudp.serving.access.token_file import create_token_file
 from tests.benchmarks.etcd_members import etcd_generator, etcd_program, find_leader, member_command
+from tests.benchmarks.ethernet import replica_host
 from tests.benchmarks.figures import ROOT, Figure
 from tests.benchmarks.measuring import AbsentError, children_s, parser_for, processor_s
 from tests.integration.etcd.servers import accepts
@@ -186,13 +191,12 @@ class Raftudp(Side):
         replicas: int = 3,
         is_pure_python: bool = False,
         source: Path = ROOT,
-        host: str = "127.0.0.1",
     ) -> None:
         super().__init__()
         self._source = source
         names = [f"ss-{place}" for place in range(replicas)]
         disks = {name: self.directory / f"data-{name}" for name in names} if on_disk else None
-        self.cluster = RealCluster(self.directory, replicas, disks=disks, host=host)
+        self.cluster = RealCluster(self.directory, replicas, disks=disks, host=replica_host())
         self._settings = {"RAFTUDP_NATIVE": "0"} if is_pure_python else {}
         self.cluster.environment.update(self._settings)
         self.cluster.sources = dict.fromkeys(names, source)
@@ -234,10 +238,14 @@ class Raftudp(Side):
     def processes(self) -> list[int]:
         return [self.cluster.process(name).pid for name in self.cluster.names]
 
+    def leader_process(self) -> int:
+        with self.cluster.client() as client:
+            return self.cluster.process(self.cluster.leader(client)).pid
+
     def measure(self, load: Load, seconds: float) -> Figure:
         words = [sys.executable, "-m", "tests.benchmarks.load_generator", f"--keys={load.keys}"]
         words += [f"--clients={load.clients}", f"--value-bytes={load.value_bytes}"]
-        words += _generator_options(self, load, seconds)
+        words += [*_generator_options(self, load, seconds), f"--leader={self.leader_process()}"]
         return Figure(**json.loads(output_of(words, self._source, **self._settings)))
 
     def benchmark(self, *words: str) -> Figure:
@@ -279,7 +287,16 @@ class Etcd(Side):
                 )
             )
         find_leader(self._clients)
-        output_of(self.etcdctl("put", "benchmark-000000", "v" * 64))
+        self._put_key_to_read(64)
+
+    def _put_key_to_read(self, value_bytes: int) -> None:
+        """The value is too long for an argument of `etcdctl`, so it goes to the JSON gateway."""
+        fields = {"key": b"benchmark-000000", "value": b"v" * value_bytes}
+        body = json.dumps({name: b64encode(field).decode() for name, field in fields.items()})
+        with closing(HTTPConnection(find_leader(self._clients), timeout=START_S)) as connection:
+            connection.request("POST", "/v3/kv/put", body)
+            if (status := connection.getresponse().status) != HTTPStatus.OK:
+                raise AbsentError(f"etcd answered a put with the status {status}")
 
     def processes(self) -> list[int]:
         """The process IDs of the members."""
@@ -295,6 +312,8 @@ class Etcd(Side):
         if load.kind == "write":
             what = ["put", "--key-size=16", f"--val-size={load.value_bytes}"]
             what.append(f"--key-space-size={load.keys}")
+        else:
+            self._put_key_to_read(load.value_bytes)
         return self.run_for(seconds, load, [*what, "--total"])
 
     def run_for(self, seconds: float, load: Load, words: Sequence[str], each: int = 1) -> Figure:

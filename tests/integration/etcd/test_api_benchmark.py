@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 
+from tests.benchmarks.ethernet import HOST_VARIABLE
 from tests.integration.etcd.servers import program
 from tests.integration.replicas import ROOT
 
@@ -13,8 +15,11 @@ def test_the_selected_rows_are_measured() -> None:
     """The loads that need no generator run on both sides. Each gets a row with its goal."""
     program("etcd")
     command = [sys.executable, "-m", "tests.benchmarks.etcd_api", "http-get", "watches-event"]
-    command += ["--host=127.0.0.1", "--rounds=1", "--seconds=0.3"]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    command += ["--rounds=1", "--seconds=0.3"]
+    settings = {**os.environ, HOST_VARIABLE: "127.0.0.1"}
+    done = subprocess.run(
+        command, cwd=ROOT, env=settings, capture_output=True, text=True, check=False
+    )
     rows = [line for line in done.stdout.splitlines() if ", met " in line or ", missed " in line]
     assert [row.split("|")[1].strip() for row in rows] == [
         "HTTP gateway, 32 readers of one key *",
