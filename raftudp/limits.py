@@ -94,6 +94,12 @@ ENTRY_DATA_BYTES_MAXIMUM = 768
 level on, each command is one entry.
 """
 ENTRIES_PER_MESSAGE_MAXIMUM = 4_096
+ENTRY_PIECE_OVERHEAD_BYTES = 72
+"""The fields of EntryPiece beside its data."""
+ENTRY_PIECES_MAXIMUM = 16_384
+"""The pieces of one entry."""
+ENTRY_RUNS_MAXIMUM = 32
+"""The runs of pieces that one EntryPiecesReceived lists."""
 PART_BYTES_OVERHEAD = 26
 """The fields of Part beside its data."""
 MESSAGE_BYTES_MAXIMUM = COMMAND_BYTES_MAXIMUM + 8 * KIB
@@ -436,6 +442,7 @@ BENCHMARK_KEYS_MAXIMUM = 1_000_000
 assert BODY_BYTES_MINIMUM >= (
     APPEND_ENTRIES_OVERHEAD_BYTES + ENTRY_OVERHEAD_BYTES + ENTRY_DATA_BYTES_MAXIMUM
 ), "the largest entry must fit into the smallest datagram"
+assert ENTRY_PIECES_MAXIMUM * ENTRY_DATA_BYTES_MAXIMUM >= COMMAND_BYTES_MAXIMUM
 assert DATAGRAM_BYTES_MINIMUM < DATAGRAM_BYTES_LOOPBACK <= DATAGRAM_BYTES_MAXIMUM < 65_507
 assert MESSAGE_BYTES_MAXIMUM >= COMMAND_BYTES_MAXIMUM
 assert LIST_BYTES_MAXIMUM + 32 * LIST_ITEMS_MAXIMUM <= MESSAGE_BYTES_OLD, "old clients read pages"

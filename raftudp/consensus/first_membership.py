@@ -13,7 +13,6 @@ from raftudp.consensus.messages import FirstMembership
 from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.state import State
 from raftudp.consensus.vocabulary import FIRST_TERM, Cluster, Entry, EntryKind, Membership, ServerId
-from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES
 
 
 def message_to_forward(state: State) -> FirstMembership | None:
@@ -36,7 +35,7 @@ def join_refusal(state: State, cluster: Cluster, membership: Membership) -> Refu
     if state.cluster is not None:
         return None if state.cluster == cluster else Refusal.ALREADY_BOUND
     entry = Entry(FIRST_TERM, EntryKind.MEMBERSHIP, membership)
-    if entry_bytes(entry) + APPEND_ENTRIES_OVERHEAD_BYTES > state.configuration.body_bytes:
+    if entry_bytes(entry) > state.configuration.membership_bytes_maximum:
         return Refusal.TOO_LARGE
     if len({member.name for member in membership.members}) < len(membership.members):
         return Refusal.ALREADY_BOUND

@@ -197,6 +197,14 @@ class ProcessPaused(NamedTuple):
     duration_us: int
 
 
+class PathMeasured(NamedTuple):
+    """The size of datagrams to the server with this name is known, or has changed."""
+
+    name: str
+    body_bytes: int
+    """The largest encoded message that fits into one."""
+
+
 RuntimeInput: TypeAlias = (
     CommandsProposed
     | ReadRequested
@@ -219,6 +227,7 @@ RuntimeInput: TypeAlias = (
     | EntriesPersisted
     | VoteSaving
     | ProcessPaused
+    | PathMeasured
 )
 """Inputs that come from the server's own runtime."""
 Input: TypeAlias = MessageReceived | RuntimeInput

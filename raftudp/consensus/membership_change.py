@@ -29,7 +29,7 @@ from raftudp.consensus.quorum import quorum_size
 from raftudp.consensus.state import NEVER, Newcomer, Removal, State, UnconfirmedAnswer
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Entry, EntryKind, Member, Membership, Role, ServerId
-from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES, VOTERS_MAXIMUM
+from raftudp.limits import VOTERS_MAXIMUM
 
 REQUEST_ELECTION_TIMEOUTS = 16
 """A removal is refused if it was not safe within this time."""
@@ -363,4 +363,4 @@ def _is_everyone_healthy(state: State, asked_us: int, now_us: int, besides: str 
 def _fits(state: State, resulting: Membership) -> bool:
     """Whether the membership fits into a datagram on every path, because it is a single entry."""
     entry = Entry(state.current_term, EntryKind.MEMBERSHIP, resulting)
-    return entry_bytes(entry) + APPEND_ENTRIES_OVERHEAD_BYTES <= state.configuration.body_bytes
+    return entry_bytes(entry) <= state.configuration.membership_bytes_maximum

@@ -145,6 +145,40 @@ def sign_of_life(answer: AppendEntriesResponse) -> AppendEntriesResponse:
     return rejection(answer.term, answer.round, 0, (0, 0), answer.level)
 
 
+class EntryPiece(NamedTuple):
+    """A piece of an AppendEntries with one command that does not fit into a datagram. It is also a
+    heartbeat. The first five fields are those of the AppendEntries.
+    """
+
+    term: Term
+    round: int
+    previous_log_index: Index
+    previous_log_term: Term
+    leader_commit: Index
+    entry_term: Term
+    entry_bytes: int
+    """The size of the whole command."""
+    piece_bytes: int
+    """The size of each piece but the last one."""
+    number: int
+    """The position of the piece, from 0."""
+    data: bytes
+
+
+class EntryPiecesReceived(NamedTuple):
+    """Tells which pieces of an incomplete entry have arrived. It is no promise: the follower may
+    drop them. The piece that completes the entry is answered by an AppendEntriesResponse.
+    """
+
+    term: Term
+    round: int
+    """The round of the piece that it answers."""
+    previous_log_index: Index
+    piece_bytes: int
+    runs: tuple[int, ...]
+    """Pairs of a first number and an end: (0, 4, 6, 7) means 0 to 3, and 6."""
+
+
 class TimeoutNow(NamedTuple):
     """Start an election immediately (dissertation, section 3.10)."""
 
@@ -318,6 +352,8 @@ MembershipMessage: TypeAlias = (
 Message: TypeAlias = (
     AppendEntries
     | AppendEntriesResponse
+    | EntryPiece
+    | EntryPiecesReceived
     | ElectionMessage
     | FirstMembership
     | MembershipMessage
@@ -329,6 +365,7 @@ Message: TypeAlias = (
 
 INDEPENDENT_OF_LOG = (
     AppendEntries,
+    EntryPiece,
     RequestPreVote,
     RequestPreVoteResponse,
     TimeoutNow,

@@ -124,7 +124,9 @@ def _admit(state: State, newcomer: Newcomer, now_us: int) -> None:
         and newcomer.proved_us >= horizon_us - newcomer.delay_us
         and (member is None or member.instance_id is None)
     ):
-        state.progress[newcomer.identity] = state.new_progress(state.log.last_index + 1)
+        state.progress[newcomer.identity] = state.new_progress(
+            newcomer.identity, state.log.last_index + 1
+        )
         state.note(Action.NEWCOMER, newcomer.identity)
 
 

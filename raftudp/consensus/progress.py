@@ -35,6 +35,7 @@ class Progress:
 
     __slots__ = (
         "acknowledged_round",
+        "body_bytes",
         "caught_up_us",
         "delay_us",
         "entries",
@@ -91,6 +92,7 @@ class Progress:
         """It lost entries that it had acknowledged. Its answers don't count any more."""
         self.snapshot: SnapshotTransfer | None = None
         """In snapshot mode: the snapshot that is being sent."""
+        self.body_bytes = body_bytes
         self.path = Path(body_bytes)
         self.entries = EntryTransfer(self.path)
         """In replicate mode: the messages that are not acknowledged yet."""

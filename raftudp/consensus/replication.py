@@ -154,6 +154,14 @@ def append(state: State, entries: list[Entry]) -> Index:
     return state.log.last_index
 
 
+def resize(state: State, name: str, body_bytes: int) -> None:
+    """Build messages of this size for the server with this name from now on."""
+    state.body_bytes[name] = body_bytes
+    for follower, progress in state.progress.items():
+        if follower.name == name:
+            progress.body_bytes = body_bytes
+
+
 def handle_response(
     state: State, follower: ServerId, message: AppendEntriesResponse, now_us: int
 ) -> bool:

@@ -47,6 +47,7 @@ from raftudp.consensus.inputs import (
     MemberRemovalRequested,
     MessageReceived,
     OpenRequested,
+    PathMeasured,
     ProcessPaused,
     ReadRequested,
     RecoverRequested,
@@ -69,6 +70,8 @@ from raftudp.consensus.messages import (
     DiscoveryMessage,
     DiscoveryResponse,
     ElectionMessage,
+    EntryPiece,
+    EntryPiecesReceived,
     EpochNotice,
     Evicted,
     FirstMembership,
@@ -358,7 +361,7 @@ class Server:
                 progress = snapshotting.handle_response(state, sender, message, now_us)
                 if progress is not None:
                     replication.note_heard(state, progress, message.round, now_us)
-        else:
+        elif not isinstance(message, EntryPiece | EntryPiecesReceived):
             self._on_rare_message(addressed, message, now_us)
 
     def _accepts(self, addressed: AddressedMessage) -> bool:
@@ -656,6 +659,8 @@ class Server:
                 transitions.note_vote_saving(self._state, is_in_progress, now_us)
             case ProcessPaused(duration_us):
                 timeouts.discount_pause(self._state, duration_us, now_us)
+            case PathMeasured(name, body_bytes):
+                replication.resize(self._state, name, body_bytes)
             case EntriesApplied(index, has_failed):
                 self._state.applied_index = index
                 self._state.failed_index = index + 1 if has_failed else 0
@@ -1107,7 +1112,7 @@ class Server:
         wanted = [*state.others(), *(n.identity for n in state.newcomers.values())]
         for identity in dict.fromkeys(wanted):
             if identity in known or state.membership.is_filled_by(identity):
-                fresh = known.get(identity) or state.new_progress(state.log.last_index)
+                fresh = known.get(identity) or state.new_progress(identity, state.log.last_index)
                 state.progress[identity] = fresh
         state.stopping = {i: at for i, at in state.stopping.items() if i in state.progress}
         state.released = {i: at for i, at in state.released.items() if i in state.progress}

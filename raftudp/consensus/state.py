@@ -31,6 +31,7 @@ from raftudp.consensus.vocabulary import (
     Term,
 )
 from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES
 
 DISCOVERY_INTERVAL_HEARTBEATS = 5
 NONCE_BITS = 62
@@ -48,7 +49,7 @@ class ServerConfiguration(NamedTuple):
     peers: tuple[tuple[str, str], ...]
     """Name and `host:port` of every expected replica, including this one."""
     body_bytes: int
-    """The largest encoded message that fits into a datagram to every peer."""
+    """The largest encoded message that fits into a datagram to a peer, until `PathMeasured`."""
     heartbeat_ms: int = 50
     election_timeout_ms_minimum: int = 300
     election_timeout_ms_maximum: int = 600
@@ -62,6 +63,13 @@ class ServerConfiguration(NamedTuple):
     """How long a leader waits for other entries before it sends a new commit index alone. 0: until
     the next heartbeat, for scripts that name each message.
     """
+    membership_bytes: int = 0
+    """The largest message with a membership, if that is more than `body_bytes`. It is never cut."""
+
+    @property
+    def membership_bytes_maximum(self) -> int:
+        """The largest `log.entry_bytes` of a membership."""
+        return max(self.body_bytes, self.membership_bytes) - APPEND_ENTRIES_OVERHEAD_BYTES
 
     @property
     def heartbeat_us(self) -> int:
@@ -231,6 +239,8 @@ class State:
     """When it last voted for itself."""
     first_term: Term = 0
     """The term with which this process began."""
+    body_bytes: dict[str, int] = field(default_factory=dict)
+    """The latest `PathMeasured` for each name."""
 
     # Volatile, on followers
     reorder_buffer: ReorderBuffer = field(default_factory=ReorderBuffer)
@@ -444,9 +454,10 @@ class State:
         """The instances that are the other members of the latest membership, in order."""
         return self.log.membership.others(self.identity)
 
-    def new_progress(self, next_index: Index) -> Progress:
+    def new_progress(self, follower: ServerId, next_index: Index) -> Progress:
         """The progress of a follower that this leader knows nothing about yet."""
-        return Progress(next_index, self.round + 1, self.configuration.body_bytes)
+        body_bytes = self.body_bytes.get(follower.name, self.configuration.body_bytes)
+        return Progress(next_index, self.round + 1, body_bytes)
 
     def draw_election_timeout(self) -> None:
         """Choose a new random election timeout (section 5.2)."""

@@ -267,7 +267,7 @@ def become_leader(state: State, now_us: int) -> None:
     state.incoming = None
     _clear_lost_members(state)
     next_index = state.log.last_index + 1
-    state.progress = {other: state.new_progress(next_index) for other in state.others()}
+    state.progress = {other: state.new_progress(other, next_index) for other in state.others()}
     # The leader counts itself towards a quorum only when its storage reports the entries as
     # durable. A report from an earlier term may be about entries that were replaced since.
     state.persisted_index = 0

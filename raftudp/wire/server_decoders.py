@@ -14,6 +14,10 @@ from raftudp.encoding.fields import address, boolean
 from raftudp.encoding.records import entries_from, membership_from, server_id_from
 from raftudp.errors import DecodeError
 from raftudp.limits import (
+    COMMAND_BYTES_MAXIMUM,
+    DATAGRAM_BYTES_MAXIMUM,
+    ENTRY_PIECES_MAXIMUM,
+    ENTRY_RUNS_MAXIMUM,
     INTEGER_MAXIMUM,
     SNAPSHOT_MISSING_MAXIMUM,
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
@@ -97,6 +101,23 @@ def _piece(piece: messages.InstallSnapshot) -> messages.InstallSnapshot:
     return piece
 
 
+def _entry_piece(piece: messages.EntryPiece) -> messages.EntryPiece:
+    if not piece.previous_log_term <= piece.entry_term <= piece.term:
+        raise DecodeError("the term of the entry is out of order")
+    if piece.entry_bytes > piece.piece_bytes * ENTRY_PIECES_MAXIMUM:
+        raise DecodeError("the entry has too many pieces")
+    rest_bytes = piece.entry_bytes - piece.number * piece.piece_bytes
+    if not 0 < len(piece.data) == min(piece.piece_bytes, rest_bytes):
+        raise DecodeError("the piece does not have the size of its position")
+    return piece
+
+
+def _entry_pieces_received(report: messages.EntryPiecesReceived) -> messages.EntryPiecesReceived:
+    if len(report.runs) % 2 or list(report.runs) != sorted(set(report.runs)):
+        raise DecodeError("the runs are not rising pairs")
+    return report
+
+
 _position = record(MembershipPosition, was_member=boolean)
 _piece_count = in_range(0, SNAPSHOT_PIECES_MAXIMUM)
 _piece_number = in_range(0, SNAPSHOT_PIECES_MAXIMUM - 1)
@@ -150,6 +171,20 @@ MESSAGES: dict[int, Row[Message]] = {
         messages.PiecesReceived,
         received_below=_piece_count,
         runs=array_of(_piece_count, 2 * SNAPSHOT_RUNS_MAXIMUM),
+    ),
+    91: row(
+        messages.EntryPiece,
+        _entry_piece,
+        previous_log_index=in_range(0, INTEGER_MAXIMUM - 1),
+        entry_bytes=in_range(1, COMMAND_BYTES_MAXIMUM),
+        piece_bytes=in_range(1, DATAGRAM_BYTES_MAXIMUM),
+        data=bytes_up_to(DATAGRAM_BYTES_MAXIMUM),
+    ),
+    92: row(
+        messages.EntryPiecesReceived,
+        _entry_pieces_received,
+        piece_bytes=in_range(1, DATAGRAM_BYTES_MAXIMUM),
+        runs=array_of(in_range(0, ENTRY_PIECES_MAXIMUM), 2 * ENTRY_RUNS_MAXIMUM),
     ),
 }
 """By type code. Fields that a row does not name are integers."""

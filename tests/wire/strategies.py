@@ -20,6 +20,8 @@ from raftudp.encoding.keyspace import encode_operation
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import (
     ENTRY_DATA_BYTES_MAXIMUM,
+    ENTRY_PIECES_MAXIMUM,
+    ENTRY_RUNS_MAXIMUM,
     EVENT_DETAIL_CHARACTERS,
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
@@ -116,6 +118,26 @@ def pieces(draw: st.DrawFn) -> m.InstallSnapshot:
 
 
 @st.composite
+def entry_pieces(draw: st.DrawFn) -> m.EntryPiece:
+    """The terms are in order, and only the last piece is shorter."""
+    previous_term, entry_term, term = sorted(draw(integers) for _ in range(3))
+    data = draw(st.binary(min_size=1, max_size=100))
+    number = draw(st.integers(0, ENTRY_PIECES_MAXIMUM - 2))
+    missing_bytes = draw(st.integers(0, 50))
+    piece_bytes = len(data) + missing_bytes
+    entry_bytes = number * piece_bytes + len(data) + (not missing_bytes and draw(st.booleans()))
+    position = min(draw(integers), INTEGER_MAXIMUM - 1), previous_term, draw(integers)
+    return m.EntryPiece(
+        term, draw(integers), *position, entry_term, entry_bytes, piece_bytes, number, data
+    )
+
+
+entry_runs = st.sets(st.integers(0, ENTRY_PIECES_MAXIMUM), max_size=2 * ENTRY_RUNS_MAXIMUM).map(
+    lambda bounds: tuple(sorted(bounds)[len(bounds) % 2 :])
+)
+
+
+@st.composite
 def discovery_responses(draw: st.DrawFn) -> m.DiscoveryResponse:
     """Only a leader has an address, and it may be unknown."""
     leader = draw(st.none() | server_ids)
@@ -155,6 +177,10 @@ messages = st.one_of(
     st.just(m.EpochNotice()),
     st.just(m.Stopping()),
     st.builds(m.MayStop, integers),
+    entry_pieces(),
+    st.builds(
+        m.EntryPiecesReceived, integers, integers, integers, st.integers(1, 65_000), entry_runs
+    ),
     pieces(),
     st.builds(
         m.InstallSnapshotResponse,

@@ -13,6 +13,8 @@ from raftudp.consensus.messages import (
     ChallengeResponse,
     DiscoveryMessage,
     DiscoveryResponse,
+    EntryPiece,
+    EntryPiecesReceived,
     FirstMembership,
     InstallSnapshot,
     InstallSnapshotResponse,
@@ -42,6 +44,9 @@ from raftudp.limits import (
     ENTRIES_PER_MESSAGE_MAXIMUM,
     ENTRY_DATA_BYTES_MAXIMUM,
     ENTRY_OVERHEAD_BYTES,
+    ENTRY_PIECE_OVERHEAD_BYTES,
+    ENTRY_PIECES_MAXIMUM,
+    ENTRY_RUNS_MAXIMUM,
     ENVELOPE_BYTES_MAXIMUM,
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
@@ -100,11 +105,20 @@ def test_the_overhead_of_append_entries(count: int):
     assert len(encode_message(message)) <= bound
 
 
+def test_the_overhead_of_a_piece_of_an_entry():
+    """ENTRY_PIECE_OVERHEAD_BYTES covers everything besides the data."""
+    data = bytes(DATAGRAM_BYTES_MAXIMUM)
+    sizes = COMMAND_BYTES_MAXIMUM, len(data), ENTRY_PIECES_MAXIMUM
+    piece = EntryPiece(GREATEST, GREATEST, GREATEST, GREATEST, GREATEST, GREATEST, *sizes, data)
+    assert len(encode_message(piece)) <= ENTRY_PIECE_OVERHEAD_BYTES + len(data)
+
+
 @pytest.mark.parametrize(
     "message",
     [
         AppendEntries(*[GREATEST] * 5, (largest_entry(b"x" * ENTRY_DATA_BYTES_MAXIMUM),)),
         AppendEntriesResponse(GREATEST, GREATEST, False, *[GREATEST] * 4),
+        EntryPiecesReceived(*[GREATEST] * 4, (ENTRY_PIECES_MAXIMUM,) * 2 * ENTRY_RUNS_MAXIMUM),
         DiscoveryMessage(ADDRESS, MembershipPosition(True, GREATEST, GREATEST), GREATEST),
         DiscoveryResponse(
             SERVER, ADDRESS, True, True, GREATEST, ObservedState(GREATEST, SERVER, GREATEST)
