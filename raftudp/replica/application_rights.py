@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from raftudp.congestion.runs import Run
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.store import commands
@@ -30,14 +31,14 @@ class ApplicationRights:
         self._responses = responses
         self._reports = reports
 
-    def permitted_part(self, origin: Origin, request: Request) -> Request | None:
+    def permitted_part(self, origin: Origin, request: Request | Run) -> Request | Run | None:
         """Refuse the forbidden part of a request, and return the rest."""
         match request:
             case messages.Write():
                 return request  # its commands are checked when they are decoded: see `may_run`
             case messages.Read():
                 return self._permitted_gets(origin, request)
-            case messages.Part() | messages.PartsArrived() | messages.PartsReceived():
+            case messages.Part() | Run() | messages.PartsArrived() | messages.PartsReceived():
                 return request  # the whole message is checked when it is complete
             case _ if _may_ask(request):
                 return request
@@ -62,7 +63,7 @@ class ApplicationRights:
         self._reports.append(RequestReport(kind, origin, b"", number, "forbidden", 0))
 
 
-def _may_ask(request: Request) -> bool:
+def _may_ask(request: Request | Run) -> bool:
     match request:
         case (
             messages.List(prefix=key)

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from typing import Final, Protocol
 
+from raftudp.congestion.runs import Run
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.limits import LEASE_ID_BYTES, SMALL_WORK, WAITING_WORK_MAXIMUM
 from raftudp.replica.budget import WorkBudget
+from raftudp.replica.large_messages import parts_work
 from raftudp.replica.log_work import LogWork
 from raftudp.replica.received import Origin
 from raftudp.replica.turns import Turns
@@ -34,7 +36,7 @@ class Handler(Protocol):
     def __call__(
         self,
         origin: Origin,
-        request: Request,
+        request: Request | Run,
         cluster: Cluster | None,
         now_us: int,
         may_be_long: bool,
@@ -65,7 +67,9 @@ class Intake:
         """Whether `take_turns` has something to do."""
         return bool(self._arrived or (self._long_commands and self._log_work.has_room))
 
-    def admit(self, origin: Origin, request: Request, cluster: Cluster | None, now_us: int) -> None:
+    def admit(
+        self, origin: Origin, request: Request | Run, cluster: Cluster | None, now_us: int
+    ) -> None:
         """Handle a new request, or let it wait."""
         budget, has_long = self._budget, bool(self._long_commands)
         is_busy = budget.requests <= 0 or self._arrived or (has_long and self._log_work.has_room)
@@ -90,7 +94,7 @@ class Intake:
     def postpone(
         self,
         origin: Origin,
-        request: Request,
+        request: Request | Run,
         cluster: Cluster | None,
         now_us: int,
         *,
@@ -111,29 +115,29 @@ class Intake:
         if isinstance(request, Write):  # a repetition has another `attempt`
             name = (origin, cluster, request.process, request.commands)
             size = work_of(CHANGE_WORK * len(request.commands), sum(map(len, request.commands)))
-        elif isinstance(request, Part):
+        elif isinstance(request, Part | Run):
             size = intake_work(request)
         turns.add((origin.process, type(request)), name, steps(), now_us, size=size)
 
 
-def _is_large(request: Request, budget: WorkBudget) -> bool:
+def _is_large(request: Request | Run, budget: WorkBudget) -> bool:
     """Whether a request may have to wait. The number of datagrams limits the work of all others."""
     if type(request) is Write:
         commands = request.commands
         # A small command can be a transaction with many parts, so these have a limit too.
         is_small = len(commands) == 1 and len(commands[0]) <= SMALL_COMMAND_BYTES
         return not is_small or budget.requests <= -budget.share
-    if type(request) is Part:  # it may be the last one of a large message
+    if type(request) is Part or type(request) is Run:  # it may complete a large message
         return budget.requests <= -budget.share
     return len(request.gets) > SMALL_GETS if type(request) is Read else type(request) is Backup
 
 
-def intake_work(request: Request) -> int:
+def intake_work(request: Request | Run) -> int:
     """The work to take in a request other than a Write."""
     if type(request) is Read:
         return CHANGE_WORK + len(request.gets)
-    if type(request) is Part:
-        return work_of(CHANGE_WORK, len(request.data))
+    if type(request) is Part or type(request) is Run:
+        return parts_work(request)
     if type(request) is LeaseRequest and request.is_renewal:
         return COMMAND_WORK + len(request.first_key or b"") // LEASE_ID_BYTES
     return 4 * COMMAND_WORK if isinstance(request, Status | HistoryRequest) else COMMAND_WORK // 2

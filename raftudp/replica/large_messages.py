@@ -7,9 +7,12 @@ from __future__ import annotations
 
 import heapq
 from collections import OrderedDict, deque
+from collections.abc import Callable, Sequence
 from typing import Final
 
+from raftudp.common.quick import new_tuple
 from raftudp.congestion.path import NEVER
+from raftudp.congestion.runs import Run, piece_of
 from raftudp.congestion.shared_uplink import SharedUplink
 from raftudp.limits import (
     MESSAGE_BYTES_MAXIMUM,
@@ -21,20 +24,28 @@ from raftudp.replica.budget import WorkBudget
 from raftudp.replica.range_requests import Series
 from raftudp.replica.received import AnswerTo, Origin
 from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
-from raftudp.store.work import work_of
+from raftudp.store.work import BYTES_PER_KEY, work_of
 from raftudp.wire.client_messages import PACED, Part, PartsArrived, PartsReceived, RequestRefused
 from raftudp.wire.codec import encode_answer
 from raftudp.wire.part_sender import PartSender
-from raftudp.wire.parts import PartReceiver, Unacknowledged
+from raftudp.wire.parts import PartReceiver, Unacknowledged, first_part
 
 ANSWERED_US: Final = 1_000_000
 """For so long after a large answer has arrived, the same request gets no second one. The client has
 probably repeated the request while the answer was on its way.
 """
-PART_WORK: Final = 8
-"""To send a part, without its bytes."""
+RUN_WORK: Final = 12
+"""To send or receive a run of parts, or a single one, without its datagrams."""
+DATAGRAM_WORK: Final = 1
+"""For each of its datagrams, without the bytes."""
 LISTS_PER_CLIENT_MAXIMUM: Final = 64
 """Lists whose pages are being sent. Further ones wait until the client asks again."""
+
+
+def parts_work(parts: Part | Run) -> int:
+    """The work to send or receive a part or a run."""
+    part, _, numbers = piece_of(parts)
+    return work_of(RUN_WORK + DATAGRAM_WORK * len(numbers), len(part.data))
 
 
 class _Client:
@@ -45,21 +56,27 @@ class _Client:
         self.sender = PartSender(body_bytes)
         self.lists: OrderedDict[int, Series] = OrderedDict()
         """By request: the pages that were not read from the store yet."""
-        self.request_of: dict[int, int] = {}
-        """By transfer: the request that it answers."""
+        self.requests_of: dict[int, Sequence[int]] = {}
+        """By transfer: the requests that it answers."""
         self.latest_transfer: dict[int, int] = {}
         """By request that must not be answered again: its latest transfer."""
-        self.answered: deque[tuple[int, int, int]] = deque()
-        """The time, the request and the transfer of answers that have ended."""
+        self.answered: deque[tuple[int, Sequence[int], int]] = deque()
+        """The time, the requests and the transfer of answers that have ended."""
         self.due_us = NEVER
 
     def is_answered(self, request: int, now_us: int) -> bool:
         """Whether an answer to this request is on its way, or has just arrived."""
         while self.answered and now_us - self.answered[0][0] >= ANSWERED_US:
-            _, old_request, transfer = self.answered.popleft()
-            if self.latest_transfer.get(old_request) == transfer:
-                del self.latest_transfer[old_request]
+            _, old_requests, transfer = self.answered.popleft()
+            for old_request in old_requests:
+                if self.latest_transfer.get(old_request) == transfer:
+                    del self.latest_transfer[old_request]
         return request in self.latest_transfer or request in self.lists
+
+    def note_transfer(self, transfer: int, requests: Sequence[int]) -> None:
+        """This transfer answers these requests."""
+        self.requests_of[transfer] = requests
+        self.latest_transfer.update(dict.fromkeys(requests, transfer))
 
     @property
     def wants_page(self) -> bool:
@@ -70,8 +87,10 @@ class _Client:
 class LargeMessages:
     """All messages that one replica sends and receives in parts."""
 
-    def __init__(self, responses: ResponseBatcher, body_bytes: int, budget: WorkBudget) -> None:
-        """`body_bytes`: the size of the largest encoded message in a datagram to a client."""
+    def __init__(
+        self, responses: ResponseBatcher, body_bytes: Callable[[Origin], int], budget: WorkBudget
+    ) -> None:
+        """`body_bytes` returns the largest encoded message in a datagram to a client."""
         self._responses = responses
         self._budget = budget
         self._body_bytes = body_bytes
@@ -91,12 +110,12 @@ class LargeMessages:
 
     # ---- requests
 
-    def receive_part(self, origin: Origin, part: Part, now_us: int) -> bytes | None:
-        """Handle a part. Returns the whole message when it is complete, once.
+    def receive_part(self, origin: Origin, parts: Part | Run, now_us: int) -> bytes | None:
+        """Handle a part or a run. Returns the whole message when it is complete, once.
 
-        Raises DecodeError if the part contradicts the others.
+        Raises DecodeError if they contradict the others.
         """
-        body = self._receiver.receive(origin.process, part, now_us)
+        body, part = self._receiver.receive(origin.process, parts, now_us), first_part(parts)
         self._unacknowledged.add(origin, part.transfer, len(part.data), now_us)
         if body is not None:  # the result may follow at once, and would end the client's transfer
             self._unacknowledged.due_us = now_us
@@ -113,25 +132,32 @@ class LargeMessages:
 
     # ---- answers
 
-    def send(self, origin: Origin, request: int, body: bytes, now_us: int) -> None:
-        """Send an encoded answer, unless this request has one already."""
-        client = self._client_for(origin, request, now_us)
+    def send(self, origin: Origin, requests: Sequence[int], body: bytes, now_us: int) -> None:
+        """Send an encoded answer to requests for which `is_answered` is false."""
+        client = self._client_for(origin)
         if client is not None and self._has_room(client, len(body)):
-            self._add(client, request, body, now_us)
+            self._add(client, requests, body, now_us)
             self._wake(client, now_us)
+
+    def is_answered(self, origin: Origin, request: int, now_us: int) -> bool:
+        """Whether a large answer to this request is on its way, or has just arrived."""
+        client = self._clients.get(origin.process)
+        if client is None:
+            return False
+        client.origin = origin  # it may have another address now
+        return client.is_answered(request, now_us)
 
     def accepts(self, origin: Origin, request: int, now_us: int) -> bool:
         """Whether a large answer would be sent now. If not, reading it would be wasted."""
-        client = self._clients.get(origin.process)
-        if client is not None and client.is_answered(request, now_us):
+        if self.is_answered(origin, request, now_us):
             return False
-        has_room = self._has_room(client, MESSAGE_BYTES_MAXIMUM)
+        has_room = self._has_room(self._clients.get(origin.process), MESSAGE_BYTES_MAXIMUM)
         self._budget.dropped += not has_room
         return has_room
 
     def send_pages(self, origin: Origin, request: int, pages: Series, now_us: int) -> None:
         """Send the pages of a list. Each is taken from `pages` when the link has room for it."""
-        client = self._client_for(origin, request, now_us)
+        client = None if self.is_answered(origin, request, now_us) else self._client_for(origin)
         if client is not None and len(client.lists) < LISTS_PER_CLIENT_MAXIMUM:
             client.lists[request] = pages
             self._wake(client, now_us)
@@ -159,7 +185,6 @@ class LargeMessages:
         served: list[_Client] = []
         timers, budget = self._timers, self._budget
         room = allowance = max(budget.answers, budget.share // 4)
-        part_work = work_of(PART_WORK, self._body_bytes)
         while timers and timers[0][0] <= now_us and room > 0:
             due_us, process = heapq.heappop(timers)
             client = self._clients.get(process)
@@ -168,17 +193,22 @@ class LargeMessages:
             client.due_us = NEVER
             served.append(client)
             self._note_ended(client, now_us)
-            room -= PART_WORK
+            room -= RUN_WORK
+            self._resize(client, now_us)
             if client.wants_page and may_read:
                 room -= self._add_page(client, room, now_us)
             if client.sender:
                 client.sender.is_throttled = not self._uplink.admits(client.sender.path, now_us)
-            parts = client.sender.take_parts(now_us, max(room // part_work, 1))
+            size = client.sender.body_bytes
+            bytes_maximum = room * BYTES_PER_KEY * size // (size + DATAGRAM_WORK * BYTES_PER_KEY)
+            parts = client.sender.take_parts(
+                now_us, max(bytes_maximum, 1), max(room // RUN_WORK, 1)
+            )
             self._note_ended(client, now_us)
             if not client.sender:
                 self._uplink.release(client.sender.path)
-            taken += [AnswerTo(client.origin, part) for part in parts]
-            room -= work_of(PART_WORK * len(parts), sum([len(part.data) for part in parts]))
+            taken += [new_tuple(AnswerTo, (client.origin, one)) for one in parts]
+            room -= sum(map(parts_work, parts))
         budget.answers -= allowance - room
         self.next_deadline_us = min(timers[0][0] if timers else NEVER, self._unacknowledged.due_us)
         for client in served:
@@ -186,18 +216,26 @@ class LargeMessages:
             self._wake(client, max(due_us, now_us + 1))
         return taken
 
-    def _client_for(self, origin: Origin, request: int, now_us: int) -> _Client | None:
-        """None if the request must get no answer now."""
+    def _resize(self, client: _Client, now_us: int) -> None:
+        """Follow the size of the client's path."""
+        body_bytes = self._body_bytes(client.origin)
+        if body_bytes != client.sender.body_bytes:
+            renumbered = client.sender.resize(body_bytes, lambda: self._number(now_us), now_us)
+            for old, new in renumbered.items():
+                client.note_transfer(new, client.requests_of.pop(old))
+
+    def _client_for(self, origin: Origin) -> _Client | None:
+        """None if there is no room for another client."""
         client = self._clients.get(origin.process)
         if client is None:
             if len(self._clients) >= TRANSFERS_MAXIMUM:
                 idle = (key for key, one in self._clients.items() if one.due_us == NEVER)
                 if self._clients.pop(next(idle, b""), None) is None:
                     return None
-            client = self._clients[origin.process] = _Client(origin, self._body_bytes)
+            client = self._clients[origin.process] = _Client(origin, self._body_bytes(origin))
         self._clients.move_to_end(origin.process)
         client.origin = origin
-        return None if client.is_answered(request, now_us) else client
+        return client
 
     def _has_room(self, client: _Client | None, size_bytes: int) -> bool:
         own_bytes = 0 if client is None else client.sender.size_bytes
@@ -207,12 +245,17 @@ class LargeMessages:
             and own_bytes + size_bytes <= TRANSFER_BYTES_PER_PEER_MAXIMUM
         )
 
-    def _add(self, client: _Client, request: int, body: bytes, now_us: int) -> None:
-        # The time keeps the numbers unique when this process starts another instance.
-        self._transfer = transfer = max(self._transfer + 1, PACED + now_us)
-        client.sender.add(transfer, body, now_us)
-        client.request_of[transfer] = request
-        client.latest_transfer[request] = transfer
+    def _number(self, now_us: int) -> int:
+        """The number of a new transfer. The time keeps it unique when this process starts another
+        instance.
+        """
+        self._transfer = max(self._transfer + 1, PACED + now_us)
+        return self._transfer
+
+    def _add(self, client: _Client, requests: Sequence[int], body: bytes, now_us: int) -> None:
+        self._resize(client, now_us)
+        message = client.sender.add(self._number(now_us), body, now_us)
+        client.note_transfer(message.transfer, requests)
         self._outgoing_count += 1
         self.outgoing_bytes += len(body)
 
@@ -224,7 +267,7 @@ class LargeMessages:
         work = 0
         for step in pages:
             if not isinstance(step, int):
-                self._add(client, request, encode_answer(step), now_us)
+                self._add(client, (request,), encode_answer(step), now_us)
                 if not isinstance(step, RequestRefused) and not step.is_last:
                     client.lists[request] = pages
                 return work + encoding_work(step)
@@ -238,11 +281,12 @@ class LargeMessages:
         for message in client.sender.ended:
             self._outgoing_count -= 1
             self.outgoing_bytes -= message.size_bytes
-            request = client.request_of.pop(message.transfer)
-            if message.arrived.bit_count() == message.count:
-                client.answered.append((now_us, request, message.transfer))
+            requests = client.requests_of.pop(message.transfer)
+            if message.is_complete:
+                client.answered.append((now_us, requests, message.transfer))
             else:  # the client is silent
-                client.latest_transfer.pop(request, None)
+                for request in requests:
+                    client.latest_transfer.pop(request, None)
                 client.lists.clear()
         client.sender.ended.clear()
 

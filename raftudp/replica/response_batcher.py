@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from itertools import compress
 from typing import Final, TypeVar
 
 from raftudp.common.quick import new_tuple
-from raftudp.limits import COMMANDS_PER_REQUEST_MAXIMUM
+from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM
 from raftudp.replica.received import AnswerTo, Origin
 from raftudp.store.keys.records import NUMBERS
 from raftudp.store.work import Steps, work_of
@@ -34,6 +35,7 @@ from raftudp.wire.client_messages import (
     WriteRefused,
     WriteResult,
 )
+from raftudp.wire.part_sender import SHORT_BYTES
 
 ANSWER_OVERHEAD_BYTES: Final = 64
 """An upper limit for everything in an answer except its results."""
@@ -48,16 +50,18 @@ GET_OVERHEAD_BYTES: Final = {
     4: GET_RESULT_OVERHEAD_BYTES + 2 + NUMBERS.size,
 }
 """By the number of fields."""
+_SURELY_SMALL_BYTES: Final = BODY_BYTES_MINIMUM // 2
 
 T = TypeVar("T")
 
 
 class ResponseBatcher:
-    """Answers that will be sent at the end of the iteration. A result larger than `body_bytes` gets
-    an answer of its own.
+    """Answers that will be sent at the end of the iteration. Values that are too large for a
+    datagram share answers with each other, which are sent in parts.
     """
 
-    def __init__(self, body_bytes: int) -> None:
+    def __init__(self, body_bytes: Callable[[Origin], int]) -> None:
+        """`body_bytes` returns the largest encoded message in a datagram to a client."""
         self._body_bytes = body_bytes
         self._answers: list[AnswerTo] = []
         self._write_results: dict[tuple[Origin, bytes], list[WriteResult]] = {}
@@ -97,7 +101,7 @@ class ResponseBatcher:
     ) -> None:
         """Add the value of a key at `applied_index`."""
         self.is_empty = False
-        if result.value is not None and len(result.value) > self._body_bytes // 2:
+        if result.value is not None and len(result.value) > _SURELY_SMALL_BYTES:
             self.has_large = True
         self._read_results.setdefault((origin, applied_index), []).append(result)
 
@@ -124,15 +128,15 @@ class ResponseBatcher:
         return work
 
     def take_answers(self, leader: LeaderHint) -> list[AnswerTo]:
-        """Returns all answers, each small enough for a datagram. Refusals name `leader`."""
+        """Returns all answers. Refusals name `leader`."""
         self.is_empty = not self.later
         taken, self._answers = self._answers, []
-        room = self._body_bytes - ANSWER_OVERHEAD_BYTES
         for (origin, client_id), written in self._write_results.items():
             if len(written) == 1:
                 one = new_tuple(WriteAnswer, (client_id, (written[0],)))
                 taken.append(new_tuple(AnswerTo, (origin, one)))
                 continue
+            room = self._body_bytes(origin) - ANSWER_OVERHEAD_BYTES
             for some in _cut(written, [WRITE_RESULT_BYTES] * len(written), room):
                 taken.append(AnswerTo(origin, WriteAnswer(client_id, some)))
         for (origin, applied_index), gotten in self._read_results.items():
@@ -140,11 +144,10 @@ class ResponseBatcher:
                 found_one = new_tuple(ReadAnswer, (applied_index, (gotten[0],)))
                 taken.append(new_tuple(AnswerTo, (origin, found_one)))
                 continue
-            sizes = [GET_OVERHEAD_BYTES[len(one)] + len(one.value or b"") for one in gotten]
-            for found in _cut(gotten, sizes, room):
+            for found in _group_values(gotten, self._body_bytes(origin) - ANSWER_OVERHEAD_BYTES):
                 taken.append(AnswerTo(origin, ReadAnswer(applied_index, found)))
-        room = self._body_bytes - REFUSAL_OVERHEAD_BYTES
         for (origin, client_id, attempt, reason), numbers in self._write_refused.items():
+            room = self._body_bytes(origin) - REFUSAL_OVERHEAD_BYTES
             # One less than the maximum, because STORE_FULL is sent as one more number.
             for group in _cut(
                 numbers, [NUMBER_BYTES] * len(numbers), room, COMMANDS_PER_REQUEST_MAXIMUM - 1
@@ -152,6 +155,7 @@ class ResponseBatcher:
                 refusal = WriteRefused(client_id, attempt, reason, leader, group)
                 taken.append(AnswerTo(origin, refusal))
         for (origin, reason), numbers in self._refused.items():
+            room = self._body_bytes(origin) - REFUSAL_OVERHEAD_BYTES
             for group in _cut(numbers, [NUMBER_BYTES] * len(numbers), room):
                 taken.append(AnswerTo(origin, RequestRefused(group, reason, leader)))
         for gathered in (
@@ -188,6 +192,19 @@ def encoding_work(answer: Answer) -> int:
             return work_of(len(keys) // 2, sum(map(len, keys)))
         case _:
             return 0
+
+
+def _group_values(
+    results: Sequence[GetResult | LongGetResult], room: int
+) -> Iterator[tuple[GetResult | LongGetResult, ...]]:
+    """Groups that fit into `room`, and then groups of the results that are larger than that."""
+    sizes = [GET_OVERHEAD_BYTES[len(one)] + len(one.value or b"") for one in results]
+    if max(sizes) <= room:
+        yield from _cut(results, sizes, room)
+        return
+    for is_large, group_bytes in ((False, room), (True, SHORT_BYTES - ANSWER_OVERHEAD_BYTES)):
+        chosen = [(size > room) == is_large for size in sizes]
+        yield from _cut([*compress(results, chosen)], [*compress(sizes, chosen)], group_bytes)
 
 
 def _cut(

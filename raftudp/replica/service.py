@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final, TypeAlias, assert_never
 
+from raftudp.congestion.runs import Run
 from raftudp.consensus.inputs import Input
 from raftudp.consensus.outputs import Proposal, ReadGrant, ServerStatus
 from raftudp.consensus.vocabulary import Cluster, Role
@@ -140,16 +141,15 @@ class ClientService:
         self.intake = Intake(budget, self.log_work, self._handle)
         self._describe = describe
         self._tell_history = tell_history
-        self._body_bytes = body_bytes
+        # The envelope has room for two names of the maximum length, but clients have no name.
+        self._body_bytes = body_bytes + 2 * NAME_BYTES_MAXIMUM - len(status.identity.name.encode())
         self._status = status
         self._leader = leader_hint(status)
         self._digests = digests
-        self._responses = ResponseBatcher(body_bytes)
+        self._responses = ResponseBatcher(self.body_bytes_for)
         self.reports: list[RequestReport] = []
         """Failed and slow requests, for the log. The caller empties the list."""
-        # The envelope has room for two names of the maximum length, but clients have no name.
-        spare_bytes = 2 * NAME_BYTES_MAXIMUM - len(status.identity.name.encode())
-        self.large_messages = LargeMessages(self._responses, body_bytes + spare_bytes, budget)
+        self.large_messages = LargeMessages(self._responses, self.body_bytes_for, budget)
         self._make_handlers(backups, data_limit, time_of_day_us)
         self.administration = Administration(
             random_bytes, state_machine, self._responses, self.reports, self._keyspace.advance_for
@@ -197,6 +197,10 @@ class ClientService:
             budget=budget,
         )
         self.watches = Watches(state_machine, self._responses, self._reading, budget)
+
+    def body_bytes_for(self, _origin: Origin) -> int:
+        """The size of the largest encoded message in one datagram to this client."""
+        return self._body_bytes
 
     @property
     def refusals(self) -> Counter[str]:
@@ -267,7 +271,7 @@ class ClientService:
     def _handle(
         self,
         origin: Origin,
-        request: Request,
+        request: Request | Run,
         cluster: Cluster | None,
         now_us: int,
         may_be_long: bool,
@@ -297,7 +301,7 @@ class ClientService:
         return intake_work(request)
 
     def _dispatch(
-        self, origin: Origin, request: Request, cluster: Cluster | None, now_us: int
+        self, origin: Origin, request: Request | Run, cluster: Cluster | None, now_us: int
     ) -> Sequence[Input]:
         match request:
             case Write():
@@ -314,7 +318,7 @@ class ClientService:
                 self.reads.receive_lifetime(origin, request, now_us)
             case Backup():
                 self.reads.receive_backup(origin, request, now_us)
-            case Part():
+            case Part() | Run():
                 body = self.large_messages.receive_part(origin, request, now_us)
                 if body is not None:
                     self._admit_joined(origin, body, cluster, now_us)
@@ -498,34 +502,48 @@ class ClientService:
 
     def _send_in_parts(self, origin: Origin, answer: Answer, now_us: int) -> bool:
         """Returns False if the answer fits into a datagram."""
-        body = encode_answer(answer) if self._may_be_large(answer) else b""
-        if len(body) <= self._body_bytes:
+        body_bytes, large_messages = self.body_bytes_for(origin), self.large_messages
+        if not _may_be_large(answer, body_bytes):
+            return False
+        body = encode_answer(answer)
+        if len(body) <= body_bytes:
             return False
         assert len(body) <= MESSAGE_BYTES_MAXIMUM, "pages and values have lower limits"
-        self.large_messages.send(origin, _request_of(answer), body, now_us)
+        if isinstance(answer, ReadAnswer):
+            # Repeated requests may share an answer with new ones, and with themselves.
+            new = {
+                one.request: one
+                for one in answer.results
+                if not large_messages.is_answered(origin, one.request, now_us)
+            }
+            if 0 < len(new) < len(answer.results):
+                body = encode_answer(answer._replace(results=tuple(new.values())))
+            if new:
+                large_messages.send(origin, tuple(new), body, now_us)
+        elif not large_messages.is_answered(origin, request := _request_of(answer), now_us):
+            large_messages.send(origin, (request,), body, now_us)
         return True
 
-    def _may_be_large(self, answer: Answer) -> bool:
-        """Whether an answer may be too large for a datagram, so that it must be encoded to find
-        out. The batcher keeps all others small enough.
 
-        A large value is always alone in its answer.
-        """
-        if isinstance(answer, WatchAnswer | wire.WatchPage):
-            return len(answer.changes) > self._body_bytes // 2
-        if isinstance(answer, ReadAnswer):
-            value = answer.results[0].value
-            return value is not None and len(value) > self._body_bytes // 2
-        if isinstance(answer, wire.RangePage) and len(answer.page.keys) <= 1:
-            _, keys, records = answer.page
-            return len(answer.start) + sum(map(len, keys + records)) > self._body_bytes // 2
-        return isinstance(answer, LARGE)
+def _may_be_large(answer: Answer, body_bytes: int) -> bool:
+    """Whether an answer may be too large for a datagram, so that it must be encoded to find out.
+    The batcher keeps all others small enough.
+
+    A large value shares its answer only with other large ones.
+    """
+    if isinstance(answer, WatchAnswer | wire.WatchPage):
+        return len(answer.changes) > body_bytes // 2
+    if isinstance(answer, ReadAnswer):
+        value = answer.results[0].value
+        return value is not None and len(value) > body_bytes // 2
+    if isinstance(answer, wire.RangePage) and len(answer.page.keys) <= 1:
+        _, keys, records = answer.page
+        return len(answer.start) + sum(map(len, keys + records)) > body_bytes // 2
+    return isinstance(answer, LARGE)
 
 
 def _request_of(answer: Answer) -> int:
     """A number that is the same for all answers to one request and its repetitions."""
-    if isinstance(answer, ReadAnswer):
-        return answer.results[0].request
     if isinstance(answer, Called):
         return -answer.revision  # negative, unlike the numbers that clients choose
     number = answer[0]

@@ -17,7 +17,7 @@ from raftudp.congestion.runs import (
 )
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.errors import EnvelopeError
-from raftudp.wire.client_messages import Answer, Request
+from raftudp.wire.client_messages import Answer, Part, Request
 from raftudp.wire.codec import encode_answer, encode_request
 from raftudp.wire.envelope import (
     ANY_SERVER,
@@ -32,6 +32,7 @@ AddressT = TypeVar("AddressT")
 
 JOINED: Final[tuple[type, ...]] = (
     # The receivers of these messages take runs.
+    Part,
 )
 
 

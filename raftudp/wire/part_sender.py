@@ -7,12 +7,14 @@ again. There is no I/O, and the caller passes the time.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
-from itertools import chain
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from raftudp.congestion.flight import Flight, single
 from raftudp.congestion.path import NEVER, Path
+from raftudp.congestion.pieces import Progress
+from raftudp.congestion.ranges import Ranges
+from raftudp.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM, Run, run_of
 from raftudp.limits import (
     KIB,
     MESSAGE_BYTES_MAXIMUM,
@@ -22,6 +24,7 @@ from raftudp.limits import (
     TRANSFER_SILENCE_US,
 )
 from raftudp.wire.client_messages import Part, PartsArrived, PartsReceived
+from raftudp.wire.parts import ranges_in
 
 SHORT_BYTES: Final = 64 * KIB
 """Messages up to this size take turns with longer ones, so that they don't wait for a backup."""
@@ -35,46 +38,63 @@ _NUMBER_BITS: Final = PARTS_MAXIMUM.bit_length()
 """The key of a part in the `Flight` is its transfer, followed by its number in so many bits."""
 
 
-class OutgoingParts:
-    """A large message. Its `count` parts are numbered from 0. A set of parts is an integer with
-    one bit for each.
-    """
+class OutgoingParts(Progress):
+    """A large message, and what has become of its parts."""
 
     __slots__ = (
         "_body",
-        "_part_bytes",
-        "arrived",
+        "_earlier_copies",
+        "arrived_bits",
         "began_us",
-        "count",
+        "part_bytes",
         "progress_us",
         "repeated",
-        "sent_below",
         "size_bytes",
         "transfer",
     )
 
     def __init__(self, transfer: int, body: bytes, part_bytes: int) -> None:
         """`transfer` must be unique within this process."""
-        self.count = -(-len(body) // part_bytes)
-        assert 0 < len(body) <= MESSAGE_BYTES_MAXIMUM and self.count <= PARTS_MAXIMUM
-        self.transfer = transfer
+        assert 0 < len(body) <= MESSAGE_BYTES_MAXIMUM
         self.size_bytes = len(body)
         self._body = body
-        self._part_bytes = part_bytes
-        self.sent_below = 0
-        """All parts below this number were sent at least once."""
-        self.repeated = 0
-        self.arrived = 0
+        self._earlier_copies = 0
         self.began_us = 0
         """When the first part was sent."""
         self.progress_us = 0
         """When the receiver last acknowledged a new part."""
+        self._cut(transfer, part_bytes)
 
-    def part(self, number: int) -> Part:
-        """The slice of the message with this number, counted from 0. The last may be shorter."""
-        begin = number * self._part_bytes
-        data = self._body[begin : begin + self._part_bytes]
+    def _cut(self, transfer: int, part_bytes: int) -> None:
+        super().__init__(-(-self.size_bytes // part_bytes))
+        assert self.count <= PARTS_MAXIMUM
+        self.transfer = transfer
+        self.part_bytes = part_bytes
+        self.repeated = Ranges()
+        self.arrived_bits = 0
+        """`arrived` with one bit for each part, to find what is new in an acknowledgement."""
+
+    def begin_again(self, transfer: int, part_bytes: int) -> None:
+        """Cut it into other parts. Those that were sent so far may still arrive."""
+        self._earlier_copies = self.copies
+        self._cut(transfer, part_bytes)
+
+    @property
+    def copies(self) -> int:
+        """How many whole copies a receiver may get: 0, 1, or at least 2. It accepts each datagram
+        only once, and never joins parts of different transfers.
+        """
+        return self._earlier_copies + (not self.has_new) + (self.repeated.count == self.count)
+
+    def part(self, number: int, count: int = 1) -> Part:
+        """The part with this number, but with the data of `count` parts."""
+        data = self._body[number * self.part_bytes : (number + count) * self.part_bytes]
         return Part(self.transfer, number, self.count, self.size_bytes, data)
+
+    def keys(self, numbers: range) -> range:
+        """The keys of these parts in the `Flight`."""
+        first = self.transfer << _NUMBER_BITS
+        return range(first + numbers.start, first + numbers.stop)
 
     @property
     def has_ended(self) -> bool:
@@ -94,9 +114,6 @@ class PartSender:
     def __init__(self, body_bytes: int) -> None:
         """`body_bytes`: the size of the largest encoded message in one datagram."""
         self.body_bytes = body_bytes
-        self._part_bytes = body_bytes - PART_BYTES_OVERHEAD
-        is_loopback = self._part_bytes > LOOPBACK_PART_BYTES
-        self._in_flight_bytes_maximum = LOOPBACK_IN_FLIGHT_BYTES if is_loopback else NEVER
         self.is_throttled = False
         """Whether only one new part may be in flight, whatever the path allows."""
         self.path = Path(self._part_bytes)
@@ -105,8 +122,10 @@ class PartSender:
         """By transfer, until they end."""
         self._queues: tuple[deque[OutgoingParts], deque[OutgoingParts]] = (deque(), deque())
         """Short and long messages with parts that were never sent."""
-        self._turn = 0
-        self._lost: deque[int] = deque()
+        self._long_lead_bytes = 0
+        """How much more the long ones have sent than the short ones, while both were waiting."""
+        self._with_lost: dict[OutgoingParts, None] = {}
+        """Messages with parts that must be sent again."""
         self._heard_us = self._repeated_us = 0
         self.size_bytes = 0
         """The size of all messages that have not ended."""
@@ -118,58 +137,91 @@ class PartSender:
     def __len__(self) -> int:
         return len(self._messages)
 
+    @property
+    def _part_bytes(self) -> int:
+        return self.body_bytes - PART_BYTES_OVERHEAD
+
     def add(self, transfer: int, body: bytes, now_us: int) -> OutgoingParts:
         """Add a message. `take_parts` returns its parts."""
         if not self._messages:
             self._heard_us = now_us
-        message = self._messages[transfer] = OutgoingParts(transfer, body, self._part_bytes)
-        self._queues[len(body) > SHORT_BYTES].append(message)
-        self.size_bytes += len(body)
-        self.unsent_bytes += len(body)
+        message = OutgoingParts(transfer, body, self._part_bytes)
+        self._enter(message)
         return message
+
+    def resize(
+        self, body_bytes: int, next_transfer: Callable[[], int], now_us: int
+    ) -> dict[int, int]:
+        """The path carries another size. Messages that have not begun use it. Those that have
+        begun with larger parts begin again as new transfers. Returns their new numbers, by the old
+        ones.
+        """
+        self.body_bytes = body_bytes
+        self.path.resize(part_bytes := self._part_bytes)
+        renumbered = {}
+        for message in list(self._messages.values()):
+            if not message.sent_below:
+                message.begin_again(message.transfer, part_bytes)
+            elif message.part_bytes > part_bytes:
+                self._remove(message)
+                transfer = renumbered[message.transfer] = next_transfer()
+                message.begin_again(transfer, part_bytes)
+                self._enter(message)
+                self._heard_us = now_us
+        return renumbered
 
     def cancel(self, message: OutgoingParts) -> None:
         """Send no more parts of a message."""
-        if message.has_ended:
-            return
-        for key in _keys(message, ((1 << message.sent_below) - 1) & ~message.arrived):
-            self._flight.forget(single(key))
-        if message.sent_below < message.count:
-            self._queues[message.size_bytes > SHORT_BYTES].remove(message)
-        if not message.sent_below:
-            self.unsent_bytes -= message.size_bytes
-        self._end(message)
+        if not message.has_ended:
+            self._remove(message)
+            message.end()
+            self.ended.append(message)
 
     def cancel_all(self) -> None:
         """Send no more parts."""
         for message in list(self._messages.values()):
             self.cancel(message)
 
-    def _end(self, message: OutgoingParts) -> None:
+    def _enter(self, message: OutgoingParts) -> None:
+        self._messages[message.transfer] = message
+        self._queues[message.size_bytes > SHORT_BYTES].append(message)
+        self.size_bytes += message.size_bytes
+        self.unsent_bytes += message.size_bytes
+
+    def _remove(self, message: OutgoingParts) -> None:
         del self._messages[message.transfer]
+        self._with_lost.pop(message, None)
         self.size_bytes -= message.size_bytes
-        message.end()
-        self.ended.append(message)
-        if not self._messages:
-            self._lost.clear()
+        if message.is_complete:
+            return
+        self._flight.forget(message.keys(range(message.sent_below)))
+        if message.has_new:
+            self._queues[message.size_bytes > SHORT_BYTES].remove(message)
+        if not message.sent_below:
+            self.unsent_bytes -= message.size_bytes
 
     def acknowledge(self, acknowledgement: PartsArrived | PartsReceived, now_us: int) -> None:
         """Process an acknowledgement. Parts that were never sent, and other transfers, are
         ignored.
         """
-        keys: list[int] = []
+        keys: list[range] = []
         for transfer, arrived in _arrived_in(acknowledgement):
             message = self._messages.get(transfer)
             if message is None:
                 continue
-            new = arrived & ~message.arrived & ((1 << message.sent_below) - 1)
-            if new:
-                self._heard_us = message.progress_us = now_us
-                message.arrived |= new
-                keys += _keys(message, new)
-                if message.arrived.bit_count() == message.count:
-                    self._end(message)
-        self._flight.arrived(map(single, keys), now_us)
+            new = arrived & ~message.arrived_bits & ((1 << message.sent_below) - 1)
+            if not new:
+                continue
+            self._heard_us = message.progress_us = now_us
+            message.arrived_bits |= new
+            for numbers in ranges_in(new):
+                message.acknowledge(numbers)
+                keys.append(message.keys(numbers))
+            if message.is_complete:
+                self.cancel(message)
+            elif not message.lost:
+                self._with_lost.pop(message, None)
+        self._flight.arrived(keys, now_us)
         if not keys and isinstance(acknowledgement, PartsReceived):
             self._repeat_missing(acknowledgement, now_us)
 
@@ -185,29 +237,42 @@ class PartSender:
             return
         self._repeated_us = now_us
         for number in acknowledgement.missing:
-            key = message.transfer << _NUMBER_BITS | number
-            if key in self._flight:
-                self._flight.forget(single(key))
-                self._lost.append(key)
+            keys = message.keys(single(number))
+            if number < message.count and keys.start in self._flight:
+                self._flight.forget(keys)
+                self._note_lost([keys])
 
-    def take_parts(self, now_us: int, maximum: int) -> list[Part]:
-        """Up to `maximum` parts that may be sent now, lost ones first.
+    def _note_lost(self, lost: Iterable[range]) -> None:
+        for keys in lost:
+            transfer, number = divmod(keys.start, 1 << _NUMBER_BITS)
+            message = self._messages[transfer]
+            message.lost.add(range(number, number + len(keys)))
+            self._with_lost[message] = None
+
+    def take_parts(
+        self, now_us: int, bytes_maximum: int = NEVER, runs_maximum: int = NEVER
+    ) -> list[Part | Run]:
+        """What may be sent now, lost parts first. Only the last part may end beyond
+        `bytes_maximum`.
 
         If the receiver has been silent for too long, all messages end instead.
         """
         if now_us - self._heard_us >= TRANSFER_SILENCE_US:
             self.cancel_all()
-        path, flight = self.path, self._flight
-        self._lost.extend(chain(*flight.take_lost(now_us)))
-        parts: list[Part] = []
-        while len(parts) < maximum and self._has_more() and path.may_send(now_us):
-            is_repeated = bool(self._lost)
-            part = self._lost_part(now_us) if is_repeated else self._new_part(now_us)
-            if part is not None:
-                key = part.transfer << _NUMBER_BITS | part.number
-                flight.sent(single(key), len(part.data), now_us, is_repeated)
-                parts.append(part)
-        return parts
+        self._note_lost(self._flight.take_lost(now_us))
+        taken: list[Part | Run] = []
+        while len(taken) < runs_maximum and self._has_more():
+            room = min(self.path.room_bytes(now_us), bytes_maximum)
+            if room <= 0:
+                break
+            is_repeated = bool(self._with_lost)
+            message, numbers = (self._take_lost if is_repeated else self._take_new)(room, now_us)
+            if numbers:
+                part = message.part(numbers.start, len(numbers))
+                self._flight.sent(message.keys(numbers), len(part.data), now_us, is_repeated)
+                bytes_maximum -= len(part.data)
+                taken.append(run_of(part, message.part_bytes))
+        return taken
 
     def next_deadline_us(self) -> int:
         """When `take_parts` must be called if no acknowledgement arrives; or NEVER."""
@@ -217,47 +282,51 @@ class PartSender:
         return min(send_us, self._flight.deadline_us(), self._heard_us + TRANSFER_SILENCE_US)
 
     def _has_more(self) -> bool:
-        if self._lost:
-            return True
-        short, long = self._queues
-        maximum = 1 if self.is_throttled else self._in_flight_bytes_maximum
-        return bool(short or long) and self.path.in_flight_bytes < maximum
+        return bool(self._with_lost) or (any(self._queues) and self._new_bytes_maximum() > 0)
 
-    def _lost_part(self, now_us: int) -> Part | None:
-        """None if the part is no longer needed."""
-        transfer, number = divmod(self._lost.popleft(), 1 << _NUMBER_BITS)
-        message = self._messages.get(transfer)
-        if message is None or message.arrived >> number & 1:
-            return None
+    def _new_bytes_maximum(self) -> int:
+        if self.is_throttled:
+            return 1 - self.path.in_flight_bytes
+        if self._part_bytes > LOOPBACK_PART_BYTES:
+            return LOOPBACK_IN_FLIGHT_BYTES - self.path.in_flight_bytes
+        return NEVER
+
+    def _take_lost(self, room_bytes: int, now_us: int) -> tuple[OutgoingParts, range]:
+        """No numbers if the message was given up."""
+        message = next(iter(self._with_lost))
         if now_us - max(message.began_us, message.progress_us) >= TRANSFER_SILENCE_US:
             # The receiver acknowledges only other messages. An old one that has dropped this
             # message would never acknowledge the rest of it.
             self.cancel(message)
-            return None
-        message.repeated |= 1 << number
-        return message.part(number)
+            return message, range(0)
+        numbers = message.take_lost(_count_in(room_bytes, message.part_bytes))
+        message.repeated.add(numbers)
+        if not message.lost:
+            del self._with_lost[message]
+        return message, numbers
 
-    def _new_part(self, now_us: int) -> Part:
-        self._turn = turn = 1 - self._turn
-        queue = self._queues[turn] or self._queues[1 - turn]
+    def _take_new(self, room_bytes: int, now_us: int) -> tuple[OutgoingParts, range]:
+        """If short and long messages wait, each kind gets half of the bytes."""
+        short, long = self._queues
+        is_shared = bool(short and long)
+        queue = long if not short or (long and self._long_lead_bytes < 0) else short
         message = queue[0]
-        number = message.sent_below
-        if not number:
+        if not message.sent_below:
             message.began_us = now_us
             self.unsent_bytes -= message.size_bytes
-        message.sent_below += 1
-        if message.sent_below == message.count:
+        room_bytes = min(room_bytes, self._new_bytes_maximum())
+        numbers = message.take_new(_count_in(room_bytes, message.part_bytes))
+        if not message.has_new:
             queue.popleft()
-        return message.part(number)
+        size_bytes = min(len(numbers) * message.part_bytes, message.size_bytes)
+        lead_bytes = self._long_lead_bytes + (size_bytes if queue is long else -size_bytes)
+        self._long_lead_bytes = lead_bytes if is_shared else 0
+        return message, numbers
 
 
-def _keys(message: OutgoingParts, parts: int) -> Iterator[int]:
-    """The keys of a set of parts."""
-    first = message.transfer << _NUMBER_BITS
-    while parts:
-        lowest = parts & -parts
-        yield first + lowest.bit_length() - 1
-        parts ^= lowest
+def _count_in(room_bytes: int, part_bytes: int) -> int:
+    """The parts of a run that fills this room."""
+    return min(-(-room_bytes // part_bytes), RUN_BYTES_MAXIMUM // part_bytes, RUN_PIECES_MAXIMUM)
 
 
 def _arrived_in(acknowledgement: PartsArrived | PartsReceived) -> list[tuple[int, int]]:

@@ -6,10 +6,13 @@ Clients and replicas use it. There is no I/O, and the caller passes the time.
 from __future__ import annotations
 
 from collections import Counter, OrderedDict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from itertools import chain, islice
 from typing import Final, Generic, TypeAlias, TypeVar
 
 from raftudp.congestion.path import NEVER
+from raftudp.congestion.pieces import Joiner
+from raftudp.congestion.runs import Run, piece_of
 from raftudp.errors import DecodeError
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
@@ -42,42 +45,43 @@ PeerT = TypeVar("PeerT")
 class IncomingParts:
     """A large message that is being received."""
 
-    __slots__ = ("_count", "_data", "_part_bytes", "_transfer", "arrived", "heard_us", "size_bytes")
+    __slots__ = ("_joiner", "_transfer", "arrived", "heard_us", "size_bytes")
 
-    def __init__(self, first: Part) -> None:
-        """Start with the part that arrived first. Raises DecodeError if it contradicts itself.
+    def __init__(self, first: Part | Run) -> None:
+        """Start with what arrived first. Raises DecodeError if it contradicts itself.
 
         All parts except the last have the same size, so any part tells the size of the others.
         """
-        self._transfer = first.transfer
-        self._count = first.count
-        self.size_bytes = first.total_bytes
-        self._part_bytes = _part_bytes(first)
-        self._data: dict[int, bytes] = {}
+        part, first_bytes, _ = piece_of(first)
+        self._transfer = part.transfer
+        self.size_bytes = part.total_bytes
+        self._joiner = Joiner(part.total_bytes, _part_bytes(part, first_bytes))
         self.arrived = 0
         """Bit n is set if part n has arrived."""
         self.heard_us = 0
         self.add(first)
 
-    def add(self, part: Part) -> None:
-        """Add a part, new or repeated. Raises DecodeError if it contradicts the others."""
-        transfer, number, count, total_bytes, data = part
-        expected_bytes = min(self._part_bytes, self.size_bytes - number * self._part_bytes)
-        expected = (self._transfer, self._count, self.size_bytes, expected_bytes)
-        if (transfer, count, total_bytes, len(data)) != expected:
+    def add(self, parts: Part | Run) -> None:
+        """Add parts, new or repeated. Raises DecodeError if they contradict the others."""
+        (transfer, _, count, total_bytes, data), first_bytes, numbers = piece_of(parts)
+        joiner = self._joiner
+        if (
+            (transfer, count, total_bytes) != (self._transfer, joiner.count, self.size_bytes)
+            or not joiner.fits(numbers, len(data))
+            or (len(numbers) > 1 and first_bytes != joiner.piece_bytes)
+        ):
             raise DecodeError("the parts of a transfer contradict each other")
-        self._data.setdefault(number, data)
-        self.arrived |= 1 << number
+        joiner.add(numbers, data)
+        self.arrived |= (1 << numbers.stop) - (1 << numbers.start)
 
     @property
     def complete(self) -> bool:
         """Whether all parts have arrived."""
-        return len(self._data) == self._count
+        return self._joiner.is_complete
 
     def body(self) -> bytes:
         """The whole message. Call this only when it is complete."""
-        assert self.complete
-        return b"".join([self._data[number] for number in range(self._count)])
+        return self._joiner.body()
 
 
 class PartReceiver:
@@ -102,11 +106,12 @@ class PartReceiver:
         """Whether this message is incomplete."""
         return key in self._incoming
 
-    def receive(self, process: bytes, part: Part, now_us: int) -> bytes | None:
-        """Process a part. Returns the whole message when it is complete, once.
+    def receive(self, process: bytes, parts: Part | Run, now_us: int) -> bytes | None:
+        """Process a part or a run of them. Returns the whole message when it is complete, once.
 
-        Raises DecodeError if the part contradicts the others.
+        Raises DecodeError if they contradict the others.
         """
+        part = first_part(parts)
         key = (process, part.transfer)
         if part.transfer < PACED and (completed := self._completed.get(key)):
             # An old replica counts from 1 again when its process starts another instance.
@@ -114,10 +119,10 @@ class PartReceiver:
                 del self._completed[key]
         incoming = self._incoming.get(key)
         if incoming is not None:
-            incoming.add(part)
+            incoming.add(parts)
             self._incoming.move_to_end(key)
         elif key not in self._completed and self._has_room(process, part.total_bytes, now_us):
-            incoming = self._incoming[key] = IncomingParts(part)
+            incoming = self._incoming[key] = IncomingParts(parts)
             self.size_bytes += part.total_bytes
             self._bytes_of[process] += part.total_bytes
         else:
@@ -199,7 +204,7 @@ class Unacknowledged(Generic[PeerT]):
         """When `take` must be called."""
 
     def add(self, peer: PeerT, transfer: int, size_bytes: int, now_us: int) -> None:
-        """Record a part. Old senders wait for each acknowledgement, so theirs is due at once."""
+        """Record parts. Old senders wait for each acknowledgement, so theirs is due at once."""
         self._transfers.setdefault(peer, {})[transfer] = None
         self._size_bytes += size_bytes
         is_due = transfer < PACED or self._size_bytes >= ACKNOWLEDGEMENT_BYTES
@@ -212,16 +217,32 @@ class Unacknowledged(Generic[PeerT]):
         return transfers
 
 
+def first_part(parts: Part | Run) -> Part:
+    """The fields of a part or a run, with all its data."""
+    part: Part = parts.message if isinstance(parts, Run) else parts
+    return part
+
+
+def ranges_in(bits: int) -> Iterator[range]:
+    """The numbers of the bits that are set, lowest first."""
+    while bits:
+        lowest = bits & -bits
+        carried = bits + lowest  # clears the lowest range, and sets the bit after it
+        yield range(lowest.bit_length() - 1, (carried & -carried).bit_length() - 1)
+        bits &= carried
+
+
 def parts_received(transfer: int, arrived: int) -> PartsReceived:
     """The acknowledgement for versions up to 0.4. `arrived` has one bit for each part."""
     below = (~arrived & (arrived + 1)).bit_length() - 1
-    missing = [number for number in range(below, arrived.bit_length()) if not arrived >> number & 1]
-    return PartsReceived(transfer, below, tuple(missing[:PARTS_MISSING_MAXIMUM]))
+    gaps = ranges_in(arrived ^ ((1 << arrived.bit_length()) - 1))
+    missing = islice(chain.from_iterable(gaps), PARTS_MISSING_MAXIMUM)
+    return PartsReceived(transfer, below, tuple(missing))
 
 
-def _part_bytes(part: Part) -> int:
-    """The size of all parts except the last, calculated from one part."""
-    count, total_bytes, data_bytes = part.count, part.total_bytes, len(part.data)
+def _part_bytes(part: Part, data_bytes: int) -> int:
+    """The size of all parts except the last, calculated from one part with `data_bytes`."""
+    count, total_bytes = part.count, part.total_bytes
     if part.number < count - 1:
         part_bytes = data_bytes
     else:

@@ -57,7 +57,7 @@ class Leader:
         self.versions = versions
         self.writes = 0
         self._machine = ReplicatedState(decode_command)
-        self._responses = ResponseBatcher(944)
+        self._responses = ResponseBatcher(lambda _: 944)
         self._budget = WorkBudget(0)
         self._turns = Turns(self._budget, 1_000)
         self._watches = Watches(self._machine, self._responses, self._turns, self._budget)

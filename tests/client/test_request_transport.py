@@ -9,11 +9,12 @@ from raftudp.client.session.request_transport import (
     RequestTransport,
 )
 from raftudp.client.session.timers import Timers
+from raftudp.congestion.runs import cut_runs
 from raftudp.limits import BODY_BYTES_MINIMUM, PART_BYTES_OVERHEAD, TRANSFER_SILENCE_US
 from raftudp.wire.client_messages import PACED, Part, PartsReceived, Write
 from raftudp.wire.codec import decode_request, encode_request
 from raftudp.wire.part_sender import OutgoingParts
-from tests.client.world import SECOND
+from tests.client.world import CLUSTER, SECOND
 
 PART_BYTES = BODY_BYTES_MINIMUM - PART_BYTES_OVERHEAD
 PROCESS = b"p" * 16
@@ -29,7 +30,7 @@ def made() -> tuple[RequestTransport, Timers]:
 
 def sent_by(transport: RequestTransport, now_us: int = SECOND) -> list[int]:
     """The numbers of the parts that must be sent now."""
-    requests = [decode_request(body) for _, body, _, _ in transport.take_outgoing(now_us)]
+    requests = [one.request for one in cut_runs(transport.take_outgoing(now_us))]
     return [request.number for request in requests if isinstance(request, Part)]
 
 
@@ -87,6 +88,21 @@ def test_a_delivery_knows_whether_it_can_have_arrived_and_how_often() -> None:
     transport.receive_acknowledgement(PartsReceived(PACED + 1, 20, ()), SECOND + 20_000)
     sent_by(transport, SECOND + 20_000)
     assert small.may_arrive_twice
+
+
+def test_a_request_that_is_sent_again_in_smaller_parts_may_arrive_twice() -> None:
+    """It keeps its cluster, and is not taken for one that never left."""
+    sizes = {"a": 1_400}
+    transport = RequestTransport(
+        Timers(), Random(1), sizes.__getitem__, lambda _: CLUSTER, encode_request
+    )
+    delivery = transport.send("a", write_of(4), SECOND)
+    assert sent_by(transport) == [0, 1, 2]
+    assert not delivery.may_arrive_twice
+    sizes["a"] = BODY_BYTES_MINIMUM
+    again = cut_runs(transport.take_outgoing(SECOND))
+    assert [one.cluster for one in again] == [CLUSTER] * 4
+    assert delivery.is_under_way and delivery.may_have_arrived and delivery.may_arrive_twice
 
 
 def test_the_memory_for_requests_is_limited_for_each_server() -> None:

@@ -40,6 +40,7 @@ from raftudp.store.keys.slices import LeasesSlice
 from raftudp.store.untracked import untracked
 from raftudp.store.work import BYTES_PER_KEY
 from raftudp.wire import client_messages as w
+from raftudp.wire.batches import join_runs
 from raftudp.wire.codec import decode_answer, decode_request, encode_request
 from raftudp.wire.parts import PartReceiver
 from tests.replica.in_memory_cluster import CLUSTER, InMemoryCluster, Node
@@ -379,7 +380,7 @@ class MeteredCluster:
         inbox, cluster = self._inboxes[node.name], self.cluster
         batch = [inbox.popleft() for _ in range(min(len(inbox), DATAGRAMS_PER_WAKEUP))]
         messages = [one for one in batch if isinstance(one, AddressedMessage)]
-        requests = [one for one in batch if isinstance(one, ReceivedRequest)]
+        requests = join_runs([one for one in batch if isinstance(one, ReceivedRequest)], 1)
         outgoing_bytes = node.replica.service.large_messages.outgoing_bytes
         before = Events.read()
         node.replica.handle(messages, requests, cluster.now_us)

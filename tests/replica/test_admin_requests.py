@@ -47,7 +47,7 @@ class Office:
 
     def __init__(self) -> None:
         numbers: Iterator[int] = count(1)
-        self.responses = ResponseBatcher(944)
+        self.responses = ResponseBatcher(lambda _: 944)
         self.reports: list[RequestReport] = []
         self.administration = Administration(
             lambda size: next(numbers).to_bytes(size),

@@ -241,7 +241,7 @@ def test_answers_in_the_smallest_datagrams(start: Start) -> None:
         [
             (one.origin, parts_received(transfer, 0b101))
             for one in senders.values()
-            for transfer in one.request_of
+            for transfer in one.requests_of
         ]
     )
     assert {len(one.value) for one in results()} == {32_000}

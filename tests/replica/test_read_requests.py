@@ -38,7 +38,7 @@ def test_a_granted_read_waits_until_its_index_is_applied() -> None:
     """A read with read index 2 is not answered at index 1. It is answered at index 2, and the
     answer names it.
     """
-    store, responses = ReplicatedState(decode_command), ResponseBatcher(944)
+    store, responses = ReplicatedState(decode_command), ResponseBatcher(lambda _: 944)
     budget = WorkBudget(0)
     reads = Reads(
         store,
@@ -47,7 +47,7 @@ def test_a_granted_read_waits_until_its_index_is_applied() -> None:
         Backups(store),
         LeaseExpiry(store, LogWork(1)),
         keyspace=KeyspaceRequests(store, LogWork(1), int),
-        large_messages=LargeMessages(responses, 1_000, budget),
+        large_messages=LargeMessages(responses, lambda _: 1_000, budget),
         turns=Turns(budget, 1),
         budget=budget,
     )

@@ -26,7 +26,7 @@ BODY_BYTES = 944
 
 def test_answers_fit_into_datagrams() -> None:
     """With any results, and with the longest numbers and names. No result is lost."""
-    responses = ResponseBatcher(BODY_BYTES)
+    responses = ResponseBatcher(lambda _: BODY_BYTES)
     numbers = range(INTEGER_MAXIMUM - 200, INTEGER_MAXIMUM)
     for number in numbers:
         result = WriteResult(number, Outcome.INVALID, INTEGER_MAXIMUM)
@@ -45,7 +45,7 @@ def test_answers_fit_into_datagrams() -> None:
 
 def test_answers_have_a_limited_number_of_results() -> None:
     """Decoders have this limit for datagrams of any size."""
-    responses = ResponseBatcher(60_000)
+    responses = ResponseBatcher(lambda _: 60_000)
     for number in range(COMMANDS_PER_REQUEST_MAXIMUM + 1):
         responses.add_written(ONE, CLIENT, WriteResult(number, Outcome.DONE, 1))
     sizes = [
@@ -58,19 +58,18 @@ def test_answers_have_a_limited_number_of_results() -> None:
 
 def test_each_origin_has_its_own_answer() -> None:
     """Results never go to another client, and are returned once."""
-    responses = ResponseBatcher(BODY_BYTES)
+    responses = ResponseBatcher(lambda _: BODY_BYTES)
     responses.add_written(ONE, CLIENT, WriteResult(1, Outcome.DONE, 1))
     responses.add_written(OTHER, CLIENT, WriteResult(2, Outcome.DONE, 2))
     assert {origin for origin, _ in responses.take_answers(LEADER)} == {ONE, OTHER}
     assert responses.take_answers(LEADER) == []
 
 
-def test_a_large_result_has_an_answer_of_its_own() -> None:
-    """It is sent in parts, and does not delay the others."""
-    responses = ResponseBatcher(BODY_BYTES)
-    for number, size in enumerate((1, 5_000, 1)):
+def test_large_results_share_answers_only_with_each_other() -> None:
+    """They are sent in parts, and don't delay the small ones."""
+    responses = ResponseBatcher(lambda _: BODY_BYTES)
+    for number, size in enumerate((1, 5_000, 1, 5_000, 60_000, 100_000)):
         responses.add_value(ONE, 1, GetResult(number, bytes(size), 1))
-    counts = [
-        len(one.results) for _, one in responses.take_answers(LEADER) if isinstance(one, ReadAnswer)
-    ]
-    assert counts == [1, 1, 1]
+    answers = [one for _, one in responses.take_answers(LEADER) if isinstance(one, ReadAnswer)]
+    groups = [[result.request for result in one.results] for one in answers]
+    assert groups == [[0, 2], [1, 3], [4], [5]]

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.congestion.runs import cut_runs
 from raftudp.consensus.vocabulary import Cluster, Membership
 from raftudp.limits import CHALLENGES_MAXIMUM, VALUE_BYTES_OLD
 from raftudp.replica import large_messages
 from raftudp.replica import read_requests as reads
 from raftudp.replica import write_requests as writes
 from raftudp.replica.admin_requests import CHALLENGE_VALID_US
+from raftudp.replica.budget import WorkBudget
+from raftudp.replica.received import Origin
+from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.store.commands import CompareAndSet, Delete, Outcome, Put
 from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import (
@@ -43,6 +47,7 @@ from raftudp.wire.client_messages import (
     WriteRefused,
 )
 from raftudp.wire.codec import decode_answer, encode_answer, encode_request
+from raftudp.wire.parts import PartReceiver
 from tests.replica.in_memory_cluster import (
     BODY_BYTES,
     CLUSTER,
@@ -363,6 +368,37 @@ def test_a_large_value_travels_both_ways_in_parts(loses: int) -> None:
     answer = decode_answer(receive_in_parts(client, leader, first, loses))
     assert isinstance(answer, ReadAnswer)
     assert answer.results[0].value == value
+
+
+def test_a_repeated_get_is_left_out_of_a_shared_answer(
+    client: InMemoryClient, leader: Node
+) -> None:
+    """Its first answer has just arrived. The new gets beside it are answered, each one once."""
+    client.execute(Put(b"shared", bytes(3_000)))
+    for asked, answered in (((1, 2), [1, 2]), ((2, 3, 3, 4), [3, 4])):
+        first = client.send(leader, Read(True, tuple(GetRequest(n, b"shared") for n in asked)))
+        answer = decode_answer(receive_in_parts(client, leader, first, 100))
+        assert isinstance(answer, ReadAnswer)
+        assert [result.request for result in answer.results] == answered
+
+
+def test_an_answer_begins_again_in_smaller_parts_if_the_path_shrinks() -> None:
+    """Its request still gets no second answer, and its memory is freed at the end."""
+    origin, sizes, receiver = Origin(("10.0.0.9", 1), bytes(16)), [1_400], PartReceiver()
+    messages = large_messages.LargeMessages(
+        ResponseBatcher(lambda _: sizes[-1]), lambda _: sizes[-1], WorkBudget(0)
+    )
+    messages.send(origin, (7,), bytes(5_000), 0)
+    assert len(cut_runs(messages.take_parts(0, may_read=True))) == 4
+    sizes.append(1_000)
+    now_us = messages.next_deadline_us
+    ((_, run),) = messages.take_parts(now_us, may_read=True)
+    assert (run.piece_bytes < 1_000, receiver.receive(b"", run, now_us)) == (True, bytes(5_000))
+    for acknowledgement in receiver.acknowledgements(b"", [run.message.transfer]):
+        messages.receive_acknowledgement(origin, acknowledgement, now_us)
+    assert messages.take_parts(now_us, may_read=True) == []
+    assert messages.outgoing_bytes == 0
+    assert messages.is_answered(origin, 7, now_us)
 
 
 def test_parts_that_come_again_do_not_write_again(client: InMemoryClient, leader: Node) -> None:

@@ -27,7 +27,7 @@ class WatchedStore:
 
     def __init__(self, limits: HistoryLimits | None = None) -> None:
         self.machine = machine_with_session(limits)
-        self.responses = ResponseBatcher(944)
+        self.responses = ResponseBatcher(lambda _: 944)
         self.budget = WorkBudget(0)
         self.turns = Turns(self.budget, PENDING_READS_MAXIMUM)
         self.watches = Watches(self.machine, self.responses, self.turns, self.budget)

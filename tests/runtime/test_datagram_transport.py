@@ -327,8 +327,8 @@ def test_a_path_is_measured_with_a_request_that_every_version_acknowledges(
     ] == [*entries]
 
     assert [len(data) for data, _ in me.wire.whole] == [8_900, 512]
-    responses = ResponseBatcher(1_000)
-    large_messages = LargeMessages(responses, 1_000, WorkBudget(0))
+    responses = ResponseBatcher(lambda _: 1_000)
+    large_messages = LargeMessages(responses, lambda _: 1_000, WorkBudget(0))
     for origin, request, _ in peer.transport.open_batch(me.wire.whole, 3).requests:
         assert isinstance(request, Part)
         assert large_messages.receive_part(origin, request, 0) is None

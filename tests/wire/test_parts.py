@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftudp.congestion.path import NEVER
+from raftudp.congestion.runs import Run, cut_runs
 from raftudp.errors import DecodeError
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
@@ -22,10 +23,11 @@ from raftudp.limits import (
     TRANSFER_SILENCE_US,
     TRANSFERS_MAXIMUM,
 )
+from raftudp.wire.batches import join_runs
 from raftudp.wire.client_messages import PACED, ArrivedParts, Part, PartsArrived, PartsReceived
 from raftudp.wire.codec import decode_answer, encode_answer
 from raftudp.wire.part_sender import OutgoingParts, PartSender
-from raftudp.wire.parts import PartReceiver
+from raftudp.wire.parts import PartReceiver, ranges_in
 from tests.wire import strategies
 from tests.wire.old_parts import OldIncoming
 
@@ -74,6 +76,11 @@ PROCESS = b"p" * 16
 ROUND_TRIP_US = 20_000
 
 
+def parts_of(sender: PartSender, now_us: int, bytes_maximum: int = NEVER) -> list[Part]:
+    """What the sender wants to send now, one for each datagram."""
+    return [part for (part,) in cut_runs(zip(sender.take_parts(now_us, bytes_maximum)))]
+
+
 def carry(
     bodies: list[bytes], first_transfer: int, is_lost: Callable[[object], bool]
 ) -> tuple[list[bytes], list[Part]]:
@@ -83,10 +90,11 @@ def carry(
         sender.add(transfer, body, now_us)
     arrived, sent = [], []
     while sender:
-        parts = sender.take_parts(now_us, PARTS_MAXIMUM)
+        parts = parts_of(sender, now_us)
         sent += parts
         parts = [part for part in parts if not is_lost(part)]
-        arrived += filter(None, [receiver.receive(PROCESS, part, now_us) for part in parts])
+        runs = join_runs([(part,) for part in parts])
+        arrived += filter(None, [receiver.receive(PROCESS, run, now_us) for (run,) in runs])
         now_us += ROUND_TRIP_US
         transfers = dict.fromkeys(part.transfer for part in parts)
         for acknowledgement in receiver.acknowledgements(PROCESS, transfers):
@@ -128,14 +136,70 @@ def test_a_short_message_does_not_wait_for_a_long_one():
     assert list(map(len, arrived)) == [3_000, 500_000]
 
 
+def test_short_messages_get_half_of_the_bytes_beside_a_long_one():
+    """Neither kind can stop the other, although a run of the long one is much larger."""
+    _, sent = carry([bytes(600_000), *[bytes(3_000)] * 200], PACED, lambda _: False)
+    long_bytes = sum(len(part.data) for part in sent[:600] if part.transfer == PACED)
+    assert 0.35 < long_bytes / sum(len(part.data) for part in sent[:600]) < 0.65
+
+
+def test_a_window_of_parts_is_one_run_and_one_record():
+    """The work does not grow with the number of datagrams."""
+    sender = PartSender(BODY_BYTES_MINIMUM)
+    sender.add(PACED, bytes(500_000), 0)
+    (run,) = sender.take_parts(0)
+    assert isinstance(run, Run) and len(run.message.data) == sender.path.in_flight_bytes > 20_000
+
+
+@given(st.sets(st.integers(0, 70)))
+def test_the_ranges_of_bits_have_all_of_them_and_do_not_touch(numbers: set[int]):
+    """They are in order."""
+    ranges = list(ranges_in(sum(1 << number for number in numbers)))
+    assert [number for one in ranges for number in one] == sorted(numbers)
+    assert all(one.stop not in numbers for one in ranges)
+
+
+def test_a_larger_size_is_used_only_for_messages_that_have_not_begun():
+    """A running one continues."""
+    sender = PartSender(BODY_BYTES_MINIMUM)
+    sender.add(PACED, bytes(4 * PART_BYTES), 0)
+    sender.take_parts(0, 1)
+    sender.add(PACED + 1, bytes(1_400), 0)
+    assert sender.resize(1_400, lambda: 0, 0) == {}
+    sizes = [len(part.data) for part in parts_of(sender, 0)]
+    assert sizes == [*[PART_BYTES] * 3, 1_400 - PART_BYTES_OVERHEAD, PART_BYTES_OVERHEAD]
+
+
+@pytest.mark.parametrize(("sent_bytes", "earlier_copies"), [(2_000, 0), (9_000, 1)])
+def test_after_a_shrink_a_message_is_sent_again_and_its_copies_are_counted(
+    sent_bytes: int, earlier_copies: int
+):
+    """The large parts may still arrive, but they make a copy only if all of them were sent."""
+    sender, receiver, body = PartSender(1_400), PartReceiver(), body_of(9_000)
+    message = sender.add(PACED, body, 0)
+    large = sender.take_parts(0, sent_bytes)
+    assert sender.resize(BODY_BYTES_MINIMUM, lambda: PACED + 1, 1) == {PACED: PACED + 1}
+    assert (message.copies, sender.path.in_flight_bytes) == (earlier_copies, 0)
+    small = parts_of(sender, 1)
+    assert max(len(encode_answer(part)) for part in small) <= BODY_BYTES_MINIMUM
+    arrived = list(filter(None, [receiver.receive(PROCESS, one, 2) for one in large + small]))
+    assert arrived == [body] * message.copies == [body] * (earlier_copies + 1)
+    for transfer in (PACED, PACED + 1):
+        assert not message.has_ended
+        for acknowledgement in receiver.acknowledgements(PROCESS, [transfer]):
+            sender.acknowledge(acknowledgement, ROUND_TRIP_US)
+    assert sender.ended == [message]
+    assert (sender.size_bytes, sender.unsent_bytes, sender.path.in_flight_bytes) == (0, 0, 0)
+
+
 def test_parts_that_were_never_sent_cannot_be_acknowledged():
     """They are still sent."""
     sender = PartSender(BODY_BYTES_MINIMUM)
     message = sender.add(PACED, bytes(4 * PART_BYTES), 0)
-    sender.take_parts(0, 2)
+    sender.take_parts(0, 2 * PART_BYTES)
     sender.acknowledge(PartsArrived((ArrivedParts(PACED, b"\xff"),)), ROUND_TRIP_US)
     assert not message.has_ended
-    assert [part.number for part in sender.take_parts(ROUND_TRIP_US, 9)] == [2, 3]
+    assert [part.number for part in parts_of(sender, ROUND_TRIP_US)] == [2, 3]
 
 
 def test_a_cancelled_message_leaves_the_window_to_the_next_one():
@@ -143,9 +207,9 @@ def test_a_cancelled_message_leaves_the_window_to_the_next_one():
     sender = PartSender(BODY_BYTES_MINIMUM)
     first = sender.add(PACED, bytes(500_000), 0)
     sender.add(PACED + 1, bytes(500_000), 0)
-    window = len(sender.take_parts(0, PARTS_MAXIMUM))
+    window = len(parts_of(sender, 0))
     sender.cancel(first)
-    assert [part.transfer for part in sender.take_parts(0, PARTS_MAXIMUM)] == [PACED + 1] * window
+    assert [part.transfer for part in parts_of(sender, 0)] == [PACED + 1] * window
 
 
 def test_a_message_that_an_old_receiver_has_dropped_ends_although_others_arrive():
@@ -155,8 +219,8 @@ def test_a_message_that_an_old_receiver_has_dropped_ends_although_others_arrive(
     tail = dropped.part(68), dropped.part(69)
     for number, now_us in enumerate(range(0, 2 * TRANSFER_SILENCE_US, 5 * ROUND_TRIP_US), 2):
         sender.add(number, bytes(4_000), now_us)
-        parts = sender.take_parts(now_us, PARTS_MAXIMUM)
-        if dropped.arrived.bit_count() < 68:
+        parts = parts_of(sender, now_us)
+        if dropped.arrived.count < 68:
             parts = [part for part in parts if part not in tail]
         else:
             receiver.drop((PROCESS, 1))
@@ -164,7 +228,7 @@ def test_a_message_that_an_old_receiver_has_dropped_ends_although_others_arrive(
             receiver.receive(PROCESS, part, now_us)
         for one in receiver.acknowledgements(PROCESS, {part.transfer for part in parts}):
             sender.acknowledge(one, now_us + ROUND_TRIP_US)
-    assert dropped.has_ended and dropped.arrived.bit_count() == 68
+    assert dropped.has_ended and dropped.arrived.count == 68
     assert not sender
 
 
@@ -179,7 +243,7 @@ def test_on_loopback_the_parts_in_flight_fit_into_the_usual_socket_buffer():
     """It has 212,992 bytes."""
     sender = PartSender(59_900)
     sender.add(PACED, bytes(MESSAGE_BYTES_MAXIMUM), 0)
-    assert 120_000 < sum(len(part.data) for part in sender.take_parts(0, 99)) < 200_000
+    assert 120_000 < sum(len(part.data) for part in parts_of(sender, 0)) < 200_000
 
 
 def test_the_memory_for_incomplete_messages_is_limited_for_each_sender_and_in_all():
@@ -240,6 +304,8 @@ CONTRADICTIONS = {
     "too long": Part(7, 1, 3, 25, bytes(11)),
     "last too short": Part(7, 2, 3, 25, bytes(4)),
     "last too long": Part(7, 2, 3, 25, bytes(6)),
+    "a run of other sizes": Run(Part(7, 1, 3, 25, bytes(15)), 8),
+    "a run beyond the end": Run(Part(7, 2, 3, 25, bytes(15)), 10),
 }
 
 

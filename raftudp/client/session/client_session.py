@@ -50,6 +50,7 @@ from raftudp.client.session.roster import KnownServer, Roster, Source
 from raftudp.client.session.timers import Deadlines, Timers
 from raftudp.client.session.writes import RECOVERED, RENEWALS, PendingWrite, Writes
 from raftudp.common.quick import new_tuple
+from raftudp.congestion.runs import Run
 from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.errors import ClientError, NoAnswer, NotDone
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN, IDENTIFIER_BYTES
@@ -249,7 +250,7 @@ class Session:
     ) -> None:
         """Give an answer to its request. Only answers without a number in `pending` have a case."""
         match answer:
-            case Part():
+            case Part() | Run():
                 address = source.server if server is None else server.address
                 body = self._transport.receive_part(address, source.process, answer, now_us)
                 if body is not None:

@@ -12,11 +12,11 @@ from raftudp.client.session.timers import Timer, Timers, retry_us
 from raftudp.congestion.path import NEVER
 from raftudp.congestion.runs import Run
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.limits import PARTS_MAXIMUM, TRANSFER_BYTES_PER_PEER_MAXIMUM, TRANSFER_SILENCE_US
+from raftudp.limits import TRANSFER_BYTES_PER_PEER_MAXIMUM, TRANSFER_SILENCE_US
 from raftudp.wire.client_messages import PACED, Part, PartsArrived, PartsReceived, Request
 from raftudp.wire.codec import encode_request
 from raftudp.wire.part_sender import OutgoingParts, PartSender
-from raftudp.wire.parts import PartReceiver, TransferKey, Unacknowledged
+from raftudp.wire.parts import PartReceiver, TransferKey, Unacknowledged, first_part
 
 UNANSWERED_MAXIMUM: Final = 6
 """How often an acknowledgement is repeated for a replica up to version 0.4."""
@@ -64,8 +64,8 @@ class Delivery:
 
     @property
     def may_arrive_twice(self) -> bool:
-        """Whether a second complete copy can arrive: only if each part was sent twice. A receiver
-        accepts each datagram only once.
+        """Whether a second complete copy can arrive: only if each part was sent twice, or all of it
+        was sent again in smaller parts. A receiver accepts each datagram only once.
         """
         return False
 
@@ -93,16 +93,15 @@ class _PartedDelivery(Delivery):
     @property
     def duration_us(self) -> int:
         message = self._message
-        is_complete = message.arrived.bit_count() == message.count
-        return message.progress_us - message.began_us if is_complete else 0
+        return message.progress_us - message.began_us if message.is_complete else 0
 
     @property
     def may_have_arrived(self) -> bool:
-        return self._message.sent_below == self._message.count
+        return self._message.copies > 0
 
     @property
     def may_arrive_twice(self) -> bool:
-        return self._message.repeated.bit_count() == self._message.count
+        return self._message.copies > 1
 
     @property
     def is_under_way(self) -> bool:
@@ -192,14 +191,17 @@ class RequestTransport:
             self._out.append(Outgoing(server, body, cluster, request))
             return Delivery(now_us)
         sender = self._senders.get(server)
-        if sender is None or sender.body_bytes != budget:  # its name has another address now
-            if sender is not None:
-                sender.cancel_all()
-                self._forget_ended(sender)
+        if sender is None:
             sender = self._senders[server] = PartSender(budget)
+        self._resize(sender, budget, now_us)
         transfer = next(self._numbers)
         self._clusters[transfer] = cluster
         return _PartedDelivery(sender, sender.add(transfer, body, now_us), now_us)
+
+    def _resize(self, sender: PartSender, body_bytes: int, now_us: int) -> None:
+        if sender.body_bytes != body_bytes:
+            for old, new in sender.resize(body_bytes, self._numbers.__next__, now_us).items():
+                self._clusters[new] = self._clusters.pop(old)
 
     def receive_acknowledgement(self, answer: PartsArrived | PartsReceived, now_us: int) -> None:
         """Process an acknowledgement of parts. A server may be known at several addresses, but only
@@ -213,10 +215,11 @@ class RequestTransport:
         """Returns when to call it again."""
         clusters, due_us = self._clusters, NEVER
         for server, sender in self._senders.items():
-            out += [
-                Outgoing(server, encode_request(part), clusters[part.transfer], part)
-                for part in sender.take_parts(now_us, PARTS_MAXIMUM)
-            ]
+            if sender:
+                self._resize(sender, self.body_bytes(server), now_us)
+            for parts in sender.take_parts(now_us):
+                body = b"" if isinstance(parts, Run) else encode_request(parts)
+                out.append(Outgoing(server, body, clusters[first_part(parts).transfer], parts))
             self._forget_ended(sender)
             due_us = min(due_us, sender.next_deadline_us())
         return due_us
@@ -239,12 +242,14 @@ class RequestTransport:
 
     # ---- answers
 
-    def receive_part(self, server: str, process: bytes, part: Part, now_us: int) -> bytes | None:
-        """Process a part of an answer. Returns the complete answer when no part is missing.
+    def receive_part(
+        self, server: str, process: bytes, parts: Part | Run, now_us: int
+    ) -> bytes | None:
+        """Process parts of an answer. Returns the complete answer when no part is missing.
 
-        Raises DecodeError if the part contradicts earlier ones.
+        Raises DecodeError if they contradict earlier ones.
         """
-        body = self._receiver.receive(process, part, now_us)
+        body, part = self._receiver.receive(process, parts, now_us), first_part(parts)
         is_paced = part.transfer >= PACED
         self._latest_parts[server] = (now_us, is_paced)
         if is_paced:

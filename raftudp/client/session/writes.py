@@ -42,7 +42,6 @@ from raftudp.limits import (
     CLIENT_ID_BYTES_SHOWN,
     COMMANDS_PER_REQUEST_MAXIMUM,
     KEY_BYTES_OLD,
-    KIB,
     LONG_CALLS_AT_A_TIME,
     SESSION_OUTSTANDING_MAXIMUM,
     VALUE_BYTES_OLD,
@@ -75,13 +74,14 @@ from raftudp.store.keys.commands import (
 )
 from raftudp.wire import client_messages as messages
 from raftudp.wire.client_messages import Called, RefusalReason, WriteRefused, WriteResult
+from raftudp.wire.part_sender import SHORT_BYTES
 
 WRITE_OVERHEAD_BYTES: Final = 48
 """The bytes of a Write without its commands."""
 COMMAND_HEAD_BYTES: Final = 5
 """The bytes before each command of a Write."""
 
-BATCH_BYTES_IN_PARTS: Final = 16 * KIB
+BATCH_BYTES_IN_PARTS: Final = SHORT_BYTES - WRITE_OVERHEAD_BYTES
 """Writes that are sent in parts share a message up to this size. That fills the datagrams, and
 saves acknowledgements.
 """

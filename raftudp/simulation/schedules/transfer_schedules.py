@@ -8,6 +8,7 @@ from raftudp.client.requests import ListKeys
 from raftudp.client.results import Listing
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.roster import Source
+from raftudp.congestion.runs import Run
 from raftudp.consensus.vocabulary import ServerId
 from raftudp.errors import NotDone
 from raftudp.simulation.checks.violations import Violation
@@ -15,7 +16,7 @@ from raftudp.simulation.schedules.scripted_cluster import BODY_BYTES, CLUSTER
 from raftudp.store.commands import Outcome, Put
 from raftudp.store.keys.items import Item
 from raftudp.wire import client_messages as wire
-from raftudp.wire.parts import PartReceiver
+from raftudp.wire.parts import PartReceiver, first_part
 
 _LEADER = Source("a:6000", ServerId("a", b"i" * 16), b"p" * 16, CLUSTER)
 _CLIENT_ID = b"c" * 16
@@ -35,7 +36,7 @@ def write_given_up_in_a_shared_message(seed: int) -> None:
     link has room again, and the second write is still wanted.
     """
     session = _session(seed)
-    session.submit(Put(b"ahead", bytes(50_000)), 0, _LATE_US)
+    session.submit(Put(b"ahead", bytes(63_500)), 0, _LATE_US)
     given_up = session.submit(Put(b"given up", bytes(2_000)), 0, _LATE_US)
     session.submit(Put(b"wanted", bytes(2_000)), 0, _LATE_US)
     (hello,) = (one.request for one in session.take_outgoing(0))
@@ -51,9 +52,11 @@ def write_given_up_in_a_shared_message(seed: int) -> None:
     assert isinstance(outcome, NotDone)
     receiver, arrived = PartReceiver(), b""
     for now_us in range(10_000, 1_000_000, 10_000):
-        parts = [one.request for one in outgoing if isinstance(one.request, wire.Part)]
+        parts = [one.request for one in outgoing if isinstance(one.request, wire.Part | Run)]
         arrived += b"".join(receiver.receive(b"", part, now_us) or b"" for part in parts)
-        for answer in receiver.acknowledgements(b"", {part.transfer: None for part in parts}):
+        for answer in receiver.acknowledgements(
+            b"", {first_part(one).transfer: None for one in parts}
+        ):
             session.receive_answer(_LEADER, answer, now_us)
         session.handle_timer(now_us)
         outgoing = session.take_outgoing(now_us)
