@@ -67,7 +67,7 @@ def _encode_object(encoder: cbor2.CBOREncoder, value: Any) -> None:
     encoder.encode(tuple([getattr(value, name) for name in value.__match_args__]))
 
 
-def decode(data: bytes) -> object:
+def decode(data: bytes | memoryview) -> object:
     """Decode a single value that takes up all of `data`, or raise `DecodeError`.
 
     A wrong length can't waste memory: cbor2 allocates at most 64 KiB in advance.
@@ -77,7 +77,7 @@ def decode(data: bytes) -> object:
     # nobody else knows. If bytes are missing or left over, the second element is different.
     try:
         value, end = cbor2.loads(
-            _PAIR_HEAD + data + _MARK_HEAD + _MARK,
+            b"".join((_PAIR_HEAD, data, _MARK_HEAD, _MARK)),
             tag_hook=_reject,
             object_hook=_reject,
             semantic_decoders=_REJECT_ALL_TAGS,

@@ -176,7 +176,7 @@ class SnapshotDecoder:
                 raise DecodeError("a record of the snapshot is too long")
             if len(buffer) < _LENGTH_BYTES + length:
                 break
-            record = bytes(buffer[: _LENGTH_BYTES + length])
+            record = memoryview(buffer[: _LENGTH_BYTES + length])
             del buffer[: _LENGTH_BYTES + length]
             decoded = self._decode_record(cbor.decode(record[_LENGTH_BYTES:]))
             if decoded is not None:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
+from collections import deque
 from collections.abc import Sequence
-from itertools import islice
-from operator import itemgetter
+from itertools import accumulate, islice
+from operator import add, itemgetter
 
 from raftudp.store.keys.intervals import Interval
 from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM, OrderedRecords
@@ -36,6 +37,8 @@ class FrozenKeys:
         """The same intervals, joined where they touch."""
         self._read_up_to: bytes | None = None
         self._is_read = False
+        self._slices: deque[RecordsSlice] = deque()
+        """The rest of the latest page. With large values, a page has many slices."""
 
     @property
     def saved_count(self) -> int:
@@ -79,21 +82,21 @@ class FrozenKeys:
         A slice has at most `bytes_maximum`, unless it has only one key. It can be empty if all the
         keys visited in this step are new.
         """
-        if self._is_read:
-            return None
-        after = self._read_up_to
-        keys, records, has_more = self._live.page(after)
+        if not self._slices and not self._is_read:
+            self._slices += _slices_of(*self._read_page(), bytes_maximum)
+        return self._slices.popleft() if self._slices else None
+
+    def _read_page(self) -> RecordsSlice:
+        """The next keys, of any size. From now on they may change without being saved."""
+        keys, records, has_more = self._live.page(self._read_up_to)
         if len(self._saved) or self._deleted:
             keys, records, has_more = self._with_saved(keys, records, has_more)
-        end = len(keys)
-        if sum(map(len, keys)) + sum(map(len, records)) > bytes_maximum:
-            end = _count_fitting(keys, records, bytes_maximum)
-        self._is_read = end == len(keys) and not has_more
-        if end:
-            self._read_up_to = keys[end - 1]
+        self._is_read = not has_more
+        if keys:
+            self._read_up_to = keys[-1]
         if len(self._saved):
-            return self._remove_saved(keys[:end], records[:end])
-        return RecordsSlice(keys[:end], records[:end])
+            return self._remove_saved(keys, records)
+        return RecordsSlice(keys, records)
 
     def _with_saved(
         self, keys: list[bytes], records: list[bytes], has_more: bool
@@ -130,11 +133,16 @@ class FrozenKeys:
         return RecordsSlice([key for key, _ in existing], [record for _, record in existing])
 
 
-def _count_fitting(keys: Sequence[bytes], records: Sequence[bytes], bytes_maximum: int) -> int:
-    """How many of the first keys and records fit into `bytes_maximum`. At least one."""
-    size = 0
-    for position, (key, record) in enumerate(zip(keys, records, strict=True)):
-        size += len(key) + len(record)
-        if size > bytes_maximum:
-            return max(position, 1)
-    return len(keys)
+def _slices_of(
+    keys: Sequence[bytes], records: Sequence[bytes], bytes_maximum: int
+) -> list[RecordsSlice]:
+    """Cut a page into slices of `bytes_maximum`, or of a single larger key. At least one."""
+    if sum(map(len, keys)) + sum(map(len, records)) <= bytes_maximum:
+        return [RecordsSlice(keys, records)]
+    ends = [0, *accumulate(map(add, map(len, keys), map(len, records)))]
+    slices, begin = [], 0
+    while begin < len(keys):
+        end = max(bisect_right(ends, ends[begin] + bytes_maximum) - 1, begin + 1)
+        slices.append(RecordsSlice(keys[begin:end], records[begin:end]))
+        begin = end
+    return slices
