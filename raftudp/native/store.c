@@ -10,7 +10,7 @@ enum {
     PUT_CODE = 1,
     PLAIN_ASSIGN_CODE = 12,
     KEY_BYTES_OLD = 1024,     /* as in limits.py; longer keys depend on the feature level */
-    RECORD_BYTES = 8192,      /* larger values are in several log entries */
+    RECORD_BYTES = 8192,      /* for larger values, copying takes most of the time */
     REVISION_BYTES = 8,
     MODIFIED_AT = 8, CREATED_AT = 16, VERSION_AT = 24, LEASE_AT = 32, /* in a long record */
     OUTCOME_BITS = 3          /* below the revision of a result; 0 is Outcome.DONE */

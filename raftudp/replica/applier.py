@@ -7,6 +7,7 @@ read while it has made only some of its changes.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from operator import itemgetter
 from typing import Final
 
 from raftudp.consensus.vocabulary import Entry, EntryKind, Index
@@ -15,10 +16,13 @@ from raftudp.replica.snapshot_work import SnapshotWork
 from raftudp.replica.write_requests import WriteRequests
 from raftudp.store.commands import Command, CommandKey, Result
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import COMMAND_WORK, Steps
+from raftudp.store.work import COMMAND_WORK, Steps, work_of
 
 PUT_WORK: Final = 2
-"""To apply a put that the native module knows, and to answer it."""
+"""To apply a put that the native module knows, and to answer it, without its bytes."""
+PUTS_PER_STEP: Final = 256
+"""Such a put has up to 9 KiB, so these take less than a share."""
+_DATA: Final = itemgetter(2)
 
 
 class Applier:
@@ -53,7 +57,8 @@ class Applier:
             if self._command is None:
                 if digests.next_index == index - 1:
                     self._snapshots.begin_digest()
-                stop = end if at_once else min(end, index + 1 + budget.commands // PUT_WORK)
+                count = min(1 + budget.commands // PUT_WORK, PUTS_PER_STEP)
+                stop = end if at_once else min(end, index + count)
                 if digests.next_index is not None:
                     stop = min(stop, digests.next_index + 1)
                 self._apply_short(index, [*entries[index - first : stop - first]], now_us, at_once)
@@ -75,7 +80,8 @@ class Applier:
                 if puts:
                     writes.puts_applied(puts, index + position, now_us)
                     puts = []
-                budget.commands -= PUT_WORK * count
+                size_bytes = sum(map(len, map(_DATA, entries[position : position + count])))
+                budget.commands -= work_of(PUT_WORK * count, size_bytes)
                 position += count
                 continue
             term, kind, data = entries[position]

@@ -7,6 +7,8 @@ that follow its snapshot, up to a limit.
 
 from __future__ import annotations
 
+from bisect import bisect_left
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from raftudp.consensus.vocabulary import Index
@@ -42,10 +44,11 @@ class Compaction(NamedTuple):
         log_entries: int,
         log_bytes: int,
         *,
+        bytes_after: Callable[[Index], int],
         count_maximum: int,
     ) -> Index:
         """The last index to drop now of a log that begins at `first`. A smaller index than `first`
-        means none.
+        means none. `bytes_after` gives the size of the entries after an index.
 
         Each call drops at most `count_maximum` entries, because freeing memory takes time.
         """
@@ -53,5 +56,8 @@ class Compaction(NamedTuple):
         last = min(applied, first_needed_index - 1) if waits else applied
         too_many = log_entries - self.entries
         if log_bytes > self.bytes:
-            too_many = max(too_many, log_entries - log_entries * self.bytes // log_bytes)
+            # Entries differ too much in size to use their average.
+            indexes = range(first, first + log_entries)
+            place = bisect_left(indexes, True, key=lambda index: bytes_after(index) <= self.bytes)
+            too_many = max(too_many, place + 1)
         return min(last, first - 1 + min(too_many, count_maximum))

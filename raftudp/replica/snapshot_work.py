@@ -186,7 +186,13 @@ class SnapshotWork:
         first_needed_index = server.first_needed_index(now_us)
         most = self._budget.share * PASSED_PER_KEY // 4
         last = self._compaction.drop_up_to(
-            first, applied, first_needed_index, entries, size_bytes, count_maximum=most
+            first,
+            applied,
+            first_needed_index,
+            entries,
+            size_bytes,
+            bytes_after=server.log_bytes_after,
+            count_maximum=most,
         )
         self._budget.upkeep -= max(0, last + 1 - first) // PASSED_PER_KEY
         return LogCompacted(last) if last >= first else None

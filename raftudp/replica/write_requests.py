@@ -17,7 +17,6 @@ from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import DecodeError
 from raftudp.feature_level import ONE_REVISION
 from raftudp.limits import (
-    ENTRY_DATA_BYTES_MAXIMUM,
     PENDING_WRITES_MAXIMUM,
     SMALL_WORK,
     TOKEN_MINIMUM_MAXIMUM,
@@ -86,8 +85,8 @@ RENEWALS_RESERVE: Final = 4_096
 """So many renewals can still wait when other requests are refused."""
 _RENEWALS: Final = (RenewLease, KeepLease)
 _PUTS: Final = (Put, PlainPut)
-_BYTES_PER_KEY: Final = ENTRY_DATA_BYTES_MAXIMUM // 2
-"""A large command becomes many entries, which are sent and written one by one."""
+_BYTES_PER_KEY: Final = 384
+"""The bytes of a command count more than others: they go to each follower and to the disk."""
 _OF_MANY_KEYS: Final = (Transaction, Txn)
 """The data limit is always checked for these."""
 PROPOSAL: Final = "writes"
