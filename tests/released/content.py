@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 
-from raftudp.consensus.vocabulary import Cluster, EntryKind, Membership
+from raftudp.consensus.vocabulary import Cluster, Entry, EntryKind, Membership
 from raftudp.disk.data_directory import DataDirectory
 from raftudp.disk.recovery import recover
 from raftudp.encoding.records import decode_command
@@ -35,7 +36,13 @@ def replayed(path: Path, name: str) -> ReplicatedState:
         directory.close()
     assert instance is not None
     _, state, store = instance
-    for index, (term, kind, data) in enumerate(state.entries, start=state.base.index + 1):
+    apply_entries(store, state.entries)
+    return store
+
+
+def apply_entries(store: ReplicatedState, entries: Sequence[Entry]) -> None:
+    """Apply the entries that follow the store's last one."""
+    for index, (term, kind, data) in enumerate(entries, start=store.last_applied + 1):
         if kind is EntryKind.COMMAND and isinstance(data, bytes):
             store.apply_command(index, term, data)
         elif kind is EntryKind.COMMAND_PART and isinstance(data, bytes):
@@ -44,4 +51,3 @@ def replayed(path: Path, name: str) -> ReplicatedState:
             store.apply_level(index, data)
         else:
             store.apply_other(index, term)
-    return store

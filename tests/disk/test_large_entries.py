@@ -1,0 +1,106 @@
+"""A log whose commands are cut into parts up to a level entry, and whole after it."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftudp.consensus.outputs import Outputs
+from raftudp.consensus.vocabulary import Entry, EntryKind
+from raftudp.disk.disk_log import DiskLog
+from raftudp.disk.inspection import inspect, read_items
+from raftudp.disk.manifest import read_manifest
+from raftudp.disk.snapshot_file import SnapshotWriter
+from raftudp.encoding.records import encode_command
+from raftudp.feature_level import ONE_REVISION
+from raftudp.limits import ENTRY_DATA_BYTES_MAXIMUM
+from raftudp.replica.snapshot_steps import SnapshotSource
+from raftudp.store.commands import Command, OpenSession, Put
+from tests.disk.memory_files import MemoryFiles, before_sync
+from tests.disk.test_recovery import begun
+from tests.disk.written_instance import ASIDE, command, head_at, kept_of, reopen, write
+from tests.released.content import apply_entries
+from tests.store.applying import empty_machine
+
+CLIENT = b"c" * 16
+VALUES = {b"cut": b"1" * 2_000, b"whole": b"2" * 20_000}
+LEVEL = Entry(1, EntryKind.LEVEL, ONE_REVISION)
+
+
+def put(sequence: int, key: bytes) -> bytes:
+    return encode_command(Command(CLIENT, 2, sequence, 1, Put(key, VALUES[key])))
+
+
+def cut(data: bytes) -> list[Entry]:
+    step = ENTRY_DATA_BYTES_MAXIMUM
+    *parts, last = (data[begin : begin + step] for begin in range(0, len(data), step))
+    return [*(Entry(1, EntryKind.COMMAND_PART, part) for part in parts), command(1, last)]
+
+
+WHOLE = command(1, put(2, b"whole"))
+ENTRIES = [
+    command(1, encode_command(Command(CLIENT, 0, 0, 0, OpenSession()))),
+    *cut(put(1, b"cut")),
+    *cut(put(2, b"whole"))[:2],  # its leader did not finish it
+    LEVEL,
+    WHOLE,
+]
+"""From index 2 on."""
+
+
+def save_snapshot_at(files: MemoryFiles, log: DiskLog, index: int) -> None:
+    store = empty_machine()
+    store.apply_other(1, 1)
+    apply_entries(store, ENTRIES[: index - 1])
+    source = SnapshotSource(store, head_at(index, 1)._replace(level=store.level))
+    writer = SnapshotWriter(files, ASIDE)
+    while not source.is_read:
+        writer.write(source.read())
+    writer.finish()
+    log.adopt_snapshot(ASIDE, index)
+
+
+@pytest.mark.parametrize("index", range(1, len(ENTRIES) + 2))
+def test_a_snapshot_may_end_at_any_entry(index: int) -> None:
+    """Also between the parts of a command. A start and an inspection find the same keys."""
+    files, log = begun()
+    write(log, Outputs(first_index=2, entries=ENTRIES))
+    save_snapshot_at(files, log, index)
+    inspected = list(read_items(files, inspect(files)))
+    assert [(item.key, item.value) for item in inspected] == list(VALUES.items())
+    assert [item.revision for item in inspected] == [5, 9]
+    instance = reopen(files).instance
+    assert instance is not None and instance.state.base.index == index
+    apply_entries(instance.state_machine, instance.state.entries)
+    assert list(instance.state_machine.store.items()) == inspected
+
+
+def level_in_manifest(files: MemoryFiles) -> int:
+    manifest = read_manifest(files)
+    assert manifest is not None
+    return manifest.level
+
+
+def test_no_crash_leaves_a_large_entry_under_an_old_format(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Version 0.5.0 would take it for damage. The level entry may be in the same batch."""
+    files, log = begun()
+    crashed: list[MemoryFiles] = []
+    with monkeypatch.context() as patch:
+        before_sync(patch, lambda: crashed.extend([files.copy(), files.copy(lambda n: n % 2 > 0)]))
+        write(log, Outputs(first_index=2, entries=[LEVEL]), Outputs(first_index=3, entries=[WHOLE]))
+    found = {
+        (any(b"2" * 100 in file.data for file in one.files.values()), level_in_manifest(one))
+        for one in crashed
+    }
+    assert found == {(False, 0), (False, ONE_REVISION), (True, ONE_REVISION)}
+
+
+def test_the_format_stays_if_the_level_entry_is_truncated() -> None:
+    """The segments still have the large entry, also after a start."""
+    files, log = begun()
+    write(log, Outputs(first_index=2, entries=[LEVEL, WHOLE]))
+    parts = cut(put(1, b"cut"))
+    write(log, Outputs(truncate_after=1, first_index=2, entries=parts))
+    for _ in range(2):
+        kept = kept_of(reopen(files))
+        assert kept is not None and list(kept.entries[1:]) == parts
+        assert level_in_manifest(files) == ONE_REVISION
