@@ -28,6 +28,8 @@ ONE_REVISION: Final = 6
 """From this level on, all commands and answers have revisions in place of log indexes. Keys and
 values may be larger, and commands may check the rights on a lease's keys.
 """
+WHOLE_COMMANDS: Final = ONE_REVISION
+"""From this level on, a command of any size is one entry."""
 LARGE_WINDOWS: Final = KEYSPACE
 """A follower that supports this level keeps `limits.REORDER_BYTES_MAXIMUM` after a lost datagram.
 The log's own level does not matter for that.

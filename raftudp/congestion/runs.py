@@ -45,6 +45,21 @@ def piece_of(received: Any) -> tuple[Any, int, range]:
     return message, piece_bytes, range(message.number, message.number + count)
 
 
+def message_of(received: Any) -> Any:
+    """For a run, its message. Anything else is returned as it is."""
+    return received.message if type(received) is Run else received
+
+
+def only(received: Any, numbers: range) -> Any:
+    """These pieces of a run, or of a single piece."""
+    message, piece_bytes, whole = piece_of(received)
+    if numbers == whole:
+        return received
+    begin = (numbers.start - whole.start) * piece_bytes
+    data = message.data[begin : begin + len(numbers) * piece_bytes]
+    return run_of(message._replace(number=numbers.start, data=data), piece_bytes)
+
+
 def cut(run: Run) -> Iterator[Any]:
     """The messages of a run, one for each datagram."""
     message, piece_bytes = run

@@ -1,9 +1,9 @@
-"""The AppendEntries that a leader has sent to one follower, and which of them it must send again.
+"""The AppendEntries that a leader has sent to one follower, and what of them it must send again.
 
 A follower answers every AppendEntries. An acceptance acknowledges all entries up to its index. A
 rejection of a message that came after a gap says that this message has arrived, and waits in the
-follower's `ReorderBuffer`. So the leader knows each message that is missing, and sends only these
-again.
+follower's `ReorderBuffer`. Of a message that travels in pieces, the follower reports the pieces
+until it has all. So the leader knows each datagram that is missing, and sends only these again.
 
 Nothing here affects safety: only acceptances move the match index.
 """
@@ -11,77 +11,156 @@ Nothing here affects safety: only acceptances move the match index.
 from __future__ import annotations
 
 from collections import OrderedDict
-from itertools import chain
 from typing import Final
 
 from raftudp.congestion.flight import Flight, single
-from raftudp.congestion.path import Path
+from raftudp.congestion.path import NEVER, Path
+from raftudp.congestion.ranges import Ranges
+from raftudp.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM
+from raftudp.consensus.messages import EntryPiecesReceived
 from raftudp.consensus.vocabulary import Index
-from raftudp.limits import DATAGRAM_BYTES_MINIMUM, ENVELOPE_BYTES_MAXIMUM
+from raftudp.limits import DATAGRAM_BYTES_MINIMUM, ENTRY_PIECES_MAXIMUM, ENVELOPE_BYTES_MAXIMUM
 
 WATCHED_ROUNDS_MAXIMUM: Final = 64
+KEYS_PER_MESSAGE: Final = ENTRY_PIECES_MAXIMUM + 1
+"""One is never used, so that no range of lost keys reaches into the next message."""
+
+
+def key_of(previous: Index, number: int = 0) -> int:
+    """The key in a `Flight` for this datagram of the message after `previous`."""
+    return previous * KEYS_PER_MESSAGE + number
+
+
+class SentMessage:
+    """An AppendEntries with the entries after `previous` up to `last`, whole or in pieces."""
+
+    __slots__ = (
+        "count",
+        "last",
+        "missing",
+        "piece_bytes",
+        "previous",
+        "round",
+        "sent_below",
+        "size_bytes",
+    )
+
+    def __init__(self, previous: Index, last: Index, size_bytes: int, piece_bytes: int = 0) -> None:
+        self.previous, self.last, self.size_bytes = previous, last, size_bytes
+        self.piece_bytes = piece_bytes
+        """0 if it is whole."""
+        self.count = -(-size_bytes // piece_bytes) if piece_bytes else 1
+        """Its datagrams."""
+        self.sent_below = 0
+        """The datagrams below this number were sent at least once."""
+        self.missing = self.count
+        """How many of them are not known to have arrived."""
+        self.round = NEVER
+        """The round in which its last datagram was first sent."""
 
 
 class EntryTransfer:
-    """A message with entries is known by its `previous_log_index`. It is in flight, lost, or
-    buffered by the follower, until it is acknowledged.
+    """A message with entries is known by its `previous_log_index`. Each of its datagrams is not
+    sent yet, in flight, lost, or kept by the follower, until the message is acknowledged.
     """
 
-    __slots__ = ("_lone", "_messages", "_watched", "flight", "lost", "unacknowledged_bytes")
+    __slots__ = (
+        "_lone",
+        "_lone_us",
+        "_messages",
+        "_watched",
+        "flight",
+        "lost",
+        "unacknowledged_bytes",
+    )
 
     def __init__(self, path: Path) -> None:
         self.flight = Flight(path)
-        """Has the messages with entries, and each watched round under its negative number."""
-        self._messages: OrderedDict[Index, tuple[Index, int, int]] = OrderedDict()
-        """In the order of the log: the last index, the size, and the round in which it was first
-        sent.
+        """Has the datagrams with entries (`key_of`), and each watched round under its negative
+        number.
         """
+        self._messages: OrderedDict[Index, SentMessage] = OrderedDict()
+        """In the order of the log."""
         self.unacknowledged_bytes = 0
         """The size of these messages. After a loss, the follower must buffer nearly that much."""
-        self.lost: set[Index] = set()
+        self.lost = Ranges()
+        """The keys of the datagrams that wait to be sent again."""
         self._watched: dict[int, int] = {}
         """Rounds with a heartbeat or a copy, and how many answers each still needs. They measure
         the path. A heartbeat also shows that the messages before it were lost.
         """
-        self._lone: tuple[Index, Index, int, int, int] | None = None
-        """The arguments of `sent` for a small message that is the only one under way. It is
-        recorded only if another one follows before its answer. That saves much of the leader's
-        time for a client that writes one key after the other.
+        self._lone: SentMessage | None = None
+        """A small message that is the only one under way. It is recorded only if another one
+        follows before its answer. That saves much of the leader's time for a client that writes one
+        key after the other.
         """
+        self._lone_us = 0
 
     # ---- sending
 
-    def sent(self, previous: Index, last: Index, size_bytes: int, round_: int, now_us: int) -> None:
-        """Record a message with the entries after `previous` up to `last`, new or lost."""
-        if self._lone is not None:
-            self._record(*self._lone)
-        elif not self._messages and size_bytes <= DATAGRAM_BYTES_MINIMUM:
-            self._lone = (previous, last, size_bytes, round_, now_us)
-            return
-        self._record(previous, last, size_bytes, round_, now_us)
-
-    def _record(
-        self, previous: Index, last: Index, size_bytes: int, round_: int, now_us: int
-    ) -> None:
-        self._lone = None
-        is_repeated = previous in self._messages
-        if is_repeated:
-            self.lost.remove(previous)
-        else:
-            self._messages[previous] = (last, size_bytes, round_)
-            self.unacknowledged_bytes += size_bytes
-        self.flight.sent(single(previous), size_bytes + ENVELOPE_BYTES_MAXIMUM, now_us, is_repeated)
-
-    def last_index_of(self, previous: Index) -> Index:
-        """Where a message that was sent ends. A repetition must end there too: the follower finds
-        the next message in its buffer by this index.
+    def unfinished(self, next_index: Index) -> SentMessage | None:
+        """The message to send before any new one: the first with a lost datagram, or else the one
+        for `next_index` if only some of its pieces have left.
         """
-        return self._messages[previous][0]
+        if self.lost:
+            return self._messages[self.lost.first.start // KEYS_PER_MESSAGE]
+        return self._messages.get(next_index - 1)
+
+    @property
+    def first_index(self) -> Index | None:
+        """The first entry of the messages that are not acknowledged, if there are any."""
+        first = self._lone or next(iter(self._messages.values()), None)
+        return None if first is None else first.previous + 1
+
+    def send(self, message: SentMessage, round_: int, now_us: int) -> range:
+        """Record the next run of a new or `unfinished` message, and return the numbers of its
+        datagrams. It is as long as the path allows.
+        """
+        if self._lone is not None:
+            self._record_lone()
+        elif not self._messages and message.size_bytes <= DATAGRAM_BYTES_MINIMUM:
+            if not message.piece_bytes:
+                self._lone, self._lone_us, message.round = message, now_us, round_
+                return range(1)
+        return self._send(message, round_, now_us)
+
+    def _record_lone(self) -> None:
+        message, self._lone = self._lone, None
+        assert message is not None
+        self._send(message, message.round, self._lone_us)
+
+    def _send(self, message: SentMessage, round_: int, now_us: int) -> range:
+        first_key, piece_bytes, count = key_of(message.previous), message.piece_bytes, 1
+        if piece_bytes:
+            count = -(
+                -self.flight.path.room_bytes(now_us) // (piece_bytes + ENVELOPE_BYTES_MAXIMUM)
+            )
+            count = min(count, RUN_PIECES_MAXIMUM, RUN_BYTES_MAXIMUM // piece_bytes)
+        is_repeated = bool(self.lost)
+        if is_repeated:
+            keys = self.lost.first[:count]
+            self.lost.remove(keys)
+            begin, end = keys.start - first_key, keys.stop - first_key
+        else:
+            begin = message.sent_below
+            end = message.sent_below = min(begin + count, message.count)
+            keys = range(first_key + begin, first_key + end)
+            if not begin:
+                self._messages[message.previous] = message
+                self.unacknowledged_bytes += message.size_bytes
+            if end == message.count:
+                message.round = round_
+        size_bytes = message.size_bytes
+        if piece_bytes:
+            size_bytes = min(end * piece_bytes, size_bytes) - begin * piece_bytes
+        size_bytes += (end - begin) * ENVELOPE_BYTES_MAXIMUM
+        self.flight.sent(keys, size_bytes, now_us, is_repeated)
+        return range(begin, end)
 
     def watch(self, round_: int, answers: int, now_us: int) -> None:
         """Expect so many answers to this round. If one is missing, a datagram was lost."""
         if self._lone is not None:
-            self._record(*self._lone)
+            self._record_lone()
         if len(self._watched) == WATCHED_ROUNDS_MAXIMUM:
             oldest = next(iter(self._watched))
             del self._watched[oldest]
@@ -104,56 +183,71 @@ class EntryTransfer:
     def accepted(self, index: Index, now_us: int) -> None:
         """Record that the follower has all entries up to `index`."""
         if self._lone is not None:
-            if self._lone[1] <= index:
+            if self._lone.last <= index:
                 self._lone = None
                 self.flight.path.note_outcome(1, 0)
             return
         messages, arrived = self._messages, []
-        for previous, (last, size_bytes, _) in messages.items():
-            if last > index:
+        for previous, message in messages.items():
+            if message.last > index:
                 break
             arrived.append(previous)
-            self.unacknowledged_bytes -= size_bytes
-        for previous in arrived:
-            del messages[previous]
-        if self.lost:
-            self.lost.difference_update(arrived)
+            self.unacknowledged_bytes -= message.size_bytes
         if arrived:
-            self.flight.arrived((range(arrived[0], arrived[-1] + 1),), now_us)
+            for previous in arrived:
+                del messages[previous]
+            self._arrived([range(key_of(arrived[0]), key_of(arrived[-1] + 1))], now_us)
 
     def will_continue_after(self, index: Index) -> bool:
-        """Whether the entry after `index` is in a message that is in flight or will be sent again.
+        """Whether the entry after `index` is in a message of which a datagram is in flight or will
+        be sent.
 
-        If that message seemed to be buffered, a follower whose log ends at `index` has dropped its
-        buffer, for example in a restart.
+        If all of that message seemed to have arrived, a follower whose log ends at `index` has
+        dropped it or some of its pieces, for example in a restart.
         """
-        found = index if index in self._messages else None
-        if found is None:  # the transport may have split a message
-            spans = self._messages.items()
-            found = next((first for first, (last, _, _) in spans if first <= index < last), None)
-        return found is not None and (found in self.flight or found in self.lost)
+        found = self._messages.get(index)
+        if found is None:  # a message from before a rewind may have ended elsewhere
+            messages = self._messages.values()
+            found = next((one for one in messages if one.previous <= index < one.last), None)
+        return found is not None and found.missing > 0
 
     def buffered(self, previous: Index, round_: int, now_us: int) -> None:
         """Record that a message of this round arrived after a gap."""
         message = self._messages.get(previous)
         # An earlier round was a heartbeat with the same `previous_log_index`.
-        if message is not None and round_ >= message[2]:
-            self.lost.discard(previous)
-            self.flight.arrived((single(previous),), now_us)
+        if message is not None and round_ >= message.round:
+            keys = range(key_of(previous), key_of(previous, message.count))
+            message.missing -= self._arrived([keys], now_us)
+
+    def pieces_arrived(self, report: EntryPiecesReceived, now_us: int) -> None:
+        """Record the pieces that the follower has of an incomplete entry."""
+        message = self._messages.get(report.previous_log_index)
+        if message is not None and message.piece_bytes == report.piece_bytes:
+            bounds = [key_of(message.previous, number) for number in report.runs]
+            message.missing -= self._arrived(list(map(range, bounds[::2], bounds[1::2])), now_us)
+
+    def _arrived(self, keys: list[range], now_us: int) -> int:
+        """Returns how many of these datagrams were in flight or seemed lost."""
+        lost = self.lost.count
+        if lost:
+            for some in keys:
+                self.lost.remove(some)
+        return lost - self.lost.count + self.flight.arrived(keys, now_us)
 
     def find_losses(self, now_us: int) -> None:
-        """Add the messages that count as lost now to `lost`."""
-        for key in chain(*self.flight.take_overtaken(now_us)):
-            if key < 0:
-                del self._watched[-key]
+        """Add the datagrams that count as lost now to `lost`."""
+        for keys in self.flight.take_overtaken(now_us):
+            if keys.start < 0:
+                del self._watched[-keys.start]
             else:
-                self.lost.add(key)
+                self.lost.add(keys)
 
     def clear(self) -> None:
         """Forget the messages with entries, because the leader continues elsewhere in its log."""
-        for previous in self._messages:
-            self.flight.forget(single(previous))
-        self._messages.clear()
+        if messages := self._messages:
+            first, last = next(iter(messages)), next(reversed(messages))
+            self.flight.forget(range(key_of(first), key_of(last + 1)))
+        messages.clear()
         self.lost.clear()
         self._lone = None
         self.unacknowledged_bytes = 0

@@ -153,20 +153,24 @@ class Log:
         assert first > base_index
         return self._entries[first - base_index - 1 : last - base_index]
 
-    def batch(
-        self, first: Index, bytes_maximum: int, entries_maximum: int
-    ) -> tuple[tuple[Entry, ...], int]:
-        """Return as many entries from `first` on as fit, and their size in bytes.
+    def entry_at(self, index: Index) -> Entry:
+        """The entry at `index`, which the log must have."""
+        assert index > self.base.index
+        return self._entries[index - self.base.index - 1]
 
-        At least one entry, if there is any.
+    def batch_end(
+        self, first: Index, bytes_maximum: int, entries_maximum: int
+    ) -> tuple[Index, int]:
+        """The last index of as many entries from `first` on as fit, and their size in bytes.
+
+        The log must have `first`. That entry counts even if it does not fit.
         """
-        entries, begin = self._entries, first - self.base.index - 1
-        assert begin >= 0
-        ends, begin_bytes = self._ends, self._ends[begin]
-        stop = min(len(entries), begin + entries_maximum)
-        end = bisect_right(ends, begin_bytes + bytes_maximum, begin + 1, stop + 1) - 1
-        end = max(end, min(begin + 1, stop))
-        return tuple(entries[begin:end]), ends[end] - begin_bytes
+        base_index, ends = self.base.index, self._ends
+        begin = first - base_index - 1
+        assert 0 <= begin < len(self._entries)
+        stop = min(len(self._entries), begin + entries_maximum)
+        end = bisect_right(ends, ends[begin] + bytes_maximum, begin + 2, stop + 1) - 1
+        return base_index + end, ends[end] - ends[begin]
 
     def append(self, entries: Sequence[Entry]) -> None:
         """Add entries after the last one, and note their sizes and any membership among them."""

@@ -8,6 +8,7 @@ alone, and may be lost, repeated, reordered or delayed for any time.
 from typing import NamedTuple, TypeAlias
 
 from raftudp.common.quick import new_tuple
+from raftudp.congestion.runs import Run
 from raftudp.consensus.vocabulary import (
     NOTHING_SEEN,
     Cluster,
@@ -366,6 +367,7 @@ Message: TypeAlias = (
 INDEPENDENT_OF_LOG = (
     AppendEntries,
     EntryPiece,
+    Run,
     RequestPreVote,
     RequestPreVoteResponse,
     TimeoutNow,
@@ -375,6 +377,9 @@ INDEPENDENT_OF_LOG = (
 )
 """Messages that promise nothing about the sender's log. They wait only until its term and vote are
 durable.
+
+EntryPiecesReceived promises nothing either, but must not overtake an acceptance that waits for the
+disk. The leader would take the accepted entries for lost.
 """
 
 

@@ -62,6 +62,7 @@ class Progress:
         self.mode = Mode.PROBE
         self.match_index: Index = 0
         self.next_index = next_index
+        """An entry that travels in pieces stays the next one until all of them have left."""
         self.level: int | None = None
         """The highest feature level that it supports, as its latest answer says."""
         self.machine: int | None = None
@@ -113,9 +114,11 @@ class Progress:
         """Whether it is known to keep REORDER_BYTES_MAXIMUM after a lost datagram."""
         return self.level is not None and self.level >= LARGE_WINDOWS
 
-    def is_buffer_full(self) -> bool:
-        """Whether the follower would drop one more message if the oldest one were lost."""
-        room_bytes = self.entries.unacknowledged_bytes + DATAGRAM_BYTES_MAXIMUM
+    def is_buffer_full(self, size_bytes: int) -> bool:
+        """Whether the follower would drop one more message with entries of this size, if the oldest
+        one were lost.
+        """
+        room_bytes = self.entries.unacknowledged_bytes + size_bytes + DATAGRAM_BYTES_MAXIMUM
         return room_bytes > REORDER_BYTES_OLD and (
             room_bytes > REORDER_BYTES_MAXIMUM or not self.has_large_buffer
         )
@@ -136,6 +139,17 @@ class Progress:
         self.matched_round = round_
         self.next_index = max(self.next_index, index + 1)
         return True
+
+    def resize(self, body_bytes: int, next_round: int) -> None:
+        """Use datagrams of another size. If it is smaller, what was sent may never arrive, so all
+        that is not acknowledged is cut and sent again.
+        """
+        first_index = self.entries.first_index
+        if body_bytes < self.body_bytes and first_index is not None:
+            self._continue_at(Mode.REPLICATE, max(first_index, self.match_index + 1))
+            self.rewound_at_round = next_round
+        self.body_bytes = body_bytes
+        self.path.resize(body_bytes)
 
     def compacted(self, base_index: Index) -> None:
         """The next message can't be sent, because the log begins after `base_index` now."""

@@ -48,6 +48,11 @@ class ReorderBuffer:
             self._messages[place] = (message, size_bytes)
             self.size_bytes += size_bytes
 
+    def get(self, term: Term, last_index: Index) -> AppendEntries | None:
+        """The message of `term` that follows `last_index`, or None."""
+        found = self._messages.get(last_index) if term == self._term else None
+        return None if found is None else found[0]
+
     def pop(self, term: Term, last_index: Index) -> AppendEntries | None:
         """Remove and return the message of `term` that follows `last_index`, or None."""
         if not self._messages or term != self._term:

@@ -3,7 +3,8 @@
 
 Datagrams are not acknowledged separately. A lost AppendEntries is noticed as a mismatch at the next
 one, which may be a heartbeat. `entry_transfer` decides what is sent again, and the follower's
-`Path` when.
+`Path` when. An entry that does not fit into a datagram travels in pieces, which
+`incoming_entries` joins into an AppendEntries again.
 """
 
 from __future__ import annotations
@@ -12,9 +13,13 @@ from collections.abc import Collection, Sequence
 from typing import TypeAlias
 
 from raftudp.common.quick import new_tuple
+from raftudp.congestion.runs import datagram_count, run_of
+from raftudp.consensus.entry_transfer import SentMessage
 from raftudp.consensus.messages import (
     AppendEntries,
     AppendEntriesResponse,
+    EntryPiece,
+    EntryPiecesReceived,
     InstallSnapshot,
     Message,
     acceptance,
@@ -25,23 +30,28 @@ from raftudp.consensus.quorum import quorum_value
 from raftudp.consensus.state import NEVER, State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Entry, EntryKind, Index, Role, ServerId
+from raftudp.feature_level import WHOLE_COMMANDS
 from raftudp.limits import (
     APPEND_ENTRIES_OVERHEAD_BYTES,
     ENTRIES_PER_MESSAGE_MAXIMUM,
     ENTRY_DATA_BYTES_MAXIMUM,
+    ENTRY_PIECE_OVERHEAD_BYTES,
+    ENTRY_RUNS_MAXIMUM,
 )
 
-_Built: TypeAlias = dict[tuple[Index, Index], tuple[AppendEntries, int]]
-"""The messages of one step and the sizes of their entries, by the arguments of `_build`."""
+ToFollower: TypeAlias = AppendEntries | EntryPiece
+"""In place of an EntryPiece there may be a `Run` of them."""
+_Built: TypeAlias = dict[tuple[Index, Index], AppendEntries]
+"""The messages of one step, by the arguments of `_build`."""
 
 
-def entries_of(term: int, commands: Sequence[bytes]) -> list[Entry]:
-    """Make entries of commands. A command that does not fit the smallest datagram is split into
-    parts.
+def entries_of(term: int, commands: Sequence[bytes], level: int) -> list[Entry]:
+    """Make entries of commands, for a log with this feature level. Below `WHOLE_COMMANDS`, a
+    command that does not fit the smallest datagram becomes several entries.
     """
     entries: list[Entry] = []
     for command in commands:
-        if len(command) <= ENTRY_DATA_BYTES_MAXIMUM:
+        if level >= WHOLE_COMMANDS or len(command) <= ENTRY_DATA_BYTES_MAXIMUM:
             entries.append(new_tuple(Entry, (term, EntryKind.COMMAND, command)))
         else:
             entries += _parts_of(term, command)
@@ -105,22 +115,55 @@ def handle_append_entries(state: State, message: AppendEntries) -> AppendEntries
             answer = append_from_leader(state, waiting)._replace(round=message.round)
             assert answer.success, "it follows on what was just verified, in the same term"
         buffer.drop_before(answer.match_index)
+    if state.incoming_entries.size_bytes:
+        state.incoming_entries.drop_before(answer.match_index)
     return answer
 
 
-def replaces(answer: AppendEntriesResponse, earlier: Message) -> bool:
+def join_pieces(
+    state: State, piece: EntryPiece, numbers: range
+) -> AppendEntries | EntryPiecesReceived:
+    """Take a piece of the current term's leader, with the data of these numbers. Returns a message
+    that this leader could have sent in its place, or the answer if the entry is still incomplete.
+    """
+    log, previous = state.log, piece.previous_log_index
+    if log.matches(previous + 1, piece.entry_term):  # the log has the entry
+        return _heartbeat_for(piece, previous + 1, piece.entry_term)
+    if previous > log.last_index:
+        if (buffered := state.reorder_buffer.get(piece.term, previous)) is not None:
+            return buffered._replace(round=piece.round)
+    elif not log.matches(previous, piece.previous_log_term):  # the whole would be rejected too
+        return _heartbeat_for(piece, previous, piece.previous_log_term)
+    return state.incoming_entries.add(piece, numbers)
+
+
+def _heartbeat_for(piece: EntryPiece, index: Index, term: int) -> AppendEntries:
+    return AppendEntries(piece.term, piece.round, index, term, piece.leader_commit, ())
+
+
+def replaces(answer: AppendEntriesResponse | EntryPiecesReceived, earlier: Message) -> bool:
     """Whether `answer` says all that an earlier message of this step says. So a burst of messages
     gets one answer. Each round still gets its own, from which the leader measures the loss.
     """
-    return (
-        type(earlier) is AppendEntriesResponse
-        and earlier[:3] == answer[:3]
-        and answer.success
-        and earlier.match_index < answer.match_index
-    )
+    if type(earlier) is AppendEntriesResponse:
+        says_more = earlier.success and _accepts_beyond(answer, earlier.match_index)
+    elif type(earlier) is EntryPiecesReceived:
+        says_more = _accepts_beyond(answer, earlier.previous_log_index) or (
+            type(answer) is EntryPiecesReceived
+            and answer.previous_log_index == earlier.previous_log_index
+            and answer.runs != earlier.runs
+            and len(answer.runs) < 2 * ENTRY_RUNS_MAXIMUM
+        )
+    else:
+        return False
+    return says_more and answer.term == earlier.term and answer.round == earlier.round
 
 
-def reject(state: State, message: AppendEntries) -> AppendEntriesResponse:
+def _accepts_beyond(answer: AppendEntriesResponse | EntryPiecesReceived, index: Index) -> bool:
+    return type(answer) is AppendEntriesResponse and answer.success and answer.match_index > index
+
+
+def reject(state: State, message: AppendEntries | EntryPiece) -> AppendEntriesResponse:
     """The response to a leader of an old term. It carries the current term, so that the leader
     steps down.
 
@@ -154,12 +197,20 @@ def append(state: State, entries: list[Entry]) -> Index:
     return state.log.last_index
 
 
+def append_commands(state: State, commands: Sequence[bytes]) -> Index:
+    """Append commands to the leader's log. Returns the index of the last entry.
+
+    The feature level need not be committed: a log that has these entries has its entry too.
+    """
+    return append(state, entries_of(state.current_term, commands, state.log.level))
+
+
 def resize(state: State, name: str, body_bytes: int) -> None:
     """Build messages of this size for the server with this name from now on."""
     state.body_bytes[name] = body_bytes
     for follower, progress in state.progress.items():
         if follower.name == name:
-            progress.body_bytes = body_bytes
+            progress.resize(body_bytes, state.round + 1)
 
 
 def handle_response(
@@ -199,6 +250,20 @@ def handle_response(
             progress.rewound_at_round = state.round + 1
     note_heard(state, progress, message.round, now_us)
     return False
+
+
+def handle_pieces_received(
+    state: State, follower: ServerId, report: EntryPiecesReceived, now_us: int
+) -> None:
+    """Process a follower's report of pieces. It confirms a round, and says nothing about the
+    follower's log.
+    """
+    progress = state.progress.get(follower)
+    if progress is None or progress.has_lost_data or report.round > state.round:
+        return
+    progress.entries.answered(report.round, now_us)
+    progress.entries.pieces_arrived(report, now_us)
+    note_heard(state, progress, report.round, now_us)
 
 
 def note_heard(
@@ -256,7 +321,7 @@ def advance_commit_index(state: State) -> bool:
 
 def flush(
     state: State, heartbeat: bool, asked: Collection[ServerId] | None, now_us: int
-) -> list[tuple[ServerId, AppendEntries]]:
+) -> list[tuple[ServerId, ToFollower]]:
     """Return the messages to send at the end of a step, as far as each follower's path allows.
 
     With `heartbeat` every follower gets a message, and lost probes are repeated. With `asked` a
@@ -269,7 +334,7 @@ def flush(
     round_ = state.round + 1
     level, last_index = state.log.level, state.log.last_index
     built: _Built = {}
-    sent: list[tuple[ServerId, AppendEntries]] = []
+    sent: list[tuple[ServerId, ToFollower]] = []
     state.send_deadline_us = NEVER
     for follower, progress in state.progress.items():
         transfer = progress.entries
@@ -279,25 +344,27 @@ def flush(
             transfer.find_losses(now_us)
             due_us = transfer.flight.overtaken_deadline_us()
             state.send_deadline_us = min(state.send_deadline_us, due_us)
-        needed_index = min(transfer.lost) + 1 if transfer.lost else progress.next_index
+        needed_index = progress.next_index
+        if transfer.lost.count and (lost := transfer.unfinished(needed_index)) is not None:
+            needed_index = lost.previous + 1
         if needed_index <= state.log.base.index:
             progress.compacted(state.log.base.index)
-        messages: list[AppendEntries] = []
+        messages: list[ToFollower] = []
         if needed_index <= last_index and (not level or progress.can_read(level)):
             messages = _entries_for(state, progress, built, now_us)
         if not messages and (
             heartbeat or (asked and follower in asked) or _is_notice_due(state, progress, now_us)
         ):
             previous = progress.next_index - 1
-            messages.append(_build(state, previous, previous, built)[0])
+            messages.append(_build(state, previous, previous, built))
             if heartbeat:
                 transfer.watch(round_, 1, now_us)
-        elif progress.path.loss and len(messages) == 1 and _wants_copy(state, progress):
+        elif progress.path.loss and _wants_copy(state, progress, messages):
             messages *= 2
             transfer.watch(round_, 2, now_us)
-        for message in messages:
-            sent.append((follower, message))
-            progress.sent_commit_index, progress.notice_us = message.leader_commit, None
+        if messages:
+            sent += [(follower, message) for message in messages]
+            progress.sent_commit_index, progress.notice_us = _commit_index_to_send(state), None
     if sent or asked is not None:
         state.round = round_
         state.rounds_sent_us.append(now_us)
@@ -330,45 +397,67 @@ def _commit_index_to_send(state: State) -> Index:
     return state.applied_index if state.configuration.machine else state.commit_index
 
 
-def _wants_copy(state: State, progress: Progress) -> bool:
-    """Whether the only message of a round should be sent twice.
+def _wants_copy(state: State, progress: Progress, messages: list[ToFollower]) -> bool:
+    """Whether these messages of a round are one datagram, which should be sent twice.
 
     A lost message delays all later entries by a round trip. A copy prevents that, and costs little
     while nothing else waits and the window is mostly unused.
     """
+    if len(messages) != 1 or datagram_count(messages[0])[1] > 1:
+        return False
     path = progress.path
     is_idle = progress.next_index > state.log.last_index and progress.mode is Mode.REPLICATE
     return is_idle and path.is_lossy and 2 * path.in_flight_bytes < path.window_bytes
 
 
-def _entries_for(
-    state: State, progress: Progress, built: _Built, now_us: int
-) -> list[AppendEntries]:
+def _entries_for(state: State, progress: Progress, built: _Built, now_us: int) -> list[ToFollower]:
     """The messages with entries that may leave for a follower now: lost ones first."""
-    last_index, round_ = state.log.last_index, state.round + 1
     if progress.mode is not Mode.REPLICATE:
-        is_waiting = progress.mode is Mode.SNAPSHOT or progress.probe_sent
-        if is_waiting or progress.next_index > last_index:
-            return []
-        progress.probe_sent = True
-        return [_build(state, progress.next_index - 1, last_index, built)[0]]
-    transfer, path = progress.entries, progress.path
-    lost = sorted(transfer.lost, reverse=True) if transfer.lost else None
-    messages = []
-    while lost or (progress.next_index <= last_index and not progress.is_buffer_full()):
+        return _probe_for(state, progress, built)
+    transfer, path, round_ = progress.entries, progress.path, state.round + 1
+    messages: list[ToFollower] = []
+    while message := transfer.unfinished(progress.next_index) or _next_new(state, progress):
         if not path.may_send(now_us):
             state.send_deadline_us = min(state.send_deadline_us, path.next_send_us())
             break
-        previous = lost.pop() if lost else progress.next_index - 1
-        is_new = previous == progress.next_index - 1
-        last = last_index if is_new else transfer.last_index_of(previous)
-        message, size_bytes = _build(state, previous, last, built)
-        last = previous + len(message.entries)
-        transfer.sent(previous, last, size_bytes, round_, now_us)
-        if is_new:
-            progress.next_index = last + 1
-        messages.append(message)
+        numbers = transfer.send(message, round_, now_us)
+        if message.piece_bytes:
+            messages.append(_build_pieces(state, message, numbers))
+        else:
+            # A repetition must end where the first copy ended: the follower finds the next message
+            # in its buffer by this index.
+            messages.append(_build(state, message.previous, message.last, built))
+        if numbers.stop == message.count:
+            progress.next_index = max(progress.next_index, message.last + 1)
     return messages
+
+
+def _probe_for(state: State, progress: Progress, built: _Built) -> list[ToFollower]:
+    """The one message that finds out whether the logs agree before `next_index`, if it is due."""
+    is_waiting = progress.mode is Mode.SNAPSHOT or progress.probe_sent
+    if is_waiting or (message := _next_new(state, progress)) is None:
+        return []
+    progress.probe_sent = True
+    last = message.previous if message.piece_bytes else message.last  # pieces wait for the answer
+    return [_build(state, message.previous, last, built)]
+
+
+def _next_new(state: State, progress: Progress) -> SentMessage | None:
+    """The message that begins at `next_index`. None if the log or the follower's buffer ends."""
+    log, first = state.log, progress.next_index
+    if first > log.last_index:
+        return None
+    room_bytes = progress.body_bytes - APPEND_ENTRIES_OVERHEAD_BYTES
+    last, size_bytes = log.batch_end(first, room_bytes, ENTRIES_PER_MESSAGE_MAXIMUM)
+    if progress.is_buffer_full(size_bytes):
+        return None
+    if size_bytes > room_bytes:
+        data = log.entry_at(first).data
+        # A log below `WHOLE_COMMANDS` has no such entry, so an older follower never gets a piece.
+        if type(data) is bytes and len(data) > ENTRY_DATA_BYTES_MAXIMUM:
+            piece_bytes = progress.body_bytes - ENTRY_PIECE_OVERHEAD_BYTES
+            return SentMessage(first - 1, first, len(data), piece_bytes)
+    return SentMessage(first - 1, last, size_bytes)
 
 
 def heard_from_quorum_us(state: State, now_us: int) -> int:
@@ -388,21 +477,29 @@ def heard_from_quorum_us(state: State, now_us: int) -> int:
     return quorum_value(state.membership, heard, absent=-NEVER)
 
 
-def _build(state: State, previous: Index, last: Index, built: _Built) -> tuple[AppendEntries, int]:
-    """A message of the next round, with the entries after `previous` up to `last` as far as they
-    fit into a datagram. Also returns their size.
-    """
-    known = built.get((previous, last))
-    if known is not None:
-        return known
-    log = state.log
-    entries: tuple[Entry, ...] = ()
-    size = 0
-    if last > previous:
-        budget = state.configuration.body_bytes - APPEND_ENTRIES_OVERHEAD_BYTES
-        count = min(last - previous, ENTRIES_PER_MESSAGE_MAXIMUM)
-        entries, size = log.batch(previous + 1, budget, count)
-    commit_index = _commit_index_to_send(state)
-    fields = state.current_term, state.round + 1, previous, log.term_at(previous), commit_index
-    known = built[previous, last] = (new_tuple(AppendEntries, (*fields, entries)), size)
-    return known
+def _build(state: State, previous: Index, last: Index, built: _Built) -> AppendEntries:
+    """The message of the next round with the entries after `previous` up to `last`."""
+    message = built.get((previous, last))
+    if message is None:
+        entries = tuple(state.log.between(previous + 1, last))
+        message = new_tuple(AppendEntries, (*_first_fields(state, previous), entries))
+        built[previous, last] = message
+    return message
+
+
+def _build_pieces(state: State, message: SentMessage, numbers: range) -> EntryPiece:
+    """These pieces of a message, in the next round."""
+    entry_term, kind, command = state.log.entry_at(message.last)
+    assert kind is EntryKind.COMMAND and type(command) is bytes
+    piece_bytes = message.piece_bytes
+    data = command[numbers.start * piece_bytes : numbers.stop * piece_bytes]
+    fields = entry_term, len(command), piece_bytes, numbers.start, data
+    piece = new_tuple(EntryPiece, _first_fields(state, message.previous) + fields)
+    run: EntryPiece = run_of(piece, piece_bytes)
+    return run
+
+
+def _first_fields(state: State, previous: Index) -> tuple[int, ...]:
+    """The fields that AppendEntries and EntryPiece share."""
+    previous_term, commit_index = state.log.term_at(previous), _commit_index_to_send(state)
+    return state.current_term, state.round + 1, previous, previous_term, commit_index

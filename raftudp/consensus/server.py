@@ -15,6 +15,7 @@ from collections.abc import Collection, Hashable, Sequence
 from random import Random
 from typing import assert_never
 
+from raftudp.congestion.runs import Run, message_of, piece_of
 from raftudp.consensus import (
     discovery,
     election,
@@ -130,7 +131,9 @@ __all__ = ["Server", "ServerConfiguration"]
 
 ACCEPTED_WHILE_EMPTY = (
     AppendEntries,
+    EntryPiece,
     InstallSnapshot,
+    Run,
     Challenge,
     FirstMembership,
     DiscoveryResponse,
@@ -339,7 +342,8 @@ class Server:
             self._outputs.misaddressed += 1
             return
         state = self._state
-        sender, message = addressed.sender, addressed.message
+        sender = addressed.sender
+        message: Message = message_of(addressed.message)  # a run counts as its first piece here
         if (
             sender not in state.joined_members
             and state.cluster is not None
@@ -347,7 +351,7 @@ class Server:
             and state.membership.is_filled_by(sender)
         ):
             state.joined_members.add(sender)
-        if isinstance(message, AppendEntries):
+        if isinstance(message, (AppendEntries, EntryPiece)):
             self._on_append_entries(addressed, message, now_us)
         elif isinstance(message, AppendEntriesResponse):
             if self._check_term(message.term, now_us) and state.role is Role.LEADER:
@@ -361,7 +365,10 @@ class Server:
                 progress = snapshotting.handle_response(state, sender, message, now_us)
                 if progress is not None:
                     replication.note_heard(state, progress, message.round, now_us)
-        elif not isinstance(message, EntryPiece | EntryPiecesReceived):
+        elif isinstance(message, EntryPiecesReceived):
+            if self._check_term(message.term, now_us) and state.role is Role.LEADER:
+                replication.handle_pieces_received(state, sender, message, now_us)
+        else:
             self._on_rare_message(addressed, message, now_us)
 
     def _accepts(self, addressed: AddressedMessage) -> bool:
@@ -502,8 +509,9 @@ class Server:
             transitions.join_as_learner(self._state, addressed.cluster, now_us)
 
     def _on_append_entries(
-        self, addressed: AddressedMessage, message: AppendEntries, now_us: int
+        self, addressed: AddressedMessage, message: AppendEntries | EntryPiece, now_us: int
     ) -> None:
+        """Pieces pass the same checks as a whole message, and reach the log only as one."""
         state, leader = self._state, addressed.sender
         self._join_if_empty(addressed, now_us)
         if not self._check_term(message.term, now_us):
@@ -514,16 +522,28 @@ class Server:
             return
         transitions.recognise_leader(state, leader, now_us)
         state.reported_commit_index = max(state.reported_commit_index, message.leader_commit)
+        if isinstance(message, EntryPiece):
+            joined = replication.join_pieces(state, message, piece_of(addressed.message)[2])
+            if isinstance(joined, EntryPiecesReceived):
+                self._answer_leader(leader, joined)
+                return
+            message = joined
         known = (state.log.membership_index, state.log.membership_term)
-        answer = replication.handle_append_entries(state, message)
-        sent = self._outputs.messages
-        if sent and sent[-1].receiver == leader and replication.replaces(answer, sent[-1].message):
-            sent.pop()
-        self._send(leader, answer)
+        self._answer_leader(leader, replication.handle_append_entries(state, message))
         # A membership is in force as soon as it is in the log, and ends if it is truncated. So this
         # server may have gained or lost its vote.
         if known != (state.log.membership_index, state.log.membership_term):
             transitions.refresh_role(state)
+
+    def _answer_leader(
+        self, leader: ServerId, answer: AppendEntriesResponse | EntryPiecesReceived
+    ) -> None:
+        sent = self._outputs.messages
+        while (
+            sent and sent[-1].receiver == leader and replication.replaces(answer, sent[-1].message)
+        ):
+            sent.pop()
+        self._send(leader, answer)
 
     def _on_install_snapshot(
         self, addressed: AddressedMessage, message: InstallSnapshot, now_us: int
@@ -743,7 +763,7 @@ class Server:
         if refusal is not None:
             self._answer(token, refusal)
             return
-        index = replication.append(state, replication.entries_of(state.current_term, commands))
+        index = replication.append_commands(state, commands)
         self._outputs.proposals.append(Proposal(token, None, index, state.current_term))
 
     def _commands_refusal(self, commands: Sequence[bytes]) -> Refusal | None:
@@ -841,7 +861,7 @@ class Server:
             obstacle = levels.machine_obstacle(state, now_us)
             if obstacle is None:
                 self._allow_skips(now_us)  # later, a member may be down
-                replication.append(state, replication.entries_of(state.current_term, [command]))
+                replication.append_commands(state, [command])
             else:
                 refusal, member = obstacle
         self._outputs.proposals.append(Proposal(token, refusal, member=member))

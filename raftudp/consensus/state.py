@@ -14,6 +14,7 @@ from random import Random
 from typing import NamedTuple
 
 from raftudp.congestion.path import NEVER as NEVER  # noqa: PLC0414  # exported
+from raftudp.consensus.incoming_entries import IncomingEntries
 from raftudp.consensus.log import Log
 from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.progress import Progress
@@ -244,6 +245,7 @@ class State:
 
     # Volatile, on followers
     reorder_buffer: ReorderBuffer = field(default_factory=ReorderBuffer)
+    incoming_entries: IncomingEntries = field(default_factory=IncomingEntries)
     incoming: IncomingSnapshot | None = None
     has_new_pieces: bool = False
     """Whether pieces arrived in this step and must be answered."""

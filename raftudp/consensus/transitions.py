@@ -104,6 +104,7 @@ def adopt_epoch(state: State, cluster: Cluster, member: Member, now_us: int) -> 
     state.is_open = False
     state.incoming = None
     state.reorder_buffer.clear()
+    state.incoming_entries.clear()
     state.joined_members.clear()
     state.reported_commit_index = state.commit_index
     _clear_lost_members(state)

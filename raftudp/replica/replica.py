@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, Protocol
 
+from raftudp.congestion.runs import Run
 from raftudp.consensus.inputs import (
     EntriesPersisted,
     Input,
@@ -26,6 +27,7 @@ from raftudp.consensus.messages import (
     AddressedMessage,
     AppendEntries,
     AppendEntriesResponse,
+    EntryPiece,
     sign_of_life,
 )
 from raftudp.consensus.outputs import Outputs, ServerStatus
@@ -428,7 +430,9 @@ class Replica:
             return is_urgent
         self._inputs.append(persisted)
         is_alone = len(self.latest_status.membership.members) == 1
-        sends = any(isinstance(addressed.message, AppendEntries) for addressed in outputs.messages)
+        sends = any(
+            isinstance(sent.message, (AppendEntries, EntryPiece, Run)) for sent in outputs.messages
+        )
         return is_urgent or is_alone or not sends
 
     def _restart_empty(self, outputs: Outputs) -> None:

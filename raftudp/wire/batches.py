@@ -15,6 +15,7 @@ from raftudp.congestion.runs import (
     Run,
     with_message,
 )
+from raftudp.consensus.messages import EntryPiece
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.errors import EnvelopeError
 from raftudp.wire.client_messages import Answer, Part, Request
@@ -33,6 +34,7 @@ AddressT = TypeVar("AddressT")
 JOINED: Final[tuple[type, ...]] = (
     # The receivers of these messages take runs.
     Part,
+    EntryPiece,
 )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.consensus.entry_transfer import key_of
 from raftudp.consensus.inputs import LogCompacted
 from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
 from raftudp.feature_level import LARGE_WINDOWS
@@ -45,7 +46,7 @@ def test_a_rejected_heartbeat_is_not_taken_for_the_next_message() -> None:
     rejection = one.rejection(first.previous_log_index + 1, first.previous_log_index)
     one.propose(b"next")
     one.receive("b", rejection)
-    assert first.previous_log_index + 1 in one.state.progress[identity("b")].entries.flight
+    assert key_of(first.previous_log_index + 1) in one.state.progress[identity("b")].entries.flight
 
 
 def test_all_is_sent_again_to_a_follower_that_dropped_its_buffer() -> None:
@@ -113,7 +114,7 @@ def test_a_burst_gets_one_answer_for_each_round() -> None:
 
 
 def test_a_lost_message_whose_beginning_was_compacted_needs_no_snapshot() -> None:
-    """The transport split it, and the follower has acknowledged the first half."""
+    """The follower has acknowledged the first half, which it had from an earlier leader."""
     one = Leading()
     one.propose(*[b"x"] * 10)
     (message,) = one.sent(AppendEntries, "b")

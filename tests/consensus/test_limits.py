@@ -10,6 +10,7 @@ from raftudp.consensus.messages import AppendEntries
 from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.replication import entries_of
 from raftudp.consensus.vocabulary import EntryKind
+from raftudp.feature_level import WHOLE_COMMANDS
 from raftudp.limits import (
     APPEND_ENTRIES_OVERHEAD_BYTES,
     BODY_BYTES_MINIMUM,
@@ -37,7 +38,7 @@ from tests.consensus.leading import Leading
 def test_a_command_larger_than_an_entry_becomes_parts_that_each_fit(size: int, parts: int) -> None:
     """The last one is a COMMAND, those before it COMMAND_PARTs; joined they are the command."""
     data = bytes(n % 251 for n in range(size))
-    entries = entries_of(7, [data])
+    entries = entries_of(7, [data], WHOLE_COMMANDS - 1)
     assert [entry.kind for entry in entries] == (
         [EntryKind.COMMAND_PART] * (parts - 1) + [EntryKind.COMMAND]
     )

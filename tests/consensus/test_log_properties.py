@@ -128,7 +128,9 @@ class LogAgainstAList(RuleBasedStateMachine):
     @rule(data=st.data(), bytes_maximum=st.integers(1, 900), entries_maximum=st.integers(1, 4))
     def batch(self, data: st.DataObject, bytes_maximum: int, entries_maximum: int) -> None:
         first = data.draw(st.integers(self.base + 1, len(self.model)))
-        entries, size = self.log.batch(first, bytes_maximum, entries_maximum)
+        last, size = self.log.batch_end(first, bytes_maximum, entries_maximum)
+        entries = self.log.between(first, last)
+        assert self.log.entry_at(first) == entries[0]
         assert 1 <= len(entries) <= entries_maximum
         assert list(entries) == self.model[first - 1 : first - 1 + len(entries)]
         assert size == sum(entry_bytes(entry) for entry in entries)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from raftudp.consensus.entry_transfer import SentMessage
 from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
 from raftudp.consensus.progress import Mode, Progress
 from raftudp.consensus.vocabulary import Role
@@ -83,7 +84,7 @@ def test_a_rejection_never_moves_next_index_to_or_below_match_index(
     """Whether late, doubled, or of a round before the last rewind."""
     progress = Progress(next_index=31, next_round=1, body_bytes=1_000)
     progress.matched(10, 1, 0)
-    progress.entries.sent(10, 30, 1_000, 1, 0)
+    progress.entries.send(SentMessage(10, 30, 1_000), 1, 0)
     progress.next_index = 31
     for round_, previous, resume_after, agreed in rejections:
         next_before = progress.next_index

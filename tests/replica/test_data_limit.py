@@ -46,7 +46,9 @@ class Writer:
         numbered = dict(zip(self.client.sequences, operations, strict=False))
         outcomes: dict[int, Outcome | RefusalReason] = {}
         writes = [self.client.write(self.leader, {n: one}) for n, one in numbered.items()]
-        for answer in self.client.send(self.leader, *writes):
+        answers = self.client.send(self.leader, *writes)
+        self.replicas.run(0)  # long commands need several iterations, but no time
+        for answer in answers + self.client.take(self.leader):
             if isinstance(answer, WriteRefused):
                 outcomes.update(dict.fromkeys(answer.sequences, answer.reason))
             else:
