@@ -78,8 +78,13 @@ DISMISSED_MAXIMUM = 8
 
 # Datagrams.
 DATAGRAM_BYTES_MINIMUM = 1_200
-"""The default payload. Every path carries it without IP fragments (RFC 9000, section 14)."""
+"""The payload until a path is measured. Nearly every path carries it (RFC 9000, section 14)."""
 DATAGRAM_BYTES_LOOPBACK = 60_000
+"""No path gets more by default. Only loopback carries so much."""
+LARGE_DATAGRAM_BYTES = 600
+"""Only longer datagrams are a reason to measure their path."""
+PATHS_MAXIMUM = 4_096
+"""The receivers whose size of datagrams is remembered."""
 DATAGRAM_BYTES_MAXIMUM = 65_000
 ENVELOPE_BYTES_MAXIMUM = 256
 """Header and authentication tag, with two names of the maximum length."""

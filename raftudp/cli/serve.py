@@ -119,7 +119,7 @@ def _option(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
 @_option(
     "--datagram-bytes",
     "BYTES",
-    "Largest UDP payload; by default 60000 if all servers are on loopback, else 1200.",
+    "Upper limit for the UDP payload; by default each path gets what it carries.",
 )
 @_option("--log-format", "|".join(LOG_FORMATS), "Format of the log on standard output.")
 @_option("--log-level", "|".join(LOG_LEVELS), "Least important level that is logged.")

@@ -12,6 +12,8 @@ if TYPE_CHECKING:
 ROUND_TRIP: Final = "round_trip_us"
 ELECTION_TIMEOUT: Final = "election_timeout_us"
 """These two are only told if the round trip is too long."""
+DATAGRAM_BYTES: Final = "datagram_bytes"
+"""The smallest of the sizes of datagrams to the other replicas."""
 _LOSSES: Final = "follower_losses"
 """Older clients accept only 16 figures, so one has the losses of the first six followers. Each has
 ten bits: its loss in thousandths, plus 1.
@@ -29,6 +31,11 @@ def path_figures(status: ServerStatus) -> dict[str, int]:
         losses = (round(follower.loss * 1_000) + 1 for follower in followers)
         figures[_LOSSES] = sum(loss << (_BITS * place) for place, loss in enumerate(losses))
     return figures
+
+
+def datagram_bytes(diagnosis: DiagnosisAnswer | None) -> int | None:
+    """The size of datagrams on the narrowest path to another replica. None if it is not told."""
+    return dict(diagnosis.figures).get(DATAGRAM_BYTES) if diagnosis else None
 
 
 def follower_losses(diagnosis: DiagnosisAnswer | None, count: int) -> Sequence[float | None]:

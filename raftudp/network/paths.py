@@ -1,168 +1,306 @@
-"""Measures how large a datagram the path to each peer carries without IP fragments.
+"""Finds how large a datagram the path to each receiver carries without IP fragments.
 
-This is packetization layer path MTU discovery (RFC 8899): a size is used when a datagram of that
-size, with fragments forbidden, was acknowledged. It does not need ICMP, so a firewall that drops
-ICMP does no harm. This module has no I/O: the caller sends the probes and reports the
-acknowledgements.
+This is packetization layer path MTU discovery (RFC 8899): a size is used when a probe of that size,
+with fragments forbidden, was acknowledged. It needs no ICMP. Each sender measures its own
+direction. Replicas use it for their peers and for their clients, and clients for their servers.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import Final, NamedTuple
+import heapq
+from collections import OrderedDict
+from collections.abc import Callable, Hashable
+from itertools import count
+from typing import Final, Generic, NamedTuple, TypeVar
 
-from raftudp.limits import DATAGRAM_BYTES_MINIMUM
+from raftudp.congestion.path import NEVER
+from raftudp.limits import BODY_BYTES_MINIMUM, DATAGRAM_BYTES_MINIMUM, PATHS_MAXIMUM
+from raftudp.network.udp import Datagram, UdpSocket
+from raftudp.wire.client_messages import PROBE, Part, PartsArrived, PartsReceived
 
-PAYLOAD_BYTES_MINIMUM: Final = 512
-"""Every path carries this much (RFC 791: 576 bytes with their headers). No probe is smaller."""
-HEARD_WITHIN_US: Final = 5_000_000
-"""Peers that were silent for longer are not probed, because nothing large is sent to them."""
-ANSWER_TIMEOUT_US: Final = 400_000
-ATTEMPTS_MAXIMUM: Final = 6
-"""If this many probes of one size are lost while small ones arrive, the size counts as too large.
-Random losses alone rarely cause that.
+SMALL_PROBE_BYTES: Final = 512
+"""Every path carries this much (RFC 791: 576 bytes with their headers)."""
+WORTHWHILE_BYTES: Final = 8_000
+"""A path is measured when large datagrams with so many bytes in all were sent on it."""
+SIZES_PER_ROUND: Final = 7
+ATTEMPTS: Final = 6
+"""A size is too large if it is lost in this many rounds whose small probe arrives. Random losses
+alone rarely cause that.
 """
-PRECISION_BYTES: Final = 16
-"""The search ends when the largest size that passed and the smallest that did not are this
-close.
+REORDERING_US: Final = 10_000
+"""How long a round of a search waits for the larger probes after its small one."""
+ATTEMPT_INTERVAL_US: Final = 100_000
+"""The same for the size in use. A queue that is full for a moment must not lose all attempts."""
+TIMEOUT_US_MINIMUM: Final = 250_000
+TIMEOUT_US_MAXIMUM: Final = 4_000_000
+CHECK_INTERVAL_US: Final = 2_000_000
+"""How often the size is checked while it is used."""
+RAISE_INTERVAL_US: Final = 30_000_000
+"""How often a check also tries a larger size."""
+ROUNDS_PER_CALL_MAXIMUM: Final = 8
+"""So many clients get probes in one iteration of the event loop."""
+
+_SIZES: Final = 1 << 16
+"""The number of a probe is `PROBE + round * _SIZES + size`."""
+_LENGTH_BYTES: Final = 2
+"""A byte string of 256 to 65,535 bytes has a CBOR header that is longer by this than that of an
+empty one.
 """
-CHECK_INTERVAL_US: Final = 5_000_000
-"""How often the size in use is checked."""
-RAISE_INTERVAL_US: Final = 60_000_000
-"""How often a size that did not pass is tried again."""
+
+ReceiverT = TypeVar("ReceiverT", bound=Hashable)
 
 
-class Probe(NamedTuple):
-    """A datagram that must be sent with fragments forbidden. The peer acknowledges it."""
+class SizeSearch:
+    """The size for one path. It has no I/O.
 
-    peer: str
-    datagram_bytes: int
+    Probes are sent in rounds. Each round ends with a small probe. If that is lost too, the receiver
+    or the network has a problem that does not depend on the size, and the round does not count.
+    """
 
+    def __init__(self) -> None:
+        self.datagram_bytes = DATAGRAM_BYTES_MINIMUM
+        """The size to use."""
+        self.is_settled = False
+        """Whether the search has ended. Rounds then only check its result."""
+        self._passed_bytes = SMALL_PROBE_BYTES
+        """The largest size that is known to pass."""
+        self._lost_bytes: int | None = None
+        """The smallest size above that which was lost. It may have been a random loss."""
+        self._losses = 0
+        """In how many rounds in a row that size was lost, or the size in use if it is settled."""
+        self._route_bytes = 0
+        self._round = self._first_valid_round = 0
+        self._unanswered: list[int] = []
+        """The sizes of this round that must still be acknowledged."""
+        self._raised_us = 0
 
-class PathChange(NamedTuple):
-    """The largest size for a path has changed."""
+    @property
+    def is_idle(self) -> bool:
+        """Whether the size is known, and no probe of it is missing."""
+        return self.is_settled and not self._unanswered and not self._losses
 
-    peer: str
-    datagram_bytes: int
+    def begin_round(self, number: int, route_bytes: int, now_us: int) -> list[int]:
+        """The sizes to probe, before the small probe. `number` grows from round to round.
+
+        `route_bytes` is the most that this machine can send there. Most paths carry just that.
+        """
+        self._round, self._route_bytes = number, route_bytes
+        self.datagram_bytes = min(self.datagram_bytes, route_bytes)
+        if route_bytes < self._passed_bytes:
+            self._start_again()
+        passed, lost = self._passed_bytes, self._lost_bytes
+        if self.is_settled:
+            self._unanswered = [passed]
+            if passed < route_bytes and now_us - self._raised_us >= RAISE_INTERVAL_US:
+                self._raised_us = now_us
+                return [passed + 1, passed]
+            return [passed]
+        self._raised_us = now_us
+        if lost is None or lost > route_bytes:
+            self._unanswered = [route_bytes]
+        else:
+            steps = range(SIZES_PER_ROUND)
+            between = {passed + 1 + (lost - passed) * step // len(steps) for step in steps}
+            self._unanswered = sorted(between, reverse=True)
+        return self._unanswered.copy()
+
+    def acknowledge(self, number: int, size_bytes: int) -> None:
+        """A probe of this round or an earlier one has arrived."""
+        if number < self._first_valid_round or not (
+            self._passed_bytes <= size_bytes <= self._route_bytes
+        ):
+            return
+        if size_bytes > self._passed_bytes or self.is_settled:
+            self._losses = 0
+        if size_bytes > self._passed_bytes:
+            self._passed_bytes, self.is_settled = size_bytes, False
+        if self._lost_bytes is not None and size_bytes >= self._lost_bytes:
+            self._lost_bytes = None
+        self._unanswered = [size for size in self._unanswered if size > size_bytes]
+        if size_bytes == self._route_bytes:
+            self._settle()
+
+    def end_round(self) -> None:
+        """The small probe has arrived, so the others that are still missing were lost."""
+        lost, self._unanswered = self._unanswered, []
+        if self.is_settled:
+            self._losses += len(lost)
+            if self._losses >= ATTEMPTS:
+                self._start_again()
+            return
+        if lost:
+            self._losses = self._losses + 1 if lost[-1] == self._lost_bytes else 1
+            self._lost_bytes = lost[-1]
+        if self._lost_bytes == self._passed_bytes + 1:
+            self.datagram_bytes = max(self.datagram_bytes, self._passed_bytes)
+            if self._losses >= ATTEMPTS:
+                self._settle()
+
+    def _settle(self) -> None:
+        self.datagram_bytes, self.is_settled, self._losses = self._passed_bytes, True, 0
+
+    def _start_again(self) -> None:
+        """The path has become narrower. What passed before says nothing now."""
+        self.datagram_bytes = min(self.datagram_bytes, DATAGRAM_BYTES_MINIMUM)
+        self._passed_bytes, self._lost_bytes = SMALL_PROBE_BYTES, None
+        self.is_settled, self._losses = False, 0
+        self._first_valid_round = self._round
 
 
 class _Path:
-    """The path to one peer. Invariant: `carried_bytes < refused_bytes`."""
+    """When the rounds of one search begin and end."""
 
-    def __init__(self, maximum_bytes: int) -> None:
-        self.carried_bytes = min(DATAGRAM_BYTES_MINIMUM, maximum_bytes)
-        """The largest size that is known or assumed to pass."""
-        self.is_confirmed = False
-        """Whether `carried_bytes` is known, and not only assumed."""
-        self.refused_bytes = maximum_bytes + 1
-        """The smallest size that is known not to pass, or one more than the maximum."""
-        self.probed_bytes = maximum_bytes
-        """The size of the current or next probe."""
-        self.sent_us: int | None = None
-        """When the current probe was sent; None if there is none."""
-        self.is_small_one_answered = False
-        self.attempts = 0
-        self.next_us = 0
-        self.raised_us = 0
-        """When a size that did not pass was last tried again."""
-        self.reported_bytes = maximum_bytes
+    def __init__(self) -> None:
+        self.search = SizeSearch()
+        self.sent_bytes = 0
+        self.is_used = False
+        """Whether a large datagram was sent since the latest round began."""
+        self.due_us = NEVER
+        self.round = 0
+        self.began_us = 0
+        self.is_answered = False
+        """Whether the small probe of the latest round has arrived."""
+        self.timeout_us = TIMEOUT_US_MINIMUM
 
 
-class PathWatch:
-    """The paths to all peers. Only for one thread."""
+class PathChange(NamedTuple):
+    """The search for the path to another replica has a new result."""
 
-    def __init__(self, maximum_bytes: int) -> None:
-        """`maximum_bytes`: the largest datagram that is ever sent."""
-        self._maximum_bytes = maximum_bytes
-        self._paths: dict[str, _Path] = {}
-        self._changes: list[PathChange] = []
+    peer: str
+    datagram_bytes: int
 
-    def datagram_bytes(self, peer: str) -> int:
-        """The largest datagram that may be sent to this peer."""
-        path = self._paths.get(peer)
-        if path is None:
-            return min(DATAGRAM_BYTES_MINIMUM, self._maximum_bytes)
-        return path.carried_bytes
 
-    def take_changes(self) -> list[PathChange]:
-        """The changes since the last call. A search reports its result only at its end."""
-        changes, self._changes = self._changes, []
-        return changes
+class PathSize(NamedTuple):
+    """The largest datagram for a path."""
 
-    def probes(self, heard_us: Iterable[tuple[str, int]], now_us: int) -> list[Probe]:
-        """The probes to send now. `heard_us` has the time when each peer was last heard. Call this
-        several times a second.
+    datagram_bytes: int
+    is_settled: bool
+    """False while a search may still change it."""
 
-        A small probe is sent with each one. If that is lost too, the peer or the network has a
-        problem that does not depend on the size.
+
+class Paths(Generic[ReceiverT]):
+    """The paths from one socket to its receivers. Those that carry no large datagrams get no
+    probes. Only for one thread.
+    """
+
+    def __init__(
+        self,
+        socket: UdpSocket,
+        maximum_bytes: int,
+        encrypt: Callable[[ReceiverT, Part], Datagram | None],
+    ) -> None:
+        """`maximum_bytes`: the largest datagram that is ever sent. `encrypt` makes the datagram for
+        a probe, or returns None if the receiver can't be addressed.
         """
-        probes: list[Probe] = []
-        for peer, when_us in heard_us:
-            if now_us - when_us > HEARD_WITHIN_US:
-                continue
-            path = self._paths.setdefault(peer, _Path(self._maximum_bytes))
-            if path.sent_us is not None and now_us - path.sent_us >= ANSWER_TIMEOUT_US:
-                self._take_silence(path, peer, now_us)
-            if path.sent_us is None and now_us >= path.next_us:
-                path.sent_us, path.is_small_one_answered = now_us, False
-                probes.append(Probe(peer, path.probed_bytes))
-                if path.probed_bytes > PAYLOAD_BYTES_MINIMUM:
-                    probes.append(Probe(peer, PAYLOAD_BYTES_MINIMUM))
-        return probes
+        self._socket = socket
+        self._maximum_bytes = maximum_bytes
+        self._encrypt = encrypt
+        self._paths: OrderedDict[ReceiverT, _Path] = OrderedDict()
+        """The one whose latest round is oldest comes first."""
+        self._timers: list[tuple[int, int, ReceiverT]] = []
+        """A heap. Entries with another time than the path's `due_us` are stale."""
+        self._numbers = count(1)
+        self.next_deadline_us = NEVER
+        """When `send_probes` must be called."""
 
-    def acknowledged(self, probe: Probe, now_us: int) -> None:
-        """The peer has acknowledged a probe."""
-        path = self._paths.get(probe.peer)
-        if path is None or path.sent_us is None:
+    def body_bytes(self, receiver: ReceiverT, envelope_bytes: int) -> int:
+        """The largest encoded message for this receiver. Some messages can't be cut below
+        `BODY_BYTES_MINIMUM`, so a path that carries even less gets IP fragments.
+        """
+        path = self._paths.get(receiver)
+        datagram_bytes = DATAGRAM_BYTES_MINIMUM if path is None else path.search.datagram_bytes
+        return max(datagram_bytes - envelope_bytes, BODY_BYTES_MINIMUM)
+
+    def sizes(self) -> dict[ReceiverT, PathSize]:
+        """The sizes of all paths that are known."""
+        searches = ((receiver, path.search) for receiver, path in self._paths.items())
+        return {name: PathSize(one.datagram_bytes, one.is_settled) for name, one in searches}
+
+    def note_sent(self, receiver: ReceiverT, size_bytes: int) -> None:
+        """A large datagram was sent, or a run of datagrams with this size in all."""
+        path = self._paths.get(receiver)
+        if path is None:
+            if len(self._paths) >= PATHS_MAXIMUM:
+                self._paths.popitem(last=False)
+            path = self._paths[receiver] = _Path()
+        if path.is_used or size_bytes <= DATAGRAM_BYTES_MINIMUM < path.search.datagram_bytes:
             return
-        if probe.datagram_bytes == path.probed_bytes:
-            if path.probed_bytes >= path.refused_bytes:  # a size that did not pass before
-                path.refused_bytes = self._maximum_bytes + 1
-            path.carried_bytes, path.is_confirmed = path.probed_bytes, True
-            self._continue_search(path, probe.peer, now_us)
-        elif probe.datagram_bytes == PAYLOAD_BYTES_MINIMUM:
-            path.is_small_one_answered = True
+        path.sent_bytes += size_bytes
+        if path.sent_bytes >= WORTHWHILE_BYTES:
+            path.is_used = True
+            if path.due_us == NEVER:
+                self._wake(receiver, path, 0)
 
-    def refused(self, probe: Probe, now_us: int) -> None:
-        """This machine can't send a datagram of this size to the peer without fragments."""
-        path = self._paths.get(probe.peer)
-        if path is not None and path.sent_us is not None:
-            if probe.datagram_bytes == path.probed_bytes > PAYLOAD_BYTES_MINIMUM:
-                self._take_refusal(path, probe.peer, now_us)
+    def acknowledge(
+        self, receiver: ReceiverT, message: PartsArrived | PartsReceived, now_us: int
+    ) -> bool:
+        """Process an acknowledgement of parts. Returns whether it is only about probes."""
+        told = [message] if isinstance(message, PartsReceived) else message.transfers
+        probes = [one.transfer - PROBE for one in told if one.transfer >= PROBE]
+        if probes and (path := self._paths.get(receiver)) is not None:
+            for probe in probes:
+                self._take(receiver, path, *divmod(probe, _SIZES), now_us=now_us)
+        return len(probes) == len(told)
 
-    def _take_silence(self, path: _Path, peer: str, now_us: int) -> None:
-        path.sent_us = None
-        path.attempts += path.is_small_one_answered
-        if path.attempts >= ATTEMPTS_MAXIMUM:
-            self._take_refusal(path, peer, now_us)
+    def _take(
+        self, receiver: ReceiverT, path: _Path, number: int, size_bytes: int, *, now_us: int
+    ) -> None:
+        search = path.search
+        search.acknowledge(number, size_bytes)
+        if size_bytes == SMALL_PROBE_BYTES and number == path.round and not path.is_answered:
+            path.is_answered = True
+            path.timeout_us = max(TIMEOUT_US_MINIMUM, 3 * (now_us - path.began_us))
+            wait_us = ATTEMPT_INTERVAL_US if search.is_settled else REORDERING_US
+            self._wake(receiver, path, now_us + wait_us)
 
-    def _take_refusal(self, path: _Path, peer: str, now_us: int) -> None:
-        """The probed size does not pass."""
-        path.refused_bytes = min(path.refused_bytes, path.probed_bytes)
-        if path.carried_bytes >= path.refused_bytes:  # the path has changed, or was never measured
-            is_above = path.refused_bytes > DATAGRAM_BYTES_MINIMUM
-            path.carried_bytes = DATAGRAM_BYTES_MINIMUM if is_above else PAYLOAD_BYTES_MINIMUM
-            path.is_confirmed = False
-        self._continue_search(path, peer, now_us)
+    def send_probes(self, now_us: int) -> None:
+        """End and begin the rounds that are due."""
+        timers, rounds = self._timers, 0
+        while timers and timers[0][0] <= now_us and rounds < ROUNDS_PER_CALL_MAXIMUM:
+            due_us, _, receiver = heapq.heappop(timers)
+            path = self._paths.get(receiver)
+            if path is not None and path.due_us == due_us:
+                path.due_us = NEVER
+                if self._needs_round(receiver, path, now_us):
+                    self._begin_round(receiver, path, now_us)
+                    rounds += 1
+        self.next_deadline_us = timers[0][0] if timers else NEVER
 
-    def _continue_search(self, path: _Path, peer: str, now_us: int) -> None:
-        """The probed size is decided: try the next one, or end the search."""
-        path.sent_us, path.attempts = None, 0
-        if not path.is_confirmed:  # it is already used, so check it next
-            path.probed_bytes, path.next_us = path.carried_bytes, now_us
+    def _needs_round(self, receiver: ReceiverT, path: _Path, now_us: int) -> bool:
+        """End the latest round. Returns whether the next one must begin now."""
+        if not path.is_answered:
+            return path.is_used
+        path.search.end_round()
+        if not path.search.is_idle:
+            return True
+        if now_us < path.began_us + CHECK_INTERVAL_US:
+            self._wake(receiver, path, path.began_us + CHECK_INTERVAL_US)
+            return False
+        return path.is_used
+
+    def _begin_round(self, receiver: ReceiverT, path: _Path, now_us: int) -> None:
+        if path.round and not path.is_answered:
+            path.timeout_us = min(2 * path.timeout_us, TIMEOUT_US_MAXIMUM)
+        path.round, path.began_us = next(self._numbers), now_us
+        path.is_used = path.is_answered = False
+        self._paths.move_to_end(receiver)
+        self._wake(receiver, path, now_us + path.timeout_us)
+        first = PROBE + path.round * _SIZES
+        # A probe is the first part of two. The second one is never sent.
+        empty = self._encrypt(receiver, Part(first, 0, 2, SMALL_PROBE_BYTES, b""))
+        if empty is None:
             return
-        if path.refused_bytes - path.carried_bytes > PRECISION_BYTES:
-            is_open = path.refused_bytes > self._maximum_bytes
-            middle = (path.carried_bytes + path.refused_bytes) // 2
-            path.probed_bytes = self._maximum_bytes if is_open else middle
-            path.next_us = now_us
-            return
-        if path.reported_bytes != path.carried_bytes:
-            path.reported_bytes = path.carried_bytes
-            self._changes.append(PathChange(peer, path.carried_bytes))
-        path.next_us = now_us + CHECK_INTERVAL_US
-        path.probed_bytes = path.carried_bytes
-        is_narrow = path.refused_bytes <= self._maximum_bytes
-        if is_narrow and now_us - path.raised_us >= RAISE_INTERVAL_US:
-            path.raised_us = now_us
-            path.probed_bytes = path.refused_bytes
+        overhead_bytes, address = len(empty[0]) + _LENGTH_BYTES, empty[1]
+        route_bytes = min(self._socket.route_bytes(address), self._maximum_bytes)
+        sizes = path.search.begin_round(path.round, max(route_bytes, SMALL_PROBE_BYTES), now_us)
+        for size_bytes in (*sizes, SMALL_PROBE_BYTES):
+            data = bytes(size_bytes - overhead_bytes)
+            if probe := self._encrypt(
+                receiver, Part(first + size_bytes, 0, 2, len(data) + 1, data)
+            ):
+                self._socket.send_whole(*probe)
+
+    def _wake(self, receiver: ReceiverT, path: _Path, when_us: int) -> None:
+        path.due_us = when_us
+        heapq.heappush(self._timers, (when_us, next(self._numbers), receiver))
+        self.next_deadline_us = min(self.next_deadline_us, when_us)

@@ -7,12 +7,19 @@ import socket
 import struct
 from collections import Counter
 from collections.abc import Sequence
-from ipaddress import IPv6Address
+from contextlib import suppress
+from ipaddress import IPv6Address, ip_address
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp import native
 from raftudp.common.system import IS_LINUX
-from raftudp.limits import GSO_BYTES_MAXIMUM, GSO_DATAGRAMS_MAXIMUM, MIB
+from raftudp.limits import (
+    DATAGRAM_BYTES_MAXIMUM,
+    DATAGRAM_BYTES_MINIMUM,
+    GSO_BYTES_MAXIMUM,
+    GSO_DATAGRAMS_MAXIMUM,
+    MIB,
+)
 from raftudp.network.binding import (
     ALL_IPV4,
     ALL_IPV6,
@@ -72,6 +79,11 @@ GSO_REFUSALS_MAXIMUM: Final = 1_024
 IP_MTU_DISCOVER: Final = 10
 """Linux: whether datagrams may be split into IP fragments (`man 7 ip`)."""
 IPV6_MTU_DISCOVER: Final = 23
+IP_MTU: Final = 14
+"""Linux: the MTU of a connected socket's route."""
+IPV6_MTU: Final = 24
+HEADERS_BYTES: Final = {4: 28, 6: 48}
+"""The headers of IP and UDP, by the version of IP."""
 FRAGMENTS_ALLOWED: Final = 0
 """IP_PMTUDISC_DONT, and IPV6_PMTUDISC_DONT."""
 FRAGMENTS_FORBIDDEN: Final = 3
@@ -354,6 +366,25 @@ class UdpSocket:
             else:
                 self._send_segments(datagrams[position : position + length])
             position += length
+
+    def route_bytes(self, address: SocketAddress) -> int:
+        """The largest datagram that this machine's route to the address carries. This sends
+        nothing.
+
+        Other systems than Linux don't tell it, and probes can't forbid fragments there. So only
+        loopback gets more than the minimum.
+        """
+        peer = address.peer if type(address) is AddressPair else address
+        host = ip_address(peer[0].partition("%")[0].removeprefix("::ffff:"))
+        is_ipv6 = self.family == socket.AF_INET6
+        option = (socket.IPPROTO_IPV6, IPV6_MTU) if is_ipv6 else (socket.IPPROTO_IP, IP_MTU)
+        if IS_LINUX:
+            with suppress(OSError), socket.socket(self.family, socket.SOCK_DGRAM) as asking:
+                if is_ipv6:
+                    asking.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+                asking.connect(peer)
+                return asking.getsockopt(*option) - HEADERS_BYTES[host.version]
+        return DATAGRAM_BYTES_MAXIMUM if host.is_loopback else DATAGRAM_BYTES_MINIMUM
 
     def send_whole(self, data: bytes, address: SocketAddress) -> bool:
         """Send one datagram that must not be split into fragments. Returns False if it is too large

@@ -17,6 +17,7 @@ from raftudp.consensus.inputs import (
     Input,
     LeaveRequested,
     MessageReceived,
+    PathMeasured,
     ProcessPaused,
     StopRequested,
     TransferRequested,
@@ -42,7 +43,7 @@ from raftudp.replica.compaction import Compaction
 from raftudp.replica.data_limit import UNLIMITED, DataLimit
 from raftudp.replica.event_history import EventHistory
 from raftudp.replica.machine_pacing import MachinePacing
-from raftudp.replica.received import AnswerTo, Observer, ReceivedRequest
+from raftudp.replica.received import AnswerTo, Observer, Origin, ReceivedRequest
 from raftudp.replica.service import ClientService, leader_hint
 from raftudp.replica.snapshot_saving import SnapshotFiles
 from raftudp.replica.snapshot_work import SnapshotWork
@@ -129,6 +130,7 @@ class Replica:
         random_bytes: Callable[[int], bytes],
         time_of_day_us: Callable[[], int],
         body_bytes: int,
+        client_body_bytes: Callable[[Origin], int] | None = None,
         compaction: Compaction = Compaction(),  # noqa: B008  # immutable
         snapshot_files: SnapshotFiles | None = None,
         data_bytes_maximum: int = UNLIMITED,
@@ -137,8 +139,9 @@ class Replica:
         """`start_instance` creates an instance at a time in microseconds. `make_state_machine`
         creates an empty store for a snapshot that arrives.
 
-        `body_bytes`: the size of the largest encoded message in one datagram. `random_bytes`: for
-        the challenges of administrative requests. `time_of_day_us`: for fencing tokens.
+        `body_bytes`: the size of the largest encoded message in one datagram. `client_body_bytes`
+        returns it for one client, if clients have sizes of their own. `random_bytes`: for the
+        challenges of administrative requests. `time_of_day_us`: for fencing tokens.
         `data_bytes_maximum`: see `DataLimit`. `share_work`: see `WorkBudget`.
         """
         self._start_instance = start_instance
@@ -150,6 +153,9 @@ class Replica:
         self._random_bytes = random_bytes
         self._time_of_day_us = time_of_day_us
         self._body_bytes = body_bytes
+        self._client_body_bytes = client_body_bytes or (lambda _: body_bytes)
+        self._paths: dict[str, PathMeasured] = {}
+        """The latest size for each server. Each new instance is told them."""
         self._compaction = compaction
         self._snapshot_files = snapshot_files
         self._data_bytes_maximum = data_bytes_maximum
@@ -180,6 +186,7 @@ class Replica:
         self._server, self._state_machine = instance
         self._inputs: list[Input] = [] if self._ending is None else [self._ending]
         """Inputs for the next step, before all others."""
+        self._inputs += self._paths.values()
         self._awaiting_sync: deque[_AwaitingSync] = deque()
         self._votes_awaiting_sync = 0
         """How many of these writes have the term and vote."""
@@ -207,7 +214,7 @@ class Replica:
             describe=self._describe,
             tell_history=self._tell_history,
             status=self.latest_status,
-            body_bytes=self._body_bytes,
+            body_bytes=self._client_body_bytes,
             backups=self._snapshots.backups,
             digests=self._snapshots.digests,
             data_limit=DataLimit(self._data_bytes_maximum, instance.state_machine, instance.server),
@@ -281,6 +288,13 @@ class Replica:
     def note_pause(self, duration_us: int) -> None:
         """The process stood still for this long. Call this before the next `handle`."""
         self._inputs.append(ProcessPaused(duration_us))
+
+    def note_path(self, name: str, body_bytes: int) -> None:
+        """The largest encoded message in a datagram to this server, from the next `handle` on."""
+        measured = PathMeasured(name, body_bytes)
+        if self._paths.get(name) != measured:
+            self._paths[name] = measured
+            self._inputs.append(measured)
 
     def transfer_leadership(self, now_us: int) -> None:
         """Ask the core to hand leadership to the server with the most data. There may be none."""

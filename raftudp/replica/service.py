@@ -15,7 +15,6 @@ from raftudp.consensus.vocabulary import Cluster, Role
 from raftudp.errors import DecodeError
 from raftudp.limits import (
     MESSAGE_BYTES_MAXIMUM,
-    NAME_BYTES_MAXIMUM,
     PENDING_READS_MAXIMUM,
 )
 from raftudp.replica.admin_requests import Administration
@@ -120,15 +119,15 @@ class ClientService:
         describe: Callable[[int], StatusAnswer],
         tell_history: Callable[[HistoryRequest], HistoryAnswer],
         status: ServerStatus,
-        body_bytes: int,
+        body_bytes: Callable[[Origin], int],
         backups: Backups,
         digests: Digests,
         data_limit: DataLimit,
         budget: WorkBudget,
         time_of_day_us: Callable[[], int],
     ) -> None:
-        """`describe` returns the answer to a Status request with this number. `body_bytes` is the
-        size of the largest encoded message in one datagram.
+        """`describe` returns the answer to a Status request with this number. `body_bytes` returns
+        the size of the largest encoded message in one datagram to a client.
         """
         self._process = process
         self._state_machine = state_machine
@@ -141,15 +140,14 @@ class ClientService:
         self.intake = Intake(budget, self.log_work, self._handle)
         self._describe = describe
         self._tell_history = tell_history
-        # The envelope has room for two names of the maximum length, but clients have no name.
-        self._body_bytes = body_bytes + 2 * NAME_BYTES_MAXIMUM - len(status.identity.name.encode())
+        self._body_bytes = body_bytes
         self._status = status
         self._leader = leader_hint(status)
         self._digests = digests
-        self._responses = ResponseBatcher(self.body_bytes_for)
+        self._responses = ResponseBatcher(body_bytes)
         self.reports: list[RequestReport] = []
         """Failed and slow requests, for the log. The caller empties the list."""
-        self.large_messages = LargeMessages(self._responses, self.body_bytes_for, budget)
+        self.large_messages = LargeMessages(self._responses, body_bytes, budget)
         self._make_handlers(backups, data_limit, time_of_day_us)
         self.administration = Administration(
             random_bytes, state_machine, self._responses, self.reports, self._keyspace.advance_for
@@ -197,10 +195,6 @@ class ClientService:
             budget=budget,
         )
         self.watches = Watches(state_machine, self._responses, self._reading, budget)
-
-    def body_bytes_for(self, _origin: Origin) -> int:
-        """The size of the largest encoded message in one datagram to this client."""
-        return self._body_bytes
 
     @property
     def refusals(self) -> Counter[str]:
@@ -502,7 +496,7 @@ class ClientService:
 
     def _send_in_parts(self, origin: Origin, answer: Answer, now_us: int) -> bool:
         """Returns False if the answer fits into a datagram."""
-        body_bytes, large_messages = self.body_bytes_for(origin), self.large_messages
+        body_bytes, large_messages = self._body_bytes(origin), self.large_messages
         if not _may_be_large(answer, body_bytes):
             return False
         body = encode_answer(answer)

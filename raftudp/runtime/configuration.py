@@ -176,10 +176,10 @@ class Configuration:
 
     With less, watches can resume and reads can go back only a shorter time.
     """
-    datagram_bytes: int
-    """The largest UDP payload, in bytes; default 60000 if all hosts are loopback, else 1200.
+    datagram_bytes: int | None
+    """An upper limit for the UDP payload, in bytes; by default 60000.
 
-    If the path to a peer carries less without IP fragments, datagrams to it are smaller.
+    Each path gets the size that it carries without IP fragments.
     """
     log_format: str
     """auto (console on a terminal, else json), json or console; default auto."""
@@ -192,19 +192,18 @@ class Configuration:
     """Settings that are probably not what the user meant."""
 
     @property
-    def body_bytes(self) -> int:
-        """The largest encoded message that fits a datagram with its envelope."""
-        return self.datagram_bytes - ENVELOPE_BYTES_MAXIMUM
+    def datagram_bytes_maximum(self) -> int:
+        """The largest datagram that this replica sends on any path."""
+        return self.datagram_bytes or DATAGRAM_BYTES_LOOPBACK
 
     @property
-    def is_on_loopback(self) -> bool:
-        """Whether all datagrams stay on this machine. Loopback carries datagrams of any size."""
-        return _is_all_loopback(self.listen, self.servers)
-
-    @property
-    def body_bytes_everywhere(self) -> int:
-        """The same for clients and snapshots, whose messages are not split for a single path."""
-        return self.body_bytes if self.is_on_loopback else BODY_BYTES_MINIMUM
+    def membership_bytes(self) -> int:
+        """The largest message with a membership. It is never cut, so by default it must fit every
+        path, also to a replica that joins later.
+        """
+        if self.datagram_bytes is None and not _is_all_loopback(self.listen, self.servers):
+            return BODY_BYTES_MINIMUM
+        return self.datagram_bytes_maximum - ENVELOPE_BYTES_MAXIMUM
 
 
 def configuration_from(
@@ -287,7 +286,7 @@ class _Checker:
             machine=self._parsed("machine", _usable_machine),
             data_bytes_maximum=data_bytes,
             history_bytes_maximum=self._history_bytes(data_bytes),
-            datagram_bytes=self._datagram_bytes(is_local),
+            datagram_bytes=self._datagram_bytes(),
             log_format=self._choice("log_format", LOG_FORMATS),
             log_level=self._choice("log_level", LOG_LEVELS),
             warnings=tuple(self._warnings),
@@ -501,9 +500,9 @@ class _Checker:
             )
         return size
 
-    def _datagram_bytes(self, all_loopback: bool) -> int:
+    def _datagram_bytes(self) -> int | None:
         if self._text("datagram_bytes") is None:
-            return DATAGRAM_BYTES_LOOPBACK if all_loopback else DATAGRAM_BYTES_MINIMUM
+            return None
         return self._whole_number("datagram_bytes", DATAGRAM_BYTES_MINIMUM, DATAGRAM_BYTES_MAXIMUM)
 
     def _choice(self, option: str, choices: tuple[str, ...]) -> str:

@@ -10,19 +10,25 @@ from typing import Final, NamedTuple
 
 from raftudp.common.quick import new_tuple
 from raftudp.congestion.runs import cut_runs
-from raftudp.consensus.messages import AddressedMessage, AppendEntries, DiscoveryMessage
-from raftudp.consensus.splitting import split
+from raftudp.consensus.messages import AddressedMessage, DiscoveryMessage
 from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
+from raftudp.diagnosis.path_figures import DATAGRAM_BYTES
 from raftudp.errors import DecodeError
-from raftudp.limits import ENVELOPE_BYTES_MAXIMUM, FIGURES_MAXIMUM, HEARD_MAXIMUM
+from raftudp.limits import (
+    DATAGRAM_BYTES_LOOPBACK,
+    FIGURES_MAXIMUM,
+    HEARD_MAXIMUM,
+    LARGE_DATAGRAM_BYTES,
+)
 from raftudp.network.addresses import AddressBook
-from raftudp.network.paths import PAYLOAD_BYTES_MINIMUM, PathChange, PathWatch, Probe
+from raftudp.network.paths import WORTHWHILE_BYTES, PathChange, Paths
 from raftudp.network.udp import Datagram, SocketAddress, UdpSocket
 from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest
 from raftudp.runtime.application_datagrams import ApplicationDatagrams
 from raftudp.runtime.duplicate_process import DuplicateProcessWatch
 from raftudp.wire.batches import decrypt_batch, encrypt_answers, join_runs
 from raftudp.wire.client_messages import (
+    PROBE,
     AddressAnswer,
     AddressRequest,
     DiagnosisAnswer,
@@ -30,6 +36,7 @@ from raftudp.wire.client_messages import (
     Figure,
     Heard,
     Part,
+    PartsArrived,
     PartsReceived,
 )
 from raftudp.wire.codec import (
@@ -49,10 +56,8 @@ from raftudp.wire.envelope import (
     Kind,
 )
 
-_LENGTH_BYTES: Final = 2
-"""A byte string of 256 to 65,535 bytes has a CBOR header that is longer by this than that of an
-empty one.
-"""
+HEARD_WITHIN_US: Final = 5_000_000
+"""A diagnosis tells the size of datagrams only for peers that were heard within this time."""
 
 
 class Arrivals(NamedTuple):
@@ -71,11 +76,15 @@ class DatagramTransport:
         keys: KeyRing | None,
         socket: UdpSocket,
         addresses: AddressBook,
-        paths: PathWatch | None = None,
+        datagram_bytes_maximum: int = DATAGRAM_BYTES_LOOPBACK,
     ) -> None:
-        """`paths`: None if every path carries datagrams of any size, as on loopback."""
         self._process = process
-        self._paths = paths
+        self._datagram_bytes_maximum = datagram_bytes_maximum
+        self._peer_paths = Paths(socket, datagram_bytes_maximum, self._probe_for_peer)
+        self._client_paths = Paths(socket, datagram_bytes_maximum, self._probe_for_client)
+        self._has_path_news = False
+        """Whether a peer has acknowledged a probe since the last `measure_paths`."""
+        self._logged_bytes: dict[str, int] = {}
         self._identity = ServerId("", ANY_INSTANCE)
         """The identity of this replica. It is set when its instance starts."""
         self._encryptor = DatagramEncryptor(keys, process)
@@ -175,6 +184,8 @@ class DatagramTransport:
                 if isinstance(message, DiscoveryMessage):
                     self._addresses.add_if_unknown(opened.sender.name, message.address, now_us)
                 self._addresses.heard(opened.sender, address, now_us)
+                # The size must be known before it is needed, also by a follower that may soon lead.
+                self._peer_paths.note_sent(opened.sender.name, WORTHWHILE_BYTES)
         else:
             message = message or decode_request(opened.body)
             origin = new_tuple(Origin, (address, opened.process))
@@ -183,7 +194,12 @@ class DatagramTransport:
                 self.send_answers([AnswerTo(origin, AddressAnswer(message.request, known))])
             elif isinstance(message, DiagnosisRequest) and not origin.is_application:
                 self.send_answers([AnswerTo(origin, self._diagnose(message.request, now_us))])
-            else:
+            elif type(message) is Part and message.transfer >= PROBE:
+                self.send_answers([AnswerTo(origin, PartsReceived(message.transfer, 1, ()))])
+            elif not (
+                isinstance(message, PartsArrived | PartsReceived)
+                and self._client_paths.acknowledge(origin, message, now_us)
+            ):
                 arrivals.requests.append(
                     new_tuple(ReceivedRequest, (origin, message, opened.cluster))
                 )
@@ -195,6 +211,9 @@ class DatagramTransport:
         figures = dict(self.figures)
         if self._unknown_key_us is not None:
             figures["unknown_key_ago_us"] = now_us - self._unknown_key_us
+        sizes = self._peer_paths.sizes()
+        if near := [name for ago_us, name in heard if ago_us < HEARD_WITHIN_US and name in sizes]:
+            figures[DATAGRAM_BYTES] = min(sizes[name].datagram_bytes for name in near)
         return DiagnosisAnswer(
             request,
             tuple(Heard(name, max(0, ago_us)) for ago_us, name in heard[:HEARD_MAXIMUM]),
@@ -234,14 +253,6 @@ class DatagramTransport:
                 continue
             encrypted = self._encrypt_message(addressed)
             datagrams = by_receiver.setdefault(addressed.receiver, [])
-            if len(encrypted) > PAYLOAD_BYTES_MINIMUM and self._paths is not None:
-                limit = self._paths.datagram_bytes(addressed.receiver.name)
-                if len(encrypted) > limit and isinstance(addressed.message, AppendEntries):
-                    parts = split(addressed.message, limit - ENVELOPE_BYTES_MAXIMUM)
-                    messages = [addressed._replace(message=part) for part in parts]
-                    datagrams.extend((self._encrypt_message(one), address) for one in messages)
-                    self.sent[AppendEntries] += len(messages)
-                    continue
             datagrams.append((encrypted, address))
             self.sent[type(addressed.message)] += 1
         self._socket.send_batch([one for those in by_receiver.values() for one in those])
@@ -256,42 +267,76 @@ class DatagramTransport:
         """Send answers to clients."""
         answers = cut_runs(answers)
         self.sent.update([type(answer) for _, answer in answers])
+        datagrams = self._encrypt_answers(answers)
+        self._socket.send_batch(datagrams)
+        self._note_large_answers(answers, datagrams)
+
+    def _encrypt_answers(self, answers: Sequence[AnswerTo]) -> list[Datagram]:
         datagrams: list[Datagram] = []
         if to_applications := [one for one in answers if one.origin.is_application]:
             answers = [one for one in answers if not one.origin.is_application]
             datagrams = self._applications.encrypt(self._identity, self.cluster, to_applications)
         datagrams += encrypt_answers(self._encryptor, self._identity, self.cluster, answers)
-        self._socket.send_batch(datagrams)
+        return datagrams
 
     # ---- the size of datagrams
 
-    def probe_paths(self, now_us: int) -> list[PathChange]:
-        """Measure how large datagrams to each peer may be. Returns what has changed.
+    def client_body_bytes(self, origin: Origin) -> int:
+        """The largest encoded answer that fits into a datagram to this client."""
+        envelope_bytes = self._encryptor.overhead(self._identity, ANY_SERVER)
+        return self._client_paths.body_bytes(origin, envelope_bytes)
 
-        A probe is the first half of a large request. Every version of a replica acknowledges it.
-        The second half is never sent.
+    def peer_body_bytes(self) -> dict[str, int]:
+        """The largest encoded message for each other replica that was heard, by its name."""
+        paths, overhead = self._peer_paths, self._encryptor.overhead
+        return {
+            name: paths.body_bytes(name, overhead(self._identity, ServerId(name, ANY_INSTANCE)))
+            for name in paths.sizes()
+        }
+
+    @property
+    def paths_deadline_us(self) -> int:
+        """When `measure_paths` must be called."""
+        if self._has_path_news:
+            return 0
+        return min(self._peer_paths.next_deadline_us, self._client_paths.next_deadline_us)
+
+    def measure_paths(self, now_us: int) -> list[PathChange]:
+        """Send the probes that are due. Returns the new results for other replicas, except a first
+        one that is the upper limit.
         """
-        if self._paths is None:
-            return []
-        for probe in self._paths.probes(self._addresses.heard_us(), now_us):
-            receiver = ServerId(probe.peer, ANY_INSTANCE)
-            address = self._addresses.address_of(receiver)
-            if address is not None and not self._socket.send_whole(
-                self._seal_probe(receiver, probe.datagram_bytes), address
-            ):
-                self._paths.refused(probe, now_us)
-        return self._paths.take_changes()
+        self._has_path_news = False
+        self._peer_paths.send_probes(now_us)
+        self._client_paths.send_probes(now_us)
+        changes = [
+            PathChange(name, size_bytes)
+            for name, (size_bytes, is_settled) in self._peer_paths.sizes().items()
+            if is_settled
+            and size_bytes != self._logged_bytes.get(name, self._datagram_bytes_maximum)
+        ]
+        self._logged_bytes.update(changes)
+        return changes
 
-    def _seal_probe(self, receiver: ServerId, datagram_bytes: int) -> bytes:
-        """Build a datagram of exactly this size. The size is also used as the transfer number."""
-        me = ServerId("", self._process)
-        empty = encode_request(Part(datagram_bytes, 0, 2, datagram_bytes, b""))
-        used_bytes = self._encryptor.overhead(me, receiver) + len(empty) + _LENGTH_BYTES
-        data = bytes(datagram_bytes - used_bytes)
-        body = encode_request(Part(datagram_bytes, 0, 2, len(data) + 1, data))
-        return self._encryptor.encrypt(Kind.REQUEST, me, receiver, None, body)
+    def _note_large_answers(self, answers: Sequence[AnswerTo], datagrams: list[Datagram]) -> None:
+        if large := [one for one in datagrams if len(one[0]) > LARGE_DATAGRAM_BYTES]:
+            origins = {origin.address: origin for origin, _ in answers}
+            for datagram in large:
+                self._client_paths.note_sent(origins[datagram[1]], len(datagram[0]))
+
+    def _probe_for_client(self, origin: Origin, probe: Part) -> Datagram | None:
+        return next(iter(self._encrypt_answers([AnswerTo(origin, probe)])), None)
+
+    def _probe_for_peer(self, name: str, probe: Part) -> Datagram | None:
+        """It is a client's request, because every version of a replica acknowledges that."""
+        me, receiver = ServerId("", self._process), ServerId(name, ANY_INSTANCE)
+        address = self._addresses.address_of(receiver)
+        if address is None:
+            return None
+        body = encode_request(probe)
+        return self._encryptor.encrypt(Kind.REQUEST, me, receiver, None, body), address
 
     def _take_acknowledgement(self, opened: DecryptedDatagram, now_us: int) -> None:
         answer = decode_answer(opened.body)
-        if isinstance(answer, PartsReceived) and self._paths is not None:
-            self._paths.acknowledged(Probe(opened.sender.name, answer.transfer), now_us)
+        if isinstance(answer, PartsArrived | PartsReceived):
+            self._peer_paths.acknowledge(opened.sender.name, answer, now_us)
+            self._has_path_news = True

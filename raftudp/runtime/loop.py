@@ -184,12 +184,14 @@ class Loop:
             self._replica.handle(arrivals.addressed_messages, arrivals.requests, now_us)
             self._update_status(now_us)
         self._addresses.refresh(now_us)
+        if now_us >= self._transport.paths_deadline_us:
+            self._measure_paths(now_us)
         if self._stops_wanted or self._replica.service.stop_requested:
             self._shut_down(now_us)
         if now_us - self._published_us >= PUBLISH_INTERVAL_US:
             self._published_us = now_us
             publisher.publish(None if self._ended else self._shutdown, now_us)
-            self._measure_paths(now_us)
+            self._watch_gso(now_us)
         # Kubernetes does not update the mounted files of a pod that is stopping. The periodic tasks
         # would take them for wrong.
         is_due = (
@@ -209,7 +211,8 @@ class Loop:
         has passed then.
         """
         now_us = self._ended_us
-        sleep_us = min(self._replica.next_deadline() - now_us, SLEEP_US_MAXIMUM)
+        deadline_us = min(self._replica.next_deadline(), self._transport.paths_deadline_us)
+        sleep_us = min(deadline_us - now_us, SLEEP_US_MAXIMUM)
         if self._shutdown is not None:
             sleep_us = min(sleep_us, SHUTDOWN_CHECK_US, self._shutdown.deadline_us - now_us)
         elif self._stops_wanted:
@@ -291,9 +294,13 @@ class Loop:
         return self._shutdown
 
     def _measure_paths(self, now_us: int) -> None:
-        """Measure how large datagrams to the other replicas may be, and log changes."""
-        for change in self._transport.probe_paths(now_us):
+        """Measure how large datagrams may be. Tell the replica, and log new results."""
+        for change in self._transport.measure_paths(now_us):
             self._telemetry.handle_path(change)
+        for name, body_bytes in self._transport.peer_body_bytes().items():
+            self._replica.note_path(name, body_bytes)
+
+    def _watch_gso(self, now_us: int) -> None:
         for refusal in self._socket.take_gso_refusals():
             self._telemetry.handle_gso_refusal(refusal, now_us)
         if now_us - self._gso_retried_us >= GSO_RETRY_INTERVAL_US:

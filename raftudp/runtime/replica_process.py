@@ -35,14 +35,13 @@ from raftudp.encoding.records import decode_command
 from raftudp.errors import ConfigurationError, FoundingError, KeyFileError
 from raftudp.kubernetes.api import HOST_VARIABLE, namespace_of_this_pod
 from raftudp.kubernetes.config_map_names import namespace_of
-from raftudp.limits import IDENTIFIER_BYTES
+from raftudp.limits import BODY_BYTES_MINIMUM, IDENTIFIER_BYTES
 from raftudp.machines.numbers import machine_number
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.marker.file_marker import FileMarker
 from raftudp.marker.locations import marker_at
 from raftudp.marker.search import unused_marker
 from raftudp.network.addresses import AddressBook, HostPort, look_up_for
-from raftudp.network.paths import PathWatch
 from raftudp.network.udp import UdpSocket
 from raftudp.replica.replica import Identity, Instance, Replica
 from raftudp.replica.storage import MemoryStorage
@@ -101,7 +100,7 @@ def _serve(configuration: Configuration, log_worker: FileWorker) -> Loop:
     _log_started(telemetry, configuration, udp_socket, keys)
     process = os.urandom(IDENTIFIER_BYTES)
     transport = DatagramTransport(
-        process, keys.ring, udp_socket, addresses, _path_watch(configuration)
+        process, keys.ring, udp_socket, addresses, configuration.datagram_bytes_maximum
     )
     waker = Waker()
     data = _ReplicaData(configuration, telemetry, waker)
@@ -115,7 +114,8 @@ def _serve(configuration: Configuration, log_worker: FileWorker) -> Loop:
         identity=Identity(process, reported_version(), now_us),
         random_bytes=os.urandom,
         time_of_day_us=time_of_day_us,
-        body_bytes=configuration.body_bytes_everywhere,
+        body_bytes=BODY_BYTES_MINIMUM,
+        client_body_bytes=transport.client_body_bytes,
         data_bytes_maximum=configuration.data_bytes_maximum,
     )
     marker, run_periodic_tasks = _periodic_tasks(configuration, replica, transport, telemetry, keys)
@@ -255,10 +255,6 @@ def _end_stuck(telemetry: Telemetry, log_worker: FileWorker) -> None:
     log_worker.wait(LAST_LINES_WAIT_S)
     faulthandler.dump_traceback()
     os._exit(FAILED)
-
-
-def _path_watch(configuration: Configuration) -> PathWatch | None:
-    return None if configuration.is_on_loopback else PathWatch(configuration.datagram_bytes)
 
 
 def _places(configuration: Configuration) -> Places:
@@ -477,7 +473,8 @@ def _server_configuration(configuration: Configuration, me: ServerId) -> ServerC
     return ServerConfiguration(
         identity=me,
         peers=configuration.servers,
-        body_bytes=configuration.body_bytes,
+        body_bytes=BODY_BYTES_MINIMUM,
+        membership_bytes=configuration.membership_bytes,
         heartbeat_ms=configuration.heartbeat_ms,
         election_timeout_ms_minimum=configuration.election_timeout_ms_minimum,
         election_timeout_ms_maximum=configuration.election_timeout_ms_maximum,
@@ -514,7 +511,7 @@ def _log_started(
         f"-{configuration.election_timeout_ms_maximum}",
         data_bytes_maximum=configuration.data_bytes_maximum,
         history_bytes_maximum=configuration.history_bytes_maximum,
-        datagram_bytes=configuration.datagram_bytes,
+        datagram_bytes=configuration.datagram_bytes_maximum,
         receive_buffer_bytes=udp_socket.receive_buffer_bytes,
         segmentation_offload=udp_socket.has_gso,
         trains=udp_socket.has_gso,  # the released name of the same field

@@ -472,8 +472,8 @@ class Telemetry:
             self.log_event(logging.INFO, "path_measured", **facts)
             return
         facts["what_to_do"] = (
-            "raise the MTU of the network between these servers to 1280 or more: until then, large"
-            " messages are sent as IP fragments, which firewalls may drop"
+            "raise the MTU of the network between these servers to 1280 or more: until then, some"
+            " messages may be sent as IP fragments, which firewalls may drop"
         )
         self.log_event(logging.WARNING, "path_too_narrow", **facts)
 

@@ -4,7 +4,8 @@ A `Write` names the *process* that must receive it. Only that process can accept
 because its replay window rejects repeated datagrams. So a refusal is final, and the client can
 distinguish "not executed" from "outcome unknown".
 
-Replicas never send to a client unasked. The client repeats requests that are not answered.
+Replicas never send to a client unasked, except probes soon after large answers. The client repeats
+requests that are not answered.
 """
 
 from enum import IntEnum
@@ -723,6 +724,7 @@ class DiagnosisAnswer(NamedTuple):
     there is also `class:` with its name. Receivers ignore other names.
     `request_wait_us`: the longest wait of a request for its turn in the last 10 to 20 s.
     `dropped_ago_us`: since a request was dropped or refused for overload, for 10 s after that.
+    `datagram_bytes`: the size of datagrams on the narrowest path to another replica.
     `levels`: see `diagnosis.level_figure`.
     """
 
@@ -925,6 +927,10 @@ class AdminAnswer(NamedTuple):
 PACED: Final = 1 << 62
 """Added to the number of a transfer by a sender that finds lost parts by itself, and wants
 `PartsArrived`. Versions up to 0.4 don't add it, and acknowledge all parts with `PartsReceived`.
+"""
+PROBE: Final = PACED + (1 << 61)
+"""A part with a transfer from this number on only tests the size of datagrams. The receiver
+acknowledges it and keeps nothing. Versions up to 0.5.0 acknowledge it like any other part.
 """
 
 

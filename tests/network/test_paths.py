@@ -1,110 +1,170 @@
-"""What a path carries is found with and without ICMP, and is never too much for long."""
+"""What a path carries is found exactly and without ICMP, and is never too much for long."""
 
 from __future__ import annotations
 
+import heapq
+from random import Random
+from typing import cast
+
 import pytest
 
-from raftudp.limits import DATAGRAM_BYTES_MINIMUM
-from raftudp.network.paths import (
-    CHECK_INTERVAL_US,
-    PAYLOAD_BYTES_MINIMUM,
-    PRECISION_BYTES,
-    RAISE_INTERVAL_US,
-    PathWatch,
-    Probe,
-)
+from raftudp.congestion.path import NEVER
+from raftudp.limits import BODY_BYTES_MINIMUM, DATAGRAM_BYTES_MINIMUM, PATHS_MAXIMUM
+from raftudp.network.paths import RAISE_INTERVAL_US, ROUNDS_PER_CALL_MAXIMUM, Paths
+from raftudp.network.udp import Datagram, SocketAddress, UdpSocket
+from raftudp.wire.client_messages import Part, PartsReceived
+from raftudp.wire.codec import decode_request, encode_request
 
-TICK_US = 200_000
-MAXIMUM = 8_900
+SECOND_US = 1_000_000
+JUMBO = 8_972
+RUN_BYTES = 20_000
 
 
 class Network:
-    """A path that carries datagrams of a size, a peer behind it, and the time."""
+    """The socket of a sender, the path to its receivers, and the time. Receivers are numbers."""
 
-    def __init__(self, carried_bytes: int, maximum_bytes: int = MAXIMUM) -> None:
-        self.paths = PathWatch(maximum_bytes)
+    def __init__(self, carried_bytes: int, maximum_bytes: int = 60_000) -> None:
+        self.paths = Paths(cast("UdpSocket", self), maximum_bytes, self._encrypt)
         self.carried_bytes = carried_bytes
-        self.interface_bytes = 65_535
-        """The limit of the sender's own interface, which reports larger datagrams at once."""
-        self.now_us = 1_000_000
-        self.is_answering = True
-        self.sent: list[Probe] = []
+        self.interface_bytes = JUMBO
+        self.round_trip_us = 1_000
+        self.jitter_us = 0
+        self.loss = 0.0
+        self.now_us = SECOND_US
+        self.sent: list[int] = []
+        """The sizes of all probes."""
+        self.used: list[int] = []
+        """The sizes for the receiver 0, each time that they changed."""
+        self._random = Random(1)
+        self._answers: list[tuple[int, int, int]] = []
 
-    def run(self, duration_us: int) -> None:
-        for _ in range(duration_us // TICK_US):
-            self.now_us += TICK_US
-            probes = self.paths.probes([("peer", self.now_us)], self.now_us)
-            self.sent += probes
-            for probe in probes:
-                if probe.datagram_bytes > self.interface_bytes:
-                    self.paths.refused(probe, self.now_us)
-                elif probe.datagram_bytes <= self.carried_bytes and self.is_answering:
-                    self.paths.acknowledged(probe, self.now_us)
+    def _encrypt(self, receiver: int, probe: Part) -> Datagram:
+        return encode_request(probe), ("host", receiver)
+
+    def route_bytes(self, _address: SocketAddress) -> int:
+        return self.interface_bytes
+
+    def send_whole(self, data: bytes, address: SocketAddress) -> None:
+        self.sent.append(len(data))
+        if len(data) <= self.carried_bytes and self._random.random() >= self.loss:
+            when_us = self.now_us + self.round_trip_us + self._random.randint(0, self.jitter_us)
+            heapq.heappush(self._answers, (when_us, decode_request(data)[0], address[1]))
+
+    def run(self, duration_us: int, sent_bytes: int = RUN_BYTES) -> None:
+        """The receiver 0 gets so many bytes ten times a second."""
+        end_us = self.now_us + duration_us
+        while self.now_us < end_us:
+            self.paths.note_sent(0, sent_bytes)
+            while self._answers and self._answers[0][0] <= self.now_us:
+                _, transfer, receiver = heapq.heappop(self._answers)
+                assert self.paths.acknowledge(receiver, PartsReceived(transfer, 1, ()), self.now_us)
+            self.paths.send_probes(self.now_us)
+            if self.used[-1:] != [self.found]:
+                self.used.append(self.found)
+            answer_us = self._answers[0][0] if self._answers else NEVER
+            due_us = min(answer_us, self.paths.next_deadline_us, self.now_us + 100_000)
+            self.now_us = max(due_us, self.now_us + 1)
 
     @property
     def found(self) -> int:
-        return self.paths.datagram_bytes("peer")
+        return self.paths.sizes()[0].datagram_bytes
 
 
-def test_nothing_above_the_minimum_is_used_before_it_has_passed() -> None:
-    """A peer that was never heard, or whose path is not known yet, gets small datagrams."""
-    assert PathWatch(MAXIMUM).datagram_bytes("peer") == DATAGRAM_BYTES_MINIMUM
-    assert PathWatch(1_000).datagram_bytes("peer") == 1_000
+@pytest.mark.parametrize("maximum_bytes", [1_200, 4_000, 60_000])
+def test_the_size_of_the_route_is_used_after_one_round_trip(maximum_bytes: int) -> None:
+    """One probe of that size is enough. It keeps to the upper limit."""
+    network = Network(JUMBO, maximum_bytes)
+    assert network.paths.body_bytes(0, 100) == DATAGRAM_BYTES_MINIMUM - 100
+    network.run(network.round_trip_us + 1)
+    assert network.found == min(JUMBO, maximum_bytes)
+    network.run(SECOND_US)
+    assert network.sent == [network.found, 512]
 
 
-def test_a_wide_path_is_used_to_the_full_at_once() -> None:
-    """One probe is enough, and nothing is worth a line."""
-    network = Network(MAXIMUM)
-    network.run(2 * TICK_US)
-    assert network.found == MAXIMUM
-    assert network.paths.take_changes() == []
-
-
-@pytest.mark.parametrize("carried_bytes", [600, 900, 1_199, 1_200, 1_232, 1_372, 1_472, 8_899])
-@pytest.mark.parametrize("has_icmp", [True, False])
-def test_a_narrow_path_is_found(carried_bytes: int, has_icmp: bool) -> None:
-    """With and without ICMP, nearly the whole size that passes is used, and it is reported once."""
+@pytest.mark.parametrize("carried_bytes", [512, 513, 900, 1_199, 1_200, 1_372, 1_472, JUMBO - 1])
+def test_a_narrow_path_is_found_exactly(carried_bytes: int) -> None:
+    """It takes a fraction of a second, the size changes once, and then it stays."""
     network = Network(carried_bytes)
-    if has_icmp:
-        network.interface_bytes = carried_bytes
-    network.run(60_000_000)
-    assert carried_bytes - PRECISION_BYTES <= network.found <= carried_bytes
-    (change,) = network.paths.take_changes()
-    assert change == ("peer", network.found)
+    network.run(200_000)
+    assert network.paths.sizes() == {0: (carried_bytes, True)}
+    assert network.paths.body_bytes(0, 100) == max(carried_bytes - 100, BODY_BYTES_MINIMUM)
     network.run(3 * RAISE_INTERVAL_US)
-    assert network.paths.take_changes() == []
+    assert network.used == list(dict.fromkeys([1_200, carried_bytes]))
 
 
-def test_a_path_that_becomes_narrower_and_wider_is_followed() -> None:
-    """A route changes while the cluster runs."""
-    network = Network(MAXIMUM)
-    network.run(CHECK_INTERVAL_US)
+@pytest.mark.parametrize("round_trip_us", [1_000, 150_000])
+def test_a_path_that_becomes_narrower_and_wider_is_followed(round_trip_us: int) -> None:
+    """A route changes while it is used, and no ICMP tells that."""
+    network = Network(JUMBO)
+    network.round_trip_us = round_trip_us
+    network.run(SECOND_US)
     network.carried_bytes = 1_372
-    network.run(2 * CHECK_INTERVAL_US)
+    network.run(3 * SECOND_US)
     assert network.found <= 1_372
-    network.run(60_000_000)
-    assert network.found > 1_300
-    assert len(network.paths.take_changes()) == 1
-    network.carried_bytes = MAXIMUM
-    network.run(RAISE_INTERVAL_US + 3 * CHECK_INTERVAL_US)
-    assert network.found == MAXIMUM
-    assert network.paths.take_changes() == [("peer", MAXIMUM)]
+    network.run(2 * SECOND_US)
+    network.carried_bytes = JUMBO
+    network.run(RAISE_INTERVAL_US + 5 * SECOND_US)
+    assert network.used == [1_200, JUMBO, 1_200, 1_372, JUMBO]
+
+
+def test_a_smaller_mtu_of_the_own_interface_is_taken_at_the_next_check() -> None:
+    """No probe must be lost for that."""
+    network = Network(JUMBO)
+    network.run(SECOND_US)
+    network.interface_bytes = 1_472
+    network.run(1_100_000)
+    assert network.found == 1_472
+
+
+def test_losses_and_reordering_do_not_change_the_size() -> None:
+    """A tenth of the probes is lost, and the small ones often overtake the large ones."""
+    network = Network(1_372)
+    network.loss, network.jitter_us = 0.1, 50_000
+    network.run(10 * SECOND_US)
+    network.used.clear()
+    network.run(600 * SECOND_US)
+    assert network.used == [1_372]
+
+
+def test_a_round_trip_of_seconds_is_no_obstacle() -> None:
+    """The time for a round grows until its small probe is answered within it."""
+    network = Network(1_372)
+    network.round_trip_us = 2 * SECOND_US
+    network.run(40 * SECOND_US)
+    assert network.paths.sizes() == {0: (1_372, True)}
 
 
 def test_silence_says_nothing_about_sizes() -> None:
-    """A peer that answers no probe at all, large or small, is paused, cut off or overloaded."""
-    network = Network(MAXIMUM)
-    network.run(CHECK_INTERVAL_US)
-    network.is_answering = False
-    network.run(60_000_000)
-    assert network.found == MAXIMUM
+    """A receiver that answers no probe at all is paused, cut off or overloaded."""
+    network = Network(JUMBO)
+    network.run(SECOND_US)
+    network.loss = 1
+    network.run(60 * SECOND_US)
+    assert network.found == JUMBO
+    assert len(network.sent) < 50
 
 
-def test_a_peer_that_is_gone_is_not_probed() -> None:
-    """Only peers that were heard recently get probes."""
-    paths = PathWatch(MAXIMUM)
-    assert paths.probes([("peer", 0)], 60_000_000) == []
-    assert paths.probes([("peer", 60_000_000)], 60_000_000) == [
-        Probe("peer", MAXIMUM),
-        Probe("peer", PAYLOAD_BYTES_MINIMUM),
-    ]
+@pytest.mark.parametrize("loss", [0, 1])
+def test_a_path_without_large_datagrams_gets_no_probes(loss: int) -> None:
+    """This holds before it was used and afterwards, also if the receiver is gone."""
+    network = Network(JUMBO)
+    network.run(SECOND_US, sent_bytes=700)
+    assert network.sent == []
+    network.run(SECOND_US)
+    network.loss = loss
+    network.run(5 * SECOND_US, sent_bytes=1_200)
+    network.sent.clear()
+    network.run(60 * SECOND_US, sent_bytes=1_200)
+    assert network.sent == []
+    assert network.paths.next_deadline_us == NEVER
+
+
+def test_a_crowd_is_probed_in_small_steps_and_bounded_memory() -> None:
+    """The receivers whose latest round is oldest are forgotten."""
+    network = Network(JUMBO)
+    for receiver in range(PATHS_MAXIMUM + 1):
+        network.paths.note_sent(receiver, RUN_BYTES)
+    assert list(network.paths.sizes()) == list(range(1, PATHS_MAXIMUM + 1))
+    network.paths.send_probes(network.now_us)
+    assert len(network.sent) == 2 * ROUNDS_PER_CALL_MAXIMUM
+    assert network.paths.next_deadline_us <= network.now_us

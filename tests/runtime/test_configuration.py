@@ -11,8 +11,8 @@ import pytest
 from raftudp.client.connection.key_file import key_ring
 from raftudp.errors import ConfigurationError
 from raftudp.limits import (
+    BODY_BYTES_MINIMUM,
     DATAGRAM_BYTES_LOOPBACK,
-    DATAGRAM_BYTES_MINIMUM,
     KEY_FILE_BYTES_MAXIMUM,
     MIB,
 )
@@ -70,16 +70,15 @@ def test_a_replica_does_not_give_others_a_loopback_address(key_file: str) -> Non
     assert configuration_from(other).name == "ss-1"
 
 
-def test_datagrams_are_large_on_loopback_alone(key_file: str) -> None:
-    """60 kB if all servers are on this machine, 1,200 bytes elsewhere, or the value of the
-    option.
-    """
-    assert configuration_from(LOCAL).datagram_bytes == DATAGRAM_BYTES_LOOPBACK
+def test_the_option_limits_datagrams_and_memberships(key_file: str) -> None:
+    """Without it, a membership must fit every path, unless all servers are on this machine."""
+    assert configuration_from(LOCAL).membership_bytes > 50_000
     remote = {**REMOTE, "key_file": key_file}
-    assert configuration_from(remote).datagram_bytes == DATAGRAM_BYTES_MINIMUM
-    assert configuration_from({**remote, "datagram_bytes": "8000"}).datagram_bytes == 8000
+    assert configuration_from(remote).datagram_bytes_maximum == DATAGRAM_BYTES_LOOPBACK
+    assert configuration_from(remote).membership_bytes == BODY_BYTES_MINIMUM
+    assert configuration_from({**remote, "datagram_bytes": "8000"}).datagram_bytes_maximum == 8000
     wildcard = {**LOCAL, "listen": "0.0.0.0:6000", "key_file": key_file}
-    assert configuration_from(wildcard).datagram_bytes == DATAGRAM_BYTES_MINIMUM
+    assert configuration_from(wildcard).membership_bytes == BODY_BYTES_MINIMUM
 
 
 def test_without_a_key_only_loopback_is_served(key_file: str) -> None:

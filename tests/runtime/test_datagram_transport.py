@@ -12,7 +12,6 @@ import pytest
 
 from raftudp.consensus.messages import (
     AddressedMessage,
-    AppendEntries,
     DiscoveryMessage,
     RequestVote,
     TimeoutNow,
@@ -20,30 +19,29 @@ from raftudp.consensus.messages import (
 from raftudp.consensus.vocabulary import (
     ANY_INSTANCE,
     Cluster,
-    Entry,
-    EntryKind,
     MembershipPosition,
     ServerId,
 )
 from raftudp.network.addresses import AddressBook
-from raftudp.network.paths import PathWatch
 from raftudp.network.udp import Datagram, SocketAddress, UdpSocket
-from raftudp.replica.budget import WorkBudget
-from raftudp.replica.large_messages import LargeMessages
 from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest
-from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.runtime.datagram_transport import DatagramTransport
 from raftudp.wire.client_messages import (
+    PROBE,
     AddressAnswer,
     AddressRequest,
     AdminAnswer,
+    ArrivedParts,
     DiagnosisAnswer,
     DiagnosisRequest,
     Figure,
+    GetResult,
     Heard,
     Hello,
-    LeaderHint,
     Part,
+    PartsArrived,
+    PartsReceived,
+    ReadAnswer,
     Request,
 )
 from raftudp.wire.codec import decode_answer, encode_message, encode_request
@@ -71,6 +69,9 @@ class Wire:
     def send_batch(self, datagrams: Sequence[Datagram]) -> None:
         self.sent += datagrams
 
+    def route_bytes(self, _address: SocketAddress) -> int:
+        return 8_900
+
     def send_whole(self, data: bytes, address: SocketAddress) -> bool:
         self.whole.append((data, address))
         return True
@@ -84,14 +85,13 @@ class Place:
         identity: ServerId,
         peer: ServerId,
         keys: KeyRing | None = KEYS,
-        paths: PathWatch | None = None,
     ) -> None:
         self.identity, self.wire = identity, Wire()
         book = AddressBook(identity.name, lambda host, port: [(host, port)])
         book.learn([(peer.name, "10.0.0.1:6000")], 0)
         self.process = identity.instance_id[::-1][:15] + b"!"
         udp_socket = cast("UdpSocket", self.wire)
-        self.transport = DatagramTransport(self.process, keys, udp_socket, book, paths)
+        self.transport = DatagramTransport(self.process, keys, udp_socket, book)
         self.transport.take_identity(identity)
         self.transport.cluster = CLUSTER
 
@@ -298,48 +298,67 @@ def test_clients_get_the_times_of_the_latest_messages(me: Place, peer: Place) ->
     me.transport.figures = {"pause_us": 5}
     assert me.transport.open_batch(from_client(DiagnosisRequest(7)), 7_000) == ([], [])
     ((answer, _),) = me.wire.sent
-    figures = (Figure("pause_us", 5), Figure("unknown_key_ago_us", 4_000))
+    figures = (
+        Figure("pause_us", 5),
+        Figure("unknown_key_ago_us", 4_000),
+        Figure("datagram_bytes", 1_200),
+    )
     expected = DiagnosisAnswer(7, (Heard(PEER.name, 6_000),), "", figures)
     assert decode_answer(DatagramDecryptor(KEYS).decrypt(answer).body) == expected
 
 
 @pytest.mark.parametrize("keys", [KEYS, None])
-def test_a_path_is_measured_with_a_request_that_every_version_acknowledges(
-    keys: KeyRing | None,
-) -> None:
-    """The probe has exactly the tested size.
-
-    It is the first half of a request in parts, so older replicas know it. Large AppendEntries are
-    split until it is answered.
-    """
-    me, peer = Place(ME, PEER, keys, PathWatch(8_900)), Place(PEER, ME, keys)
-    entries = tuple(Entry(1, EntryKind.COMMAND, bytes(700)) for _ in range(8))
-    append = AddressedMessage(ME, PEER, CLUSTER, AppendEntries(1, 1, 0, 0, 0, entries))
+def test_the_path_to_a_replica_is_measured_when_it_is_heard(keys: KeyRing | None) -> None:
+    """The probe has exactly the route's size. The peer's transport acknowledges it by itself."""
+    me, peer = Place(ME, PEER, keys), Place(PEER, ME, keys)
     me.hear(peer, HOME, 1)
-
-    assert me.transport.probe_paths(2) == []
-    me.transport.send_messages([append])
-    assert [len(data) <= 1_200 for data, _ in me.wire.sent] == [True] * 8
-    assert me.transport.sent == {AppendEntries: 8}
-    arrived = peer.transport.open_batch(me.wire.sent, 3).addressed_messages
-    assert [
-        one for addressed in arrived for one in cast("AppendEntries", addressed.message).entries
-    ] == [*entries]
+    assert me.transport.measure_paths(2) == []
+    first_bytes = me.transport.peer_body_bytes()[PEER.name]
 
     assert [len(data) for data, _ in me.wire.whole] == [8_900, 512]
-    responses = ResponseBatcher(lambda _: 1_000)
-    large_messages = LargeMessages(responses, lambda _: 1_000, WorkBudget(0))
-    for origin, request, _ in peer.transport.open_batch(me.wire.whole, 3).requests:
-        assert isinstance(request, Part)
-        assert large_messages.receive_part(origin, request, 0) is None
-    large_messages.acknowledge(0)
-    peer.transport.send_answers(responses.take_answers(LeaderHint("", "")))
+    assert peer.transport.open_batch(me.wire.whole, 3) == ([], [])
     me.transport.open_batch(peer.wire.sent, 4)
-    me.wire.sent.clear()
-    me.transport.send_messages([append])
-    assert len(me.wire.sent) == 1
+    assert me.transport.paths_deadline_us <= 4
+    assert me.transport.measure_paths(4) == [(PEER.name, 8_900)]
+    assert me.transport.measure_paths(5) == []
+    overhead_bytes = DatagramEncryptor(keys, me.process).overhead(ME, PEER)
+    assert first_bytes == 1_200 - overhead_bytes
+    assert me.transport.peer_body_bytes() == {PEER.name: 8_900 - overhead_bytes}
     assert not me.transport.refused
     assert not peer.transport.refused
+
+
+def test_a_probe_of_a_client_stays_in_the_transport(me: Place) -> None:
+    """It would take the memory for large requests. The client may name the cluster or not."""
+    asked = from_client(Part(PROBE + 7, 0, 2, 901, bytes(900)), cluster=CLUSTER)
+    assert me.transport.open_batch(asked, 1) == ([], [])
+    ((answer, _),) = me.wire.sent
+    body = DatagramDecryptor(KEYS).decrypt(answer).body
+    assert decode_answer(body) == PartsReceived(PROBE + 7, 1, ())
+
+
+def test_only_a_client_with_large_answers_gets_probes(me: Place) -> None:
+    """A client of version 0.5.0 acknowledges a probe together with other parts."""
+    (request,) = me.transport.open_batch(from_client(Hello(1)), 1).requests
+    origin = request.origin
+    first_bytes = me.transport.client_body_bytes(origin)
+    for value_bytes in (64, 900):
+        assert not me.wire.whole
+        answer = ReadAnswer(1, (GetResult(1, bytes(value_bytes), 1),))
+        me.transport.send_answers([AnswerTo(origin, answer)] * 100)
+        me.transport.measure_paths(2)
+    assert [len(data) for data, _ in me.wire.whole] == [8_900, 512]
+
+    probe = decode_answer(DatagramDecryptor(KEYS).decrypt(me.wire.whole[0][0]).body)
+    assert isinstance(probe, Part)
+    arrived = PartsArrived((ArrivedParts(probe.transfer, b"\1"), ArrivedParts(5, b"\1")))
+    encryptor = DatagramEncryptor(KEYS, origin.process)
+    encryptor.take_counters(1)
+    sender, body = ServerId("", origin.process), encode_request(arrived)
+    datagram = encryptor.encrypt(Kind.REQUEST, sender, ANYBODY, None, body)
+    (passed_on,) = me.transport.open_batch([(datagram, origin.address)], 3).requests
+    assert passed_on.request == arrived
+    assert me.transport.client_body_bytes(origin) == first_bytes + 8_900 - 1_200
 
 
 def application_keys(keys: KeyRing) -> KeyRing:
@@ -388,21 +407,6 @@ def test_a_replayed_or_changed_request_of_an_application_is_refused(me: Place) -
     batch = [changed, *hello, *hello, *application_hello(KEYS, b"b" * 16)]
     requests = me.transport.open_batch(batch, 1).requests
     assert [request.origin.process[:16] for request in requests] == [b"a" * 16, b"b" * 16]
-
-
-def test_a_probe_that_the_interface_refuses_is_replaced_by_a_smaller_one(
-    peer: Place, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Without waiting for an answer."""
-    me = Place(ME, PEER, KEYS, PathWatch(8_900))
-    me.hear(peer, HOME, 1)
-    send = me.wire.send_whole
-    monkeypatch.setattr(
-        me.wire, "send_whole", lambda data, to: len(data) < 8_900 and send(data, to)
-    )
-    me.transport.probe_paths(2)
-    me.transport.probe_paths(3)
-    assert 1_200 <= max(len(data) for data, _ in me.wire.whole) < 8_900
 
 
 def test_an_application_gets_no_diagnosis(me: Place) -> None:

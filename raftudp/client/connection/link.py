@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Sequence
 from random import Random
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from raftudp.client.connection.key_file import ClientKeys
 from raftudp.client.connection.server_addresses import ServerAddresses, parse_servers
@@ -21,6 +21,7 @@ from raftudp.client.session.request_transport import Outgoing
 from raftudp.client.session.roster import Source
 from raftudp.common.clock import monotonic_us
 from raftudp.common.quick import new_tuple
+from raftudp.congestion.path import NEVER
 from raftudp.congestion.runs import Run, cut
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.diagnosis.commands import Places
@@ -31,11 +32,19 @@ from raftudp.limits import (
     DATAGRAM_BYTES_MINIMUM,
     DATAGRAMS_PER_WAKEUP,
     IDENTIFIER_BYTES,
+    LARGE_DATAGRAM_BYTES,
 )
 from raftudp.network.addresses import look_up_for
-from raftudp.network.udp import SocketAddress, UdpSocket
+from raftudp.network.udp import Datagram, SocketAddress, UdpSocket
 from raftudp.wire.batches import decrypt_batch, encrypt_requests, join_runs
-from raftudp.wire.client_messages import RefusalReason, Request
+from raftudp.wire.client_messages import (
+    PROBE,
+    Part,
+    PartsArrived,
+    PartsReceived,
+    RefusalReason,
+    Request,
+)
 from raftudp.wire.codec import decode_answer
 from raftudp.wire.envelope import (
     ANY_SERVER,
@@ -45,6 +54,9 @@ from raftudp.wire.envelope import (
     Kind,
 )
 from raftudp.wire.forks import fork_count
+
+if TYPE_CHECKING:
+    from raftudp.network.paths import Paths
 
 HELD_MAXIMUM: Final = 64
 """Requests that are kept until their server's name is resolved for the first time."""
@@ -104,6 +116,7 @@ class Link:
         self._encryptor = DatagramEncryptor(self._keys.ring, process)
         self._decryptor = DatagramDecryptor(self._keys.ring)
         self._overhead_bytes = self._encryptor.overhead(self._identity, ANY_SERVER)
+        self._paths: Paths[SocketAddress] | None = None
         self._held: list[Outgoing] = []
         self._unsent = 0
         """Operations that were submitted since the last `send`."""
@@ -144,9 +157,21 @@ class Link:
             raise NotDone(f"not done: {TEXTS[RefusalReason.FORBIDDEN]}")
 
     def _body_bytes(self, server: str) -> int:
-        is_loopback = self._addresses.is_loopback(server)
-        datagram_bytes = DATAGRAM_BYTES_LOOPBACK if is_loopback else DATAGRAM_BYTES_MINIMUM
-        return datagram_bytes - self._overhead_bytes
+        paths = self._paths
+        if paths is not None and (address := self._addresses.address_of(server, monotonic_us())):
+            return paths.body_bytes(address, self._overhead_bytes)
+        return DATAGRAM_BYTES_MINIMUM - self._overhead_bytes
+
+    def _note_large(self, address: SocketAddress, size_bytes: int) -> None:
+        """Only a client that sends large datagrams measures its paths, and loads that module."""
+        if self._paths is None:
+            from raftudp.network.paths import Paths
+
+            self._paths = Paths(self.socket, DATAGRAM_BYTES_LOOPBACK, self._encrypt_probe)
+        self._paths.note_sent(address, size_bytes)
+
+    def _encrypt_probe(self, address: SocketAddress, probe: Part) -> Datagram:
+        return encrypt_requests(self._encryptor, self._identity, [((address, None), probe)])[0]
 
     def submit(self, operation: Operation, time_us: int, deadline_us: int) -> int:
         """Start an operation, as `Session.submit` does. It is sent with the next `send`, or now if
@@ -208,6 +233,8 @@ class Link:
         if keys is not None:
             self._encryptor.replace_keys(keys)
             self._decryptor.replace_keys(keys)
+        if self._paths is not None and time_us >= self._paths.next_deadline_us:
+            self._paths.send_probes(time_us)
         session = self.session
         if session.is_quiet and not self._addresses.has_news:
             request = session.take_request(time_us)
@@ -244,6 +271,16 @@ class Link:
         if session.take_usual_answer((sender, process, cluster), answer, time_us):
             return True
         server = self._addresses.server_of(address)
+        if type(answer) is Part and answer.transfer >= PROBE:
+            requests = [((address, None), PartsReceived(answer.transfer, 1, ()))]
+            self.socket.send_batch(encrypt_requests(self._encryptor, self._identity, requests))
+            return False
+        if (
+            self._paths is not None
+            and isinstance(answer, PartsArrived | PartsReceived)
+            and self._paths.acknowledge(address, answer, time_us)
+        ):
+            return False
         source = new_tuple(Source, (server, sender, process, cluster))
         try:  # noqa: SIM105  # a context manager is slow, and this runs for each datagram
             session.receive_answer(source, answer, time_us)
@@ -268,6 +305,9 @@ class Link:
             address = self._addresses.address_of(message.server, time_us)
             if address is not None:
                 _, body, cluster, request = message
+                size_bytes = len(request.message.data if type(request) is Run else body)
+                if (size_bytes := size_bytes + self._overhead_bytes) > LARGE_DATAGRAM_BYTES:
+                    self._note_large(address, size_bytes)
                 if isinstance(request, Run):
                     requests += [((address, cluster), part) for part in cut(request)]
                 else:
@@ -285,6 +325,8 @@ class Link:
         deadline.
         """
         deadline_us = self.session.next_deadline()
+        if self._paths is not None and self._paths.next_deadline_us < (deadline_us or NEVER):
+            deadline_us = self._paths.next_deadline_us
         if deadline_us is None:
             return None
         return min(max(0, deadline_us - monotonic_us()) / 1_000_000, WAIT_S_MAXIMUM)

@@ -6,7 +6,7 @@ import base64
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from raftudp.client.inspection.data_use import DataUse, data_use
-from raftudp.diagnosis.path_figures import follower_losses
+from raftudp.diagnosis.path_figures import datagram_bytes, follower_losses
 from raftudp.wire.client_messages import DiagnosisAnswer, Follower, StatusAnswer
 
 if TYPE_CHECKING:
@@ -132,6 +132,8 @@ def _status(answer: StatusAnswer, diagnosis: DiagnosisAnswer | None) -> JsonObje
     }
     if answer.is_dismissed:
         fields["removed"] = True  # it can't join before `member add`
+    if (size_bytes := datagram_bytes(diagnosis)) is not None:
+        fields["datagram_bytes"] = size_bytes
     if answer.role == "leader":
         losses = follower_losses(diagnosis, len(answer.followers))
         fields["followers"] = [*map(_follower, answer.followers, losses)]

@@ -13,7 +13,7 @@ from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.judgement import judge
-from raftudp.diagnosis.path_figures import follower_losses
+from raftudp.diagnosis.path_figures import datagram_bytes, follower_losses
 from raftudp.diagnosis.reports import failure_report
 from raftudp.diagnosis.server_lines import hint_of
 from raftudp.errors import NotDone
@@ -142,6 +142,8 @@ def _detail(
     grid = labelled(_facts(address, answer))
     if (use := data_use(diagnosis)) is not None:
         grid.add_row("data", _data_use(use))
+    if (size_bytes := datagram_bytes(diagnosis)) is not None:
+        grid.add_row("datagrams", f"up to {size_bytes:,} bytes")
     parts: list[TextPart] = [grid]
     if answer.membership.members:
         parts += ["", _membership(answer)]
