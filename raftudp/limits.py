@@ -154,7 +154,7 @@ SNAPSHOT_SLICE_RESULTS = 1_024
 SNAPSHOT_RECORD_BYTES_MAXIMUM = COMMAND_BYTES_MAXIMUM + 1 * KIB
 """One encoded record. The largest one has the parts of a large command."""
 SNAPSHOT_BLOCK_BYTES = 128 * KIB
-"""A snapshot is kept in memory, and read from a file, in blocks of this size."""
+"""A snapshot is read from a file in blocks of this size."""
 
 # The data directory.
 SECTOR_BYTES = 512
@@ -468,7 +468,6 @@ assert DATAGRAM_BYTES_LOOPBACK >= (
     SNAPSHOT_PIECE_BYTES_MAXIMUM + SNAPSHOT_PIECE_OVERHEAD_BYTES + ENVELOPE_BYTES_MAXIMUM
 )
 assert SNAPSHOT_RECORD_BYTES_MAXIMUM >= VALUE_BYTES_MAXIMUM + KEY_BYTES_MAXIMUM + 1 * KIB
-assert SNAPSHOT_BLOCK_BYTES >= SNAPSHOT_PIECE_BYTES_MAXIMUM
 assert SMALL_WORK < ITERATION_SHARE_WORK < STEP_WORK_MAXIMUM
 assert DISK_ENTRIES_PER_RECORD <= ENTRIES_PER_MESSAGE_MAXIMUM
 assert DISK_RECORD_BYTES_MAXIMUM >= COMMAND_BYTES_MAXIMUM + KIB, "an entry is in one record"

@@ -142,9 +142,10 @@ class SnapshotProduced(NamedTuple):
     """The number of the snapshot. The term is in its high bits, so numbers never repeat."""
     index: Index  # type: ignore[assignment]  # hides tuple.index
     """The last index that the snapshot includes."""
-    pieces: int
-    piece_bytes: int
-    """The size of the largest piece."""
+    size_bytes: int
+    """The bytes that are ready."""
+    piece_bytes_maximum: int
+    """No piece is larger, whatever the path carries."""
     is_complete: bool
 
 

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import NamedTuple
 
+from raftudp.congestion.runs import Run
 from raftudp.consensus.messages import AddressedMessage, InstallSnapshot
 from raftudp.consensus.trace import TraceEvent
 from raftudp.consensus.vocabulary import (
@@ -99,21 +100,25 @@ class ReadGrant(NamedTuple):
 
 
 class PieceToSend(NamedTuple):
-    """A piece of the runtime's own snapshot. Send it after all messages."""
+    """Consecutive pieces of the runtime's own snapshot. Send them after all messages."""
 
     receiver: ServerId
     message: InstallSnapshot
-    """Without data. The runtime adds it."""
+    """The first one, without data. The runtime adds that of all."""
+    source: int
+    """The runtime's number of the snapshot."""
+    piece_bytes: int
+    pieces: int
 
 
 class PieceReceived(NamedTuple):
-    """A piece of a leader's snapshot that the runtime must store. Each number is output once.
+    """Pieces of a leader's snapshot that the runtime must store. Each number is output once.
 
     The first piece of another leader or with another `snapshot` number replaces all pieces before.
     """
 
     leader: ServerId
-    message: InstallSnapshot
+    message: InstallSnapshot | Run
 
 
 @dataclass(slots=True)

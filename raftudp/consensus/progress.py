@@ -13,7 +13,7 @@ from enum import IntEnum
 
 from raftudp.congestion.path import Path
 from raftudp.consensus.entry_transfer import EntryTransfer
-from raftudp.consensus.snapshot_transfer import SnapshotTransfer
+from raftudp.consensus.snapshot_transfer import Cut, SnapshotTransfer
 from raftudp.consensus.vocabulary import Index
 from raftudp.feature_level import LARGE_WINDOWS
 from raftudp.limits import DATAGRAM_BYTES_MAXIMUM, REORDER_BYTES_MAXIMUM, REORDER_BYTES_OLD
@@ -55,6 +55,7 @@ class Progress:
         "rtt_us",
         "sent_commit_index",
         "snapshot",
+        "snapshot_cut",
     )
 
     def __init__(self, next_index: Index, next_round: int, body_bytes: int) -> None:
@@ -94,6 +95,8 @@ class Progress:
         self.snapshot: SnapshotTransfer | None = None
         """In snapshot mode: the snapshot that is being sent."""
         self.body_bytes = body_bytes
+        self.snapshot_cut: Cut | None = None
+        """It outlasts a transfer, so that the next one can use the pieces that have arrived."""
         self.path = Path(body_bytes)
         self.entries = EntryTransfer(self.path)
         """In replicate mode: the messages that are not acknowledged yet."""

@@ -94,7 +94,6 @@ from raftudp.consensus.messages import (
 from raftudp.consensus.outputs import (
     FollowerStatus,
     Outputs,
-    PieceReceived,
     Proposal,
     ReadGrant,
     Refusal,
@@ -385,7 +384,7 @@ class Server:
         if addressed.receiver != state.identity or addressed.cluster is None:
             return False
         if state.cluster is None:
-            return isinstance(message, ACCEPTED_WHILE_EMPTY)
+            return isinstance(message_of(message), ACCEPTED_WHILE_EMPTY)
         return self._check_epoch(addressed, addressed.cluster)
 
     def _check_epoch(self, addressed: AddressedMessage, cluster: Cluster) -> bool:
@@ -557,11 +556,11 @@ class Server:
             return
         transitions.recognise_leader(state, leader, now_us)
         state.reported_commit_index = max(state.reported_commit_index, message.index)
-        taken = snapshotting.handle_piece(state, leader, message)
+        taken = snapshotting.handle_pieces(state, leader, addressed.message)
         if isinstance(taken, AppendEntriesResponse):
             self._send(leader, taken)
-        elif taken is not None:
-            self._outputs.pieces_received.append(PieceReceived(leader, taken))
+        else:
+            self._outputs.pieces_received += taken
 
     def _on_request_pre_vote(
         self, candidate: ServerId, message: RequestPreVote, now_us: int

@@ -7,12 +7,13 @@ The follower reports the pieces that have arrived, and the leader sends only the
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
-from heapq import heappop, heappush
-from itertools import chain
+from typing import Final, NamedTuple
 
+from raftudp.congestion import pieces
 from raftudp.congestion.flight import Flight, single
 from raftudp.congestion.path import Path
+from raftudp.congestion.ranges import Ranges
+from raftudp.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM
 from raftudp.consensus.messages import InstallSnapshotResponse, PiecesReceived
 from raftudp.consensus.vocabulary import Index, ServerId
 from raftudp.limits import (
@@ -22,6 +23,9 @@ from raftudp.limits import (
     SNAPSHOT_PIECES_AHEAD_OLD,
     SNAPSHOT_RUNS_MAXIMUM,
 )
+
+EARLY_DIVISOR: Final = 50
+"""A transfer begins again with larger pieces only while it has sent at most 1/50 of them."""
 
 
 def pieces_ahead(piece_bytes: int) -> int:
@@ -41,6 +45,20 @@ def as_runs(message: InstallSnapshotResponse) -> PiecesReceived:
     )
 
 
+class Cut(NamedTuple):
+    """How a snapshot is cut into pieces for one follower."""
+
+    source: int
+    """The runtime's number of the snapshot."""
+    snapshot: int
+    """The number in the messages. Another size needs a higher one, because the follower must not
+    mix the pieces.
+    """
+    piece_bytes: int
+    may_grow: bool
+    """False after the path has shrunk. So a size that keeps changing can't prevent the end."""
+
+
 class SnapshotTransfer:
     """The transfer of one snapshot to one follower, as the leader knows it."""
 
@@ -49,10 +67,7 @@ class SnapshotTransfer:
         "_has_timed_out",
         "_is_moving",
         "_is_to_probe",
-        "_lost",
-        "_lost_in_order",
-        "_next_number",
-        "_reported",
+        "_pieces",
         "flight",
         "index",
         "received_below",
@@ -61,18 +76,13 @@ class SnapshotTransfer:
 
     def __init__(self, snapshot: int, index: Index, path: Path) -> None:
         self.snapshot = snapshot
-        """The number of the snapshot in this process."""
+        """The number in the messages."""
         self.index = index
         """The last index that the snapshot includes."""
         self.flight = Flight(path)
         self.received_below = 0
         """The follower has all pieces below this number."""
-        self._next_number = 0
-        self._lost: set[int] = set()
-        self._lost_in_order: list[int] = []
-        """The same as a heap. It may also have pieces that have arrived after all."""
-        self._reported: dict[int, int] = {}
-        """The runs of the latest report: for the first piece of each, where it ended."""
+        self._pieces = pieces.Progress(0)
         self._answered_round = 0
         """The latest round in all answers."""
         self._has_timed_out = False
@@ -82,93 +92,75 @@ class SnapshotTransfer:
         self._is_moving = True
         """Whether anything was acknowledged since the last heartbeat."""
 
-    def has_more(self, pieces: int, ahead: int) -> bool:
-        """Whether a piece waits to be sent. `pieces` is how many exist, and `ahead` is how many the
+    def is_early(self, count: int) -> bool:
+        """Whether it would cost little to begin again, if `count` pieces exist."""
+        return self._pieces.sent_below * EARLY_DIVISOR <= count
+
+    def has_more(self, count: int, ahead: int) -> bool:
+        """Whether a piece waits to be sent. `count` is how many exist, and `ahead` is how many the
         follower accepts from its first missing piece on.
         """
-        end = min(pieces, self.received_below + ahead)
-        return bool(self._lost) or self._next_number < end or self._is_to_probe
+        self._pieces.count = min(count, self.received_below + ahead)
+        return bool(self._pieces.lost) or self._pieces.has_new or self._is_to_probe
 
-    def take_next(self, size_bytes: int, now_us: int) -> int:
-        """Return the number of the piece that is sent now. Only if `has_more`."""
+    def take_next(self, datagram_bytes: int, room_bytes: int, now_us: int) -> range:
+        """Return the numbers of the run that is sent now. Call this only after `has_more`.
+
+        Each piece takes `datagram_bytes`. Only the last one may go beyond `room_bytes`.
+        """
         if self._is_to_probe:
             # The follower has this piece, so the answer never names it: it is not in the flight.
             self._is_to_probe = False
-            return max(0, self.received_below - 1)
-        is_repeated = bool(self._lost)
-        if is_repeated:
-            while (number := heappop(self._lost_in_order)) not in self._lost:
-                pass
-            self._lost.remove(number)
-        else:
-            number = self._next_number
-            self._next_number += 1
-        self.flight.sent(single(number), size_bytes, now_us, is_repeated)
-        return number
+            return single(max(0, self.received_below - 1))
+        count = min(-(-min(room_bytes, RUN_BYTES_MAXIMUM) // datagram_bytes), RUN_PIECES_MAXIMUM)
+        is_repeated = bool(self._pieces.lost)
+        numbers = self._pieces.take_lost(count) if is_repeated else self._pieces.take_new(count)
+        self.flight.sent(numbers, len(numbers) * datagram_bytes, now_us, is_repeated)
+        return numbers
 
     def find_losses(self, now_us: int) -> None:
         """Find the pieces that count as lost now."""
-        for number in chain(*self.flight.take_lost(now_us)):
-            self._send_again(number)
-            if self.flight.path.may_probe:
-                # Read the next report in full. A late report from before the follower dropped its
-                # pieces may have had the same runs, and the probe would never count as arrived.
-                self._reported.clear()
-                self._has_timed_out = True
-
-    def _send_again(self, number: int) -> None:
-        self._lost.add(number)
-        heappush(self._lost_in_order, number)
+        for numbers in self.flight.take_lost(now_us):
+            self._pieces.lost.add(numbers)
+            self._has_timed_out |= self.flight.path.may_probe
 
     def acknowledged(self, message: PiecesReceived, now_us: int) -> None:
         """Process a follower's report of its pieces."""
+        known = self._pieces
         # Only the answer to a later round is known to be newer than all answers so far.
-        if message.round > self._answered_round and self._has_dropped(message.received_below):
-            self._begin_again(message.round)
+        if message.round > self._answered_round and message.received_below in known.arrived:
+            self._begin_again(message.round)  # the follower has dropped its pieces
             return
         if message.received_below < self.received_below:
             return  # an old answer
         self._answered_round = max(self._answered_round, message.round)
-        arrived = list(self._news_of(message))
+        # The follower may have pieces of an earlier transfer of this snapshot.
+        known.sent_below = max(known.sent_below, message.received_below)
+        reported = [range(self.received_below, message.received_below)]
+        reported += map(range, message.runs[::2], message.runs[1::2])
+        arrived = [new for numbers in reported for new in known.acknowledge(numbers)]
         self.received_below = message.received_below
-        self._next_number = max(self._next_number, self.received_below)
-        self._lost.difference_update(arrived)
         self._is_moving = self._is_moving or bool(arrived)
-        is_in_vain = not self.flight.arrived(map(single, arrived), now_us) and self._has_timed_out
+        is_in_vain = not self.flight.arrived(arrived, now_us) and self._has_timed_out
         if is_in_vain and self.received_below in self.flight:
             # An old follower reports no piece after its first gaps, so it can't confirm the probe.
             # The first missing piece becomes the next probe.
             self.flight.forget(single(self.received_below))
-            self._send_again(self.received_below)
+            known.lost.add(single(self.received_below))
         self._has_timed_out = False
-
-    def _news_of(self, message: PiecesReceived) -> Iterator[int]:
-        """The pieces that were sent, and that the previous report did not have."""
-        yield from range(self.received_below, min(message.received_below, self._next_number))
-        before, runs = self._reported, message.runs
-        self._reported = dict(sorted(zip(runs[::2], runs[1::2], strict=False)))
-        for first, end in self._reported.items():
-            known_below = max(before.get(first, first), message.received_below)
-            yield from range(known_below, min(end, self._next_number))
-
-    def _has_dropped(self, missing: int) -> bool:
-        """Whether the follower had reported this piece, which it lacks now."""
-        return missing < self._next_number and not (missing in self.flight or missing in self._lost)
 
     def heartbeat(self) -> None:
         """Called at each heartbeat. A follower drops a damaged snapshot silently, so a leader that
         has nothing left to send must ask.
         """
-        is_idle = not (self._is_moving or self.flight or self._lost)
-        self._is_to_probe = is_idle and self._next_number > 0
+        is_idle = not (self._is_moving or self.flight or self._pieces.lost)
+        self._is_to_probe = is_idle and self._pieces.sent_below > 0
         self._is_moving = False
 
     def _begin_again(self, round_: int) -> None:
-        self.received_below = self._next_number = 0
+        self.received_below = 0
         self.flight.clear()
-        self._lost.clear()
-        self._lost_in_order.clear()
-        self._reported.clear()
+        self._pieces = pieces.Progress(0)
         self._is_to_probe = False
         self._answered_round = round_
 
@@ -176,16 +168,7 @@ class SnapshotTransfer:
 class IncomingSnapshot:
     """The snapshot of a leader, as the receiving follower knows it."""
 
-    __slots__ = (
-        "_beyond",
-        "_runs",
-        "index",
-        "leader",
-        "received_below",
-        "round",
-        "seen_below",
-        "snapshot",
-    )
+    __slots__ = ("_arrived", "_runs", "index", "leader", "received_below", "round", "snapshot")
 
     def __init__(self, leader: ServerId, snapshot: int, index: Index) -> None:
         self.leader = leader
@@ -194,33 +177,34 @@ class IncomingSnapshot:
         self.received_below = 0
         self.round = 0
         """The latest round that brought a piece in the current term, or 0."""
-        self.seen_below = 0
-        """The highest number that arrived, plus 1."""
-        self._beyond: set[int] = set()
+        self._arrived = Ranges()
         self._runs: deque[list[int]] = deque(maxlen=SNAPSHOT_RUNS_MAXIMUM)
         """The latest runs of pieces that arrived one after the other: the first one, and the end.
         """
 
-    def receive(self, number: int, round_: int, ahead: int) -> bool:
-        """Record a piece. Returns whether it is new, and among the `ahead` pieces from the first
-        missing one on.
+    @property
+    def seen_below(self) -> int:
+        """The highest number that arrived, plus 1."""
+        return max((numbers.stop for numbers in self._arrived), default=0)
+
+    def receive(self, numbers: range, round_: int, ahead: int) -> list[range]:
+        """Record a run of pieces. Returns those that are new, and among the `ahead` pieces from the
+        first missing one on.
         """
         self.round = max(self.round, round_)
-        if not self.received_below <= number < self.received_below + ahead:
-            return False
+        below = self.received_below
+        numbers = range(max(numbers.start, below), min(numbers.stop, below + ahead))
+        if not numbers:
+            return []
         # A duplicate is reported too: the leader has missed the first report.
-        if self._runs and self._runs[-1][1] == number:
-            self._runs[-1][1] += 1
+        if self._runs and self._runs[-1][1] == numbers.start:
+            self._runs[-1][1] = numbers.stop
         else:
-            self._runs.append([number, number + 1])
-        if number in self._beyond:
-            return False
-        self._beyond.add(number)
-        self.seen_below = max(self.seen_below, number + 1)
-        while self.received_below in self._beyond:
-            self._beyond.remove(self.received_below)
-            self.received_below += 1
-        return True
+            self._runs.append([numbers.start, numbers.stop])
+        added = self._arrived.add(numbers)
+        if numbers.start == below:
+            self.received_below = self._arrived.first.stop
+        return added
 
     def runs(self) -> tuple[int, ...]:
         """For `PiecesReceived.runs`."""
@@ -229,11 +213,11 @@ class IncomingSnapshot:
     def missing(self) -> tuple[int, ...]:
         """For `InstallSnapshotResponse.missing`."""
         gaps: list[int] = []
-        expected = self.received_below
-        for number in sorted(self._beyond):
+        expected = 0
+        for numbers in self._arrived:
             room = SNAPSHOT_MISSING_MAXIMUM - len(gaps)
-            gaps.extend(range(expected, min(number, expected + room)))
+            gaps.extend(range(expected, min(numbers.start, expected + room)))
             if len(gaps) == SNAPSHOT_MISSING_MAXIMUM:
                 break
-            expected = number + 1
+            expected = numbers.stop
         return tuple(gaps)

@@ -7,17 +7,20 @@ Once the snapshot is complete, the core replaces store and log by it.
 
 from __future__ import annotations
 
+from raftudp.congestion.runs import Run, only, piece_of
 from raftudp.consensus.inputs import SnapshotArrived, SnapshotDamaged, SnapshotProduced
 from raftudp.consensus.messages import (
     AppendEntriesResponse,
     InstallSnapshot,
     InstallSnapshotResponse,
+    Message,
     PiecesReceived,
     acceptance,
 )
-from raftudp.consensus.outputs import PieceToSend
+from raftudp.consensus.outputs import PieceReceived, PieceToSend
 from raftudp.consensus.progress import Mode, Progress
 from raftudp.consensus.snapshot_transfer import (
+    Cut,
     IncomingSnapshot,
     SnapshotTransfer,
     as_runs,
@@ -27,7 +30,12 @@ from raftudp.consensus.state import OwnSnapshot, State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Index, Role, ServerId, SnapshotHead
 from raftudp.feature_level import LARGE_WINDOWS
-from raftudp.limits import ENVELOPE_BYTES_MAXIMUM, SNAPSHOT_PIECES_AHEAD_OLD, SNAPSHOT_WANTS_RUNS
+from raftudp.limits import (
+    ENVELOPE_BYTES_MAXIMUM,
+    SNAPSHOT_PIECE_OVERHEAD_BYTES,
+    SNAPSHOT_PIECES_AHEAD_OLD,
+    SNAPSHOT_WANTS_RUNS,
+)
 
 # ---- the leader
 
@@ -52,7 +60,7 @@ def is_wanted(state: State) -> bool:
 
 
 def flush(state: State, heartbeat: bool, now_us: int) -> list[PieceToSend]:
-    """Return the pieces to send now, as far as each follower's path allows.
+    """Return the runs of pieces to send now, as far as each follower's path allows.
 
     They name the latest round that was sent. So an answer shows that the follower was running after
     that round.
@@ -60,45 +68,68 @@ def flush(state: State, heartbeat: bool, now_us: int) -> list[PieceToSend]:
     own = state.own_snapshot
     if own is None or not _is_useful(state):
         return []
-    pieces = []
-    count = own.pieces if own.is_complete else 0
-    fields = state.current_term, state.round, own.index, own.snapshot
+    runs = []
     for follower, progress in state.progress.items():
         if progress.mode is Mode.SNAPSHOT and progress.can_read(state.log.level):
-            pieces += [
-                PieceToSend(follower, InstallSnapshot(*fields, number, count, b""))
-                for number in _numbers_for(state, progress, own, heartbeat, now_us)
-            ]
-    return pieces
+            cut = progress.snapshot_cut = _cut_for(state, progress, own)
+            if progress.snapshot is None or progress.snapshot.snapshot != cut.snapshot:
+                progress.end_snapshot()
+                progress.snapshot = SnapshotTransfer(cut.snapshot, own.index, progress.path)
+            progress.snapshot.find_losses(now_us)
+            if heartbeat:
+                progress.snapshot.heartbeat()
+            fields = state.current_term, state.round, own.index, cut.snapshot
+            ready = own.pieces(cut.piece_bytes)
+            for numbers in _runs_for(state, progress, cut.piece_bytes, ready, now_us):
+                first = InstallSnapshot(
+                    *fields, numbers.start, ready if own.is_complete else 0, b""
+                )
+                runs.append(
+                    PieceToSend(follower, first, own.snapshot, cut.piece_bytes, len(numbers))
+                )
+    return runs
 
 
-def _numbers_for(
-    state: State, progress: Progress, own: OwnSnapshot, heartbeat: bool, now_us: int
-) -> list[int]:
-    """The numbers of the pieces that may leave for one follower now."""
+def _cut_for(state: State, progress: Progress, own: OwnSnapshot) -> Cut:
+    """Pieces have the size of the follower's path. With a new size the transfer begins again: a
+    lost piece may not fit any more, and its number can't get other bytes.
+    """
+    piece_bytes = min(progress.body_bytes - SNAPSHOT_PIECE_OVERHEAD_BYTES, own.piece_bytes_maximum)
+    cut, transfer, may_grow = progress.snapshot_cut, progress.snapshot, True
+    if cut is not None and cut.source == own.snapshot:
+        if piece_bytes == cut.piece_bytes:
+            return cut
+        may_grow = piece_bytes > cut.piece_bytes
+        is_early = transfer is not None and transfer.is_early(own.pieces(cut.piece_bytes))
+        if may_grow and not (cut.may_grow and is_early):
+            return cut
+    state.latest_cut_number = max(state.latest_cut_number + 1, own.snapshot)
+    return Cut(own.snapshot, state.latest_cut_number, piece_bytes, may_grow)
+
+
+def _runs_for(
+    state: State, progress: Progress, piece_bytes: int, ready: int, now_us: int
+) -> list[range]:
+    """The numbers of the pieces that may leave for one follower now, if `ready` pieces exist."""
     transfer, path = progress.snapshot, progress.path
-    if transfer is None or transfer.snapshot != own.snapshot:
-        progress.end_snapshot()
-        transfer = progress.snapshot = SnapshotTransfer(own.snapshot, own.index, path)
-    transfer.find_losses(now_us)
-    if heartbeat:
-        transfer.heartbeat()
-    ahead = SNAPSHOT_PIECES_AHEAD_OLD
-    if progress.has_large_buffer:
-        ahead = pieces_ahead(own.piece_bytes)
+    assert transfer is not None
+    ahead = pieces_ahead(piece_bytes) if progress.has_large_buffer else SNAPSHOT_PIECES_AHEAD_OLD
     must_yield = _is_quorum_waiting(state)
-    numbers = []
-    while transfer.has_more(own.pieces, ahead):
-        # With half of its window, the snapshot leaves no queue, so the other paths speed up. It
-        # still moves, because the cluster tolerates one failure less until it has arrived.
-        if must_yield and 2 * path.in_flight_bytes >= path.window_bytes and not path.may_probe:
-            break
-        if not path.may_send(now_us):
+    runs = []
+    while transfer.has_more(ready, ahead):
+        room_bytes = path.room_bytes(now_us)
+        if must_yield and not path.may_probe:
+            # With half of its window, the snapshot leaves no queue, so the other paths speed up. It
+            # still moves, because the cluster tolerates one failure less until it has arrived.
+            if 2 * path.in_flight_bytes >= path.window_bytes:
+                break
+            room_bytes = min(room_bytes, (path.window_bytes + 1) // 2 - path.in_flight_bytes)
+        if not room_bytes:
             state.send_deadline_us = min(state.send_deadline_us, path.next_send_us())
             break
-        numbers.append(transfer.take_next(own.piece_bytes + ENVELOPE_BYTES_MAXIMUM, now_us))
+        runs.append(transfer.take_next(piece_bytes + ENVELOPE_BYTES_MAXIMUM, room_bytes, now_us))
     state.send_deadline_us = min(state.send_deadline_us, transfer.flight.deadline_us())
-    return numbers
+    return runs
 
 
 def _is_quorum_waiting(state: State) -> bool:
@@ -117,15 +148,11 @@ def handle_response(
 
     Returns its progress if the report shows that the follower is alive.
     """
-    progress, own = state.progress.get(follower), state.own_snapshot
+    progress = state.progress.get(follower)
     if progress is None or message.round > state.round:
         return None
     transfer = progress.snapshot
-    if (
-        transfer is not None
-        and own is not None
-        and transfer.snapshot == message.snapshot == own.snapshot
-    ):
+    if transfer is not None and transfer.snapshot == message.snapshot:
         report = message if isinstance(message, PiecesReceived) else as_runs(message)
         transfer.acknowledged(report, now_us)
     return progress
@@ -154,13 +181,14 @@ def _is_useful(state: State) -> bool:
 # ---- the follower
 
 
-def handle_piece(
-    state: State, leader: ServerId, message: InstallSnapshot
-) -> AppendEntriesResponse | InstallSnapshot | None:
-    """Process a piece from the leader of this term.
+def handle_pieces(
+    state: State, leader: ServerId, received: Message | Run
+) -> AppendEntriesResponse | list[PieceReceived]:
+    """Process a piece or a run from the leader of this term.
 
-    Returns an answer for the leader, or the piece if it is new, or None.
+    Returns an answer for the leader, or what is new.
     """
+    message, piece_bytes, numbers = piece_of(received)
     if message.index <= state.commit_index:
         if state.incoming is not None and state.incoming.index <= state.commit_index:
             state.incoming = None
@@ -169,13 +197,14 @@ def handle_piece(
     if incoming is None or (incoming.leader, incoming.snapshot) != (leader, message.snapshot):
         if incoming is not None and incoming.leader == leader:
             if message.snapshot < incoming.snapshot:
-                return None  # a late piece must not end the transfer of a newer snapshot
+                return []  # a late piece must not end the transfer of a newer snapshot
         incoming = state.incoming = IncomingSnapshot(leader, message.snapshot, message.index)
     state.has_new_pieces = True
     ahead = SNAPSHOT_PIECES_AHEAD_OLD
     if _reports_runs(state, incoming):
-        ahead = pieces_ahead(len(message.data))
-    return message if incoming.receive(message.number, message.round, ahead) else None
+        ahead = pieces_ahead(piece_bytes)
+    added = incoming.receive(numbers, message.round, ahead)
+    return [PieceReceived(leader, only(received, new)) for new in added]
 
 
 def _reports_runs(state: State, incoming: IncomingSnapshot) -> bool:

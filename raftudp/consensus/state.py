@@ -172,9 +172,14 @@ class OwnSnapshot(NamedTuple):
 
     snapshot: int
     index: Index  # type: ignore[assignment]  # hides tuple.index
-    pieces: int
-    piece_bytes: int
+    size_bytes: int
+    piece_bytes_maximum: int
     is_complete: bool
+
+    def pieces(self, piece_bytes: int) -> int:
+        """How many pieces of this size are ready. Only the very last one may be shorter."""
+        whole, rest_bytes = divmod(self.size_bytes, piece_bytes)
+        return whole + (self.is_complete and rest_bytes > 0)
 
 
 class LeadershipTransfer(NamedTuple):
@@ -310,6 +315,8 @@ class State:
     """Requests that are answered when the latest membership is committed."""
     unconfirmed_answers: list[UnconfirmedAnswer] = field(default_factory=list)
     """In order of their rounds."""
+    latest_cut_number: int = 0
+    """The highest number that this server has given a snapshot in its messages."""
     own_snapshot: OwnSnapshot | None = None
     stopping: dict[ServerId, int] = field(default_factory=dict)
     """Members that asked for permission to stop, and when."""

@@ -195,7 +195,6 @@ class Replica:
             instance.state_machine,
             make_state_machine=self._make_state_machine,
             budget=self.budget,
-            body_bytes=self._body_bytes,
             compaction=self._compaction,
             files=self._snapshot_files,
         )

@@ -2,14 +2,18 @@
 
 A snapshot that is sent: the store is frozen at once, then read and encoded over many event-loop
 iterations, while it continues to apply commands. The bytes are kept until they are released, and
-split into pieces that fit a datagram. A snapshot that arrives: each piece is decoded and loaded
+the core says which of them are sent. A snapshot that arrives: each run is decoded and loaded
 into a separate state machine at once, so that little is left to do after the last one.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable
+from typing import Any
 
+from raftudp.congestion.ranges import Ranges
+from raftudp.congestion.runs import Run, only, piece_of, run_of
 from raftudp.consensus.inputs import SnapshotArrived, SnapshotDamaged, SnapshotProduced
 from raftudp.consensus.messages import InstallSnapshot
 from raftudp.consensus.outputs import PieceReceived, PieceToSend
@@ -18,12 +22,9 @@ from raftudp.encoding.snapshots import SnapshotDecoder, SnapshotEncoder
 from raftudp.errors import DecodeError
 from raftudp.limits import (
     DATAGRAMS_PER_WAKEUP,
-    NAME_BYTES_MAXIMUM,
     REORDER_BYTES_MAXIMUM,
     SNAPSHOT_BACKLOG_BYTES,
-    SNAPSHOT_BLOCK_BYTES,
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
-    SNAPSHOT_PIECE_OVERHEAD_BYTES,
     SNAPSHOT_PIECES_AHEAD_MAXIMUM,
 )
 from raftudp.replica.budget import WorkBudget
@@ -72,26 +73,26 @@ class SnapshotSource:
 class OutgoingSnapshots:
     """This replica's own snapshot, as bytes in memory. There is one at a time."""
 
-    def __init__(self, state_machine: ReplicatedState, body_bytes: int, number: int = 0) -> None:
-        """`body_bytes`: the size of the largest encoded message in one datagram.
-
-        Snapshots are numbered upwards from `number`, which must be above all numbers that earlier
-        processes of this instance used.
+    def __init__(
+        self,
+        state_machine: ReplicatedState,
+        number: int = 0,
+        piece_bytes_maximum: int = SNAPSHOT_PIECE_BYTES_MAXIMUM,
+    ) -> None:
+        """Snapshots are numbered upwards from `number`, which must be above all numbers that
+        earlier processes of this instance used.
         """
         self._state_machine = state_machine
-        self._body_bytes = body_bytes
-        self._piece_bytes = self._pieces_per_block = 1
+        self._piece_bytes_maximum = piece_bytes_maximum
         self._snapshot = number
         """The number of the latest snapshot."""
         self._head: SnapshotHead | None = None
         self._source: SnapshotSource | None = None
         """None when everything is read."""
         self._blocks: list[bytes] = []
-        """Each block has `_pieces_per_block` pieces, except the last one. So there are few objects
-        even if pieces are small.
-        """
-        self._rest = bytearray()
-        """Bytes that do not fill a block yet."""
+        """The bytes of each `produce`."""
+        self._offsets = [0]
+        """Where each block begins in the snapshot, and where the last one ends."""
         self.work = 0
         """That of the latest `produce`."""
 
@@ -108,48 +109,41 @@ class OutgoingSnapshots:
     @property
     def size_bytes(self) -> int:
         """The memory that the snapshot takes now."""
-        return sum(map(len, self._blocks)) + len(self._rest)
+        return self._offsets[-1]
 
     def begin(self, head: SnapshotHead) -> None:
         """Freeze the current state, which `head` describes. It replaces the previous snapshot."""
         self.release()
         self._snapshot += 1
         self._head = head
-        # `body_bytes` leaves room for two names of the greatest length. Using it saves 3% of the
-        # bytes. For a new server with a much longer name, IP may have to split the datagrams.
-        longest = max((len(m.name.encode()) for m in head.membership.members), default=0)
-        spare_bytes = 2 * (NAME_BYTES_MAXIMUM - longest) if longest else 0
-        room_bytes = self._body_bytes + spare_bytes - SNAPSHOT_PIECE_OVERHEAD_BYTES
-        self._piece_bytes = min(SNAPSHOT_PIECE_BYTES_MAXIMUM, room_bytes)
-        self._pieces_per_block = SNAPSHOT_BLOCK_BYTES // self._piece_bytes
         self._source = SnapshotSource(self._state_machine, head)
 
     def produce(self) -> SnapshotProduced | None:
-        """Produce more bytes, if some are missing. Returns how many pieces there are; None if there
-        is no snapshot.
+        """Produce more bytes, if some are missing. Returns how many there are; None if there is no
+        snapshot.
         """
         source, self.work = self._source, 1
         if source is None:
             return None if self._head is None else self._produced()
-        self._rest += source.read()
+        self._blocks.append(source.read())
+        self._offsets.append(self.size_bytes + len(self._blocks[-1]))
         self.work = source.work
         if source.is_read:
             self._source = None
-        self._cut()
         return self._produced()
 
-    def fill(self, piece: PieceToSend) -> InstallSnapshot | None:
-        """Returns the message with its data, and with the number of pieces if that is known. None
-        if the piece belongs to another snapshot or is not ready.
-        """
-        message = piece.message
-        block, place = divmod(message.number, self._pieces_per_block)
-        if message.snapshot != self._snapshot or block >= len(self._blocks):
+    def fill(self, wanted: PieceToSend) -> Any:
+        """Returns the piece or the run with its data. None if its snapshot was released."""
+        begin = wanted.message.number * wanted.piece_bytes
+        end = min(begin + wanted.pieces * wanted.piece_bytes, self.size_bytes)
+        if wanted.source != self._snapshot or begin >= end:
             return None
-        begin = place * self._piece_bytes
-        data = self._blocks[block][begin : begin + self._piece_bytes]
-        count = 0 if self.is_producing else self._pieces
-        return message._replace(data=data, count=count) if data else None
+        offsets = self._offsets
+        data = b"".join(
+            memoryview(self._blocks[place])[max(0, begin - offsets[place]) : end - offsets[place]]
+            for place in range(bisect_right(offsets, begin) - 1, bisect_left(offsets, end))
+        )
+        return run_of(wanted.message._replace(data=data), wanted.piece_bytes)
 
     def release(self) -> None:
         """Drop the current snapshot, if there is one."""
@@ -157,35 +151,15 @@ class OutgoingSnapshots:
             self._source.abandon()
             self._source = None
         self._head = None
-        self._blocks = []
-        self._rest = bytearray()
-
-    def _cut(self) -> None:
-        """Split the bytes into blocks. The last block may be shorter."""
-        block_bytes = self._pieces_per_block * self._piece_bytes
-        while len(self._rest) >= block_bytes:
-            with memoryview(self._rest) as rest:
-                self._blocks.append(bytes(rest[:block_bytes]))
-            del self._rest[:block_bytes]
-        if not self.is_producing and self._rest:
-            self._blocks.append(bytes(self._rest))
-            self._rest = bytearray()
-
-    @property
-    def _pieces(self) -> int:
-        """The number of pieces that are ready."""
-        if not self._blocks:
-            return 0
-        of_last = -(-len(self._blocks[-1]) // self._piece_bytes)
-        return (len(self._blocks) - 1) * self._pieces_per_block + of_last
+        self._blocks, self._offsets = [], [0]
 
     def _produced(self) -> SnapshotProduced:
         assert self._head is not None
         return SnapshotProduced(
             self._snapshot,
             self._head.index,
-            self._pieces,
-            self._piece_bytes,
+            self.size_bytes,
+            self._piece_bytes_maximum,
             not self.is_producing,
         )
 
@@ -194,22 +168,27 @@ class _Transfer:
     """A snapshot that a leader is sending."""
 
     def __init__(
-        self, piece: PieceReceived, state_machine: ReplicatedState, stream: SnapshotStream | None
+        self,
+        leader: ServerId,
+        message: InstallSnapshot,
+        state_machine: ReplicatedState,
+        stream: SnapshotStream | None,
     ) -> None:
         """`stream`: the file to which the bytes are also written, in order."""
-        self.leader: ServerId = piece.leader
-        self.snapshot = piece.message.snapshot
-        self.index = piece.message.index
+        self.leader = leader
+        self.snapshot = message.snapshot
+        self.index = message.index
         self.count = 0
         """The number of pieces; 0 until a piece names it."""
         self.state_machine = state_machine
         self.stream = stream
         self._decoder = SnapshotDecoder()
-        self._waiting: dict[int, bytes] = {}
-        """Pieces that are not loaded yet, by number."""
+        self._kept = Ranges()
+        self._waiting: dict[int, tuple[int, memoryview]] = {}
+        """Runs that are not loaded yet, by their first number: the end, and the remaining bytes."""
         self._waiting_bytes = 0
         self._next = 0
-        """The number of the next piece to load. All before it are loaded."""
+        """The first number of the next run to load. All pieces before it are loaded."""
 
     @property
     def arrived(self) -> SnapshotHead | None:
@@ -224,31 +203,40 @@ class _Transfer:
     @property
     def is_behind(self) -> bool:
         """Whether pieces arrive faster than they are loaded, so that there is no room for more."""
-        is_full = len(self._waiting) >= SNAPSHOT_PIECES_AHEAD_MAXIMUM - DATAGRAMS_PER_WAKEUP
+        is_full = (
+            self._kept.count - self._next >= SNAPSHOT_PIECES_AHEAD_MAXIMUM - DATAGRAMS_PER_WAKEUP
+        )
         return self.has_work and (is_full or self._waiting_bytes >= REORDER_BYTES_MAXIMUM)
 
-    def keep(self, message: InstallSnapshot) -> None:
-        """Store a piece until it can be loaded. Raises DecodeError if it contradicts the others."""
+    def keep(self, received: InstallSnapshot | Run) -> None:
+        """Store pieces until they can be loaded. Raises DecodeError if they contradict others."""
+        message, _, numbers = piece_of(received)
         if message.index != self.index or (message.count and self.count not in {0, message.count}):
             raise DecodeError("pieces of two snapshots with the same number")
         self.count = message.count or self.count
         # The sender stays within one window. But its pieces may have to wait here until another
         # window is loaded, so twice as many are allowed.
-        if message.number >= self._next + 2 * SNAPSHOT_PIECES_AHEAD_MAXIMUM:
+        if numbers.stop > self._next + 2 * SNAPSHOT_PIECES_AHEAD_MAXIMUM:
             raise DecodeError("a piece too far ahead of the others")
         if 0 < self.count == self._next:
             raise DecodeError("an incomplete snapshot")
-        if message.number >= self._next and not self._decoder.is_complete:
-            self._waiting_bytes += len(message.data) - len(self._waiting.get(message.number, b""))
-            self._waiting[message.number] = message.data
+        for new in self._kept.add(numbers):
+            data = piece_of(only(received, new))[0].data
+            self._waiting[new.start] = new.stop, memoryview(data)
+            self._waiting_bytes += len(data)
 
     def load(self, budget: WorkBudget) -> None:
         """Load pieces in order, as far as the budget allows. Raises DecodeError if the content is
         invalid.
         """
         while budget.commands > 0 and self._next in self._waiting:
-            data = self._waiting.pop(self._next)
-            self._next += 1
+            end, rest = self._waiting.pop(self._next)
+            # A run of small keys would be too much for one step.
+            data = bytes(rest[:SNAPSHOT_PIECE_BYTES_MAXIMUM])
+            if len(data) < len(rest):
+                self._waiting[self._next] = end, rest[len(data) :]
+            else:
+                self._next = end
             self._waiting_bytes -= len(data)
             budget.commands -= work_of(1, len(data))
             if self.stream is not None:
@@ -308,19 +296,21 @@ class IncomingSnapshots:
         return transfer.stream.backlog_bytes >= SNAPSHOT_BACKLOG_BYTES
 
     def receive(self, piece: PieceReceived) -> SnapshotArrived | SnapshotDamaged | None:
-        """Store a piece, and load what the budget allows.
+        """Store a piece or a run, and load what the budget allows.
 
         A piece may arrive twice, and in any order. A piece of another leader or another snapshot
         starts a new transfer.
         """
-        transfer = self._transfer
-        if transfer is None or (piece.leader, piece.message.snapshot) != (
+        transfer, message = self._transfer, piece_of(piece.message)[0]
+        if transfer is None or (piece.leader, message.snapshot) != (
             transfer.leader,
             transfer.snapshot,
         ):
             self.abandon()
             stream = None if self._files is None else self._files.begin_received()
-            transfer = self._transfer = _Transfer(piece, self._make_state_machine(), stream)
+            transfer = self._transfer = _Transfer(
+                piece.leader, message, self._make_state_machine(), stream
+            )
         if transfer.arrived is not None:
             return None
         try:

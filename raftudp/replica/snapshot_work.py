@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from raftudp.congestion.runs import message_of
 from raftudp.consensus.inputs import Input, LogCompacted
 from raftudp.consensus.messages import AddressedMessage, InstallSnapshot
 from raftudp.consensus.outputs import Outputs, PieceToSend
@@ -38,19 +39,18 @@ class SnapshotWork:
         *,
         make_state_machine: Callable[[], ReplicatedState],
         budget: WorkBudget,
-        body_bytes: int,
         compaction: Compaction,
         files: SnapshotFiles | None,
     ) -> None:
-        """`make_state_machine` creates an empty store. `body_bytes` is the size of the largest
-        encoded message in one datagram. `files` stores snapshots, if there is a disk.
+        """`make_state_machine` creates an empty store. `files` stores snapshots, if there is a
+        disk.
         """
         self._server = server
         self._state_machine = state_machine
         # The term is in the high bits. A server that restarts and leads again has a higher term, so
         # the numbers of snapshots never repeat.
         number = server.status(0).term << SNAPSHOTS_PER_PROCESS_BITS | SNAPSHOT_WANTS_RUNS
-        self._outgoing = OutgoingSnapshots(state_machine, body_bytes, number)
+        self._outgoing = OutgoingSnapshots(state_machine, number)
         self._incoming = IncomingSnapshots(make_state_machine, budget, files)
         self._budget = budget
         self.backups = Backups(state_machine)
@@ -92,7 +92,7 @@ class SnapshotWork:
         return [
             addressed
             for addressed in addressed_messages
-            if not isinstance(addressed.message, InstallSnapshot)
+            if not isinstance(message_of(addressed.message), InstallSnapshot)
         ]
 
     def step(self, inputs: list[Input]) -> int:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from raftudp.congestion.runs import cut_runs
+from raftudp.congestion.runs import cut_runs, message_of
 from raftudp.consensus.messages import AddressedMessage, AppendEntries, InstallSnapshot
 from raftudp.consensus.vocabulary import EntryKind
 from raftudp.disk.files import Files
@@ -43,7 +43,7 @@ def readable_messages(messages: Sequence[AddressedMessage], level: int) -> list[
 
 
 def _is_readable(addressed: AddressedMessage, level: int) -> bool:
-    match addressed.message:
+    match message_of(addressed.message):
         case AppendEntries(entries=entries):
             levels = [entry.data for entry in entries if entry.kind is EntryKind.LEVEL]
             levels += [SKIPS for entry in entries if entry.kind is EntryKind.SKIP]

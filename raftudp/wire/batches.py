@@ -15,7 +15,7 @@ from raftudp.congestion.runs import (
     Run,
     with_message,
 )
-from raftudp.consensus.messages import EntryPiece
+from raftudp.consensus.messages import EntryPiece, InstallSnapshot
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.errors import EnvelopeError
 from raftudp.wire.client_messages import Answer, Part, Request
@@ -35,6 +35,7 @@ JOINED: Final[tuple[type, ...]] = (
     # The receivers of these messages take runs.
     Part,
     EntryPiece,
+    InstallSnapshot,
 )
 
 

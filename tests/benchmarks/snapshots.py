@@ -32,7 +32,7 @@ from raftudp.consensus.vocabulary import (
 )
 from raftudp.encoding import cbor
 from raftudp.encoding.records import decode_command, encode_command
-from raftudp.limits import DATAGRAM_BYTES_LOOPBACK, ENVELOPE_BYTES_MAXIMUM
+from raftudp.replica.budget import WorkBudget
 from raftudp.replica.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
 from raftudp.store.commands import Command, OpenSession, Put
 from raftudp.store.state_machine import ReplicatedState
@@ -42,6 +42,8 @@ INSTANCE_ID = b"i" * 16
 LEADER = ServerId("ss-0", INSTANCE_ID)
 MEMBERSHIP = Membership((Member("ss-0", "127.0.0.1:1", INSTANCE_ID),))
 MIB = 1024 * 1024
+PIECE_BYTES = 1_300
+RUN_PIECES = 48
 
 
 class Stopwatch:
@@ -128,7 +130,7 @@ def produce(
         with watch.step("produce()"):
             produced = outgoing.produce()
         assert produced is not None
-        pieces = produced.pieces
+        pieces = -(-produced.size_bytes // PIECE_BYTES)
         for _ in range(options.writes_per_turn):
             with watch.step("write meanwhile"):
                 writer.write()
@@ -143,24 +145,26 @@ def produce(
 def load(
     outgoing: OutgoingSnapshots, pieces: int, watch: Stopwatch, index: int, loss: float
 ) -> ReplicatedState:
-    """Transfer all pieces in windows of 32. Some are lost at first."""
-    incoming = IncomingSnapshots(lambda: ReplicatedState(decode_command))
+    """Transfer all pieces, 32 runs at a time. Some runs are lost at first."""
+    budget = WorkBudget(0)
+    incoming = IncomingSnapshots(lambda: ReplicatedState(decode_command), budget)
     chance = random.Random(2)
     arrived = None
-    for first in range(0, pieces, 32):
-        numbers = range(first, min(first + 32, pieces))
-        late = [number for number in numbers if chance.random() < loss]
-        for number in [*(each for each in numbers if each not in late), *late]:
+    for turn, first in enumerate(range(0, pieces, 32 * RUN_PIECES)):
+        numbers = range(first, min(first + 32 * RUN_PIECES, pieces), RUN_PIECES)
+        for number in sorted(numbers, key=lambda _: chance.random() < loss):
             message = InstallSnapshot(1, 1, index, 1, number, 0, b"")
             with watch.step("fill()"):
-                filled = outgoing.fill(PieceToSend(LEADER, message))
+                filled = outgoing.fill(PieceToSend(LEADER, message, 1, PIECE_BYTES, RUN_PIECES))
             assert filled is not None
-            with watch.step("take()"):
+            budget.begin_iteration()
+            with watch.step("receive()"):
                 arrived = incoming.receive(PieceReceived(LEADER, filled)) or arrived
         while incoming.has_work:
-            with watch.step("work()"):
-                arrived = incoming.work() or arrived
-        if first == 1_600:
+            budget.begin_iteration()
+            with watch.step("load()"):
+                arrived = incoming.load() or arrived
+        if turn == 20:
             collect(watch, "full collection, loading")
     assert isinstance(arrived, SnapshotArrived)
     return incoming.take_state_machine()
@@ -174,10 +178,8 @@ def main() -> None:
     parser.add_argument("--sessions", type=int, default=1)
     parser.add_argument("--results", type=int, default=1, help="kept for each session")
     parser.add_argument("--writes-per-turn", type=int, default=20)
-    parser.add_argument("--body-bytes", type=int,
-                        default=DATAGRAM_BYTES_LOOPBACK - ENVELOPE_BYTES_MAXIMUM)  # fmt: skip
     parser.add_argument(
-        "--loss", type=float, default=0.05, help="share of pieces that are lost and sent again"
+        "--loss", type=float, default=0.05, help="share of runs that are lost and sent again"
     )
     options = parser.parse_args()
 
@@ -194,7 +196,7 @@ def main() -> None:
         with watch.step("write before"):
             writer.write()
     before_mib = resident_bytes() / MIB
-    outgoing = OutgoingSnapshots(machine, options.body_bytes)
+    outgoing = OutgoingSnapshots(machine)
     head = SnapshotHead(machine.last_applied, 1, MEMBERSHIP, 1, 1, None)
     with watch.step("begin()"):
         outgoing.begin(head)
@@ -207,11 +209,11 @@ def main() -> None:
         outgoing.release()
     with watch.step("exchange()"):
         machine.swap(copy)
-    incoming = IncomingSnapshots(lambda: ReplicatedState(decode_command))
+    incoming = IncomingSnapshots(lambda: ReplicatedState(decode_command), WorkBudget(0))
     incoming.retire(copy)
-    while incoming.has_work:
-        with watch.step("work(), dropping a store"):
-            incoming.work()
+    while incoming.has_retired:
+        with watch.step("free_some()"):
+            incoming.free_some()
 
     print(f"Python {platform.python_version()}, {vars(options)}")
     watch.report()

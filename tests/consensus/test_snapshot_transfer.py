@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftudp.congestion.flight import OVERTAKEN_BY
+from raftudp.congestion.flight import OVERTAKEN_BY, single
 from raftudp.congestion.path import FIRST_WINDOW_DATAGRAMS, Path
 from raftudp.consensus.messages import InstallSnapshotResponse, PiecesReceived
 from raftudp.consensus.snapshot_transfer import (
@@ -55,7 +55,8 @@ class Ends:
         self.now_us = max(self.now_us, round_ * ROUND_US)
         transfer.find_losses(self.now_us)
         while transfer.has_more(pieces, self.ahead) and self.path.may_send(self.now_us):
-            numbers.append(transfer.take_next(PIECE_BYTES, self.now_us))
+            room_bytes = self.path.room_bytes(self.now_us)
+            numbers += transfer.take_next(PIECE_BYTES, room_bytes, self.now_us)
         return numbers
 
     def response(self) -> PiecesReceived:
@@ -77,7 +78,11 @@ class Ends:
 
     def deliver(self, numbers: Iterable[int], round_: int) -> set[int]:
         """These pieces arrive, and are answered. Returns the new ones."""
-        taken = {number for number in numbers if self.incoming.receive(number, round_, self.ahead)}
+        taken = {
+            number
+            for number in numbers
+            if self.incoming.receive(single(number), round_, self.ahead)
+        }
         self.answer()
         return taken
 
@@ -123,7 +128,7 @@ class Channel(Ends):
         self.sent += len(numbers)
         for number in numbers:
             self.post([number, self.turns])
-        assert self.path.in_flight_bytes == len(self.transfer.flight) * PIECE_BYTES
+        assert self.path.in_flight_bytes == sum(map(len, self.transfer.flight)) * PIECE_BYTES
         arriving = self.under_way
         self.random.shuffle(arriving)
         late = len(arriving) // 4
@@ -131,7 +136,7 @@ class Channel(Ends):
         for one in arriving:
             if isinstance(one, PiecesReceived):
                 self.transfer.acknowledged(one, self.now_us)
-            elif self.incoming.receive(one[0], one[1], self.ahead):
+            elif self.incoming.receive(single(one[0]), one[1], self.ahead):
                 self.arrived.append(one[0])
         if any(isinstance(one, list) for one in arriving):
             self.post(self.response())
@@ -205,7 +210,7 @@ def test_only_the_lost_piece_is_sent_again_and_only_once(is_old: bool) -> None:
     ends.deliver(range(1, OVERTAKEN_BY + 1), 1)
     assert ends.send(20, 1) == [0]
     for number in range(OVERTAKEN_BY + 1, 20):
-        ends.incoming.receive(number, 1, ends.ahead)
+        ends.incoming.receive(single(number), 1, ends.ahead)
         ends.transfer.acknowledged(ends.response(), ends.now_us)
         assert ends.send(20, 1) == []
 
@@ -294,7 +299,9 @@ def test_a_late_report_from_before_a_drop_does_not_hide_later_ones() -> None:
     """They have the same runs."""
     ends = Ends()
     ends.send(2, 1)
-    ends.transfer._reported = {1: 2}
+    ends.incoming.receive(single(1), 1, ends.ahead)
+    ends.answer(0)
+    ends.drop()
     ends.heartbeats(2, range(2, 20))
     assert ends.transfer.received_below == 2
 
@@ -303,7 +310,7 @@ def test_a_transfer_begun_anew_sends_only_what_the_follower_lacks() -> None:
     """The leader's log was compacted meanwhile: the follower has kept its pieces."""
     ends = Ends()
     for number in range(1_000):
-        ends.incoming.receive(number, 1, ends.ahead)
+        ends.incoming.receive(single(number), 1, ends.ahead)
     first = ends.send(1_200, 2)
     ends.answer(2)
     sent = [*first]
@@ -318,13 +325,23 @@ def test_a_transfer_begun_anew_sends_only_what_the_follower_lacks() -> None:
 def test_a_follower_takes_each_piece_once_and_none_beyond_its_window() -> None:
     """At the bound, and one past it."""
     incoming = IncomingSnapshot(identity("a"), SNAPSHOT, INDEX)
-    assert incoming.receive(99, 1, 100)
-    assert not incoming.receive(100, 1, 100)
-    assert not incoming.receive(99, 2, 100)
-    assert incoming.receive(0, 2, 100)
-    assert not incoming.receive(0, 3, 100)
-    assert incoming.receive(100, 3, 100)
+    assert incoming.receive(single(99), 1, 100)
+    assert not incoming.receive(single(100), 1, 100)
+    assert not incoming.receive(single(99), 2, 100)
+    assert incoming.receive(single(0), 2, 100)
+    assert not incoming.receive(single(0), 3, 100)
+    assert incoming.receive(single(100), 3, 100)
     assert (incoming.received_below, incoming.round) == (1, 3)
+
+
+def test_only_the_new_pieces_of_a_run_are_taken() -> None:
+    """Runs may overlap, and reach beyond the window."""
+    incoming = IncomingSnapshot(identity("a"), SNAPSHOT, INDEX)
+    assert incoming.receive(range(5, 9), 1, 20) == [range(5, 9)]
+    assert incoming.receive(range(3, 30), 1, 20) == [range(3, 5), range(9, 20)]
+    assert (incoming.missing(), incoming.seen_below) == ((0, 1, 2), 20)
+    assert incoming.receive(range(10), 1, 20) == [range(3)]
+    assert (incoming.received_below, incoming.runs()) == (20, ())
 
 
 def test_the_pieces_that_a_follower_keeps_are_limited_in_number_and_size() -> None:
@@ -338,10 +355,10 @@ def test_the_latest_runs_are_reported() -> None:
     """So any number of gaps is reported in the end."""
     incoming = IncomingSnapshot(identity("a"), SNAPSHOT, INDEX)
     for number in (0, 5, 6, 7, 8, 10):
-        incoming.receive(number, 1, 1_000)
+        incoming.receive(single(number), 1, 1_000)
     assert incoming.runs() == (5, 9, 10, 11)
     for number in range(20, 500, 2):
-        incoming.receive(number, 1, 1_000)
+        incoming.receive(single(number), 1, 1_000)
     assert len(incoming.runs()) == 2 * SNAPSHOT_RUNS_MAXIMUM
     assert incoming.runs()[-2:] == (498, 499)
 

@@ -7,6 +7,7 @@ import pytest
 from raftudp.consensus import membership
 from raftudp.consensus.inputs import (
     LogCompacted,
+    PathMeasured,
     SnapshotArrived,
     SnapshotDamaged,
     SnapshotProduced,
@@ -21,9 +22,11 @@ from raftudp.consensus.outputs import PieceReceived
 from raftudp.consensus.progress import Mode
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Entry, EntryKind, Role, SnapshotHead
+from raftudp.limits import SNAPSHOT_PIECE_OVERHEAD_BYTES
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, opened
 from tests.consensus.leading import Leading
 from tests.consensus.one_server import (
+    BODY_BYTES,
     OneServer,
     command,
     follower_of,
@@ -265,13 +268,12 @@ def test_a_follower_that_lacks_what_was_compacted_is_sent_a_snapshot() -> None:
     assert one.last.wants_snapshot
     assert not one.last.pieces
     assert [len(message.entries) for message in one.sent(AppendEntries, "b")] == [0]
-    one.give(SnapshotProduced(1, base, 2, 800, False))
+    one.give(SnapshotProduced(1, base, 1_700, 800, False))
     assert not one.last.wants_snapshot
-    assert [(p.receiver, p.message.number, p.message.count) for p in one.last.pieces] == [
-        (identity("b"), 0, 0),
-        (identity("b"), 1, 0),
+    assert [(p.receiver, p.message.number, p.pieces, p.message.count) for p in one.last.pieces] == [
+        (identity("b"), 0, 2, 0),
     ]
-    one.give(SnapshotProduced(1, base, 3, 800, True))
+    one.give(SnapshotProduced(1, base, 2_000, 800, True))
     assert [(p.message.number, p.message.count) for p in one.last.pieces] == [(2, 3)]
     assert {p.message.round for p in one.last.pieces} == {one.state.round}
     one.receive("b", AppendEntriesResponse(2, one.state.round, True, base, 0, 0, 0))
@@ -283,18 +285,50 @@ def test_a_follower_that_lacks_what_was_compacted_is_sent_a_snapshot() -> None:
 def test_a_snapshot_that_ends_before_the_log_begins_is_of_no_use() -> None:
     """At the log's base, and one below it."""
     one, base = leading()
-    one.give(SnapshotProduced(1, base - 1, 3, 800, True))
+    one.give(SnapshotProduced(1, base - 1, 2_000, 800, True))
     assert one.last.wants_snapshot
     assert not one.last.pieces
-    one.give(SnapshotProduced(2, base, 3, 800, True))
+    one.give(SnapshotProduced(2, base, 2_000, 800, True))
     assert not one.last.wants_snapshot
-    assert len(one.last.pieces) == 3
+    assert [run.pieces for run in one.last.pieces] == [3]
+
+
+def test_a_transfer_follows_the_size_of_the_path() -> None:
+    """Each size has a higher number. After the path has shrunk, the pieces don't grow again."""
+    one, base = leading()
+    one.give(SnapshotProduced(1, base, 10**7, 32_000, True))
+    sent = [one.last.pieces[0]]
+    for body_bytes in (9_000, 1_400):
+        one.give(PathMeasured("b", body_bytes))
+        sent.append(one.last.pieces[0])
+    sizes = [run.piece_bytes + SNAPSHOT_PIECE_OVERHEAD_BYTES for run in sent]
+    assert sizes == [BODY_BYTES, 9_000, 1_400]
+    assert [(run.source, run.message.snapshot, run.message.number) for run in sent] == [
+        (1, snapshot, 0) for snapshot in (1, 2, 3)
+    ]
+    assert [run.message.count for run in sent] == [-(-(10**7) // run.piece_bytes) for run in sent]
+    one.give(PathMeasured("b", 9_000))
+    assert not one.last.pieces
+    one.give(SnapshotProduced(2, base, 10**7, 32_000, True))
+    assert one.last.pieces[0].message.snapshot == 4
+    assert one.last.pieces[0].piece_bytes == sent[1].piece_bytes
+
+
+def test_a_transfer_that_has_come_far_keeps_its_smaller_pieces() -> None:
+    """To begin again would cost more than larger pieces save."""
+    one, base = leading()
+    one.give(SnapshotProduced(1, base, 100_000, 32_000, True))
+    (first,) = one.last.pieces
+    one.give(PathMeasured("b", 9_000))
+    one.receive("b", InstallSnapshotResponse(2, one.state.round, 1, first.pieces, 0, ()))
+    run = one.last.pieces[0]
+    assert (run.message.number, run.piece_bytes) == (first.pieces, first.piece_bytes)
 
 
 def test_answers_to_pieces_show_that_a_follower_is_alive_and_not_that_it_is_caught_up() -> None:
     """They name the round after which it was alive."""
     one, base = leading()
-    one.give(SnapshotProduced(1, base, 3, 800, True))
+    one.give(SnapshotProduced(1, base, 2_000, 800, True))
     before = one.state.progress[identity("b")].caught_up_us
     one.receive("b", InstallSnapshotResponse(2, one.state.round, 1, 2, 2, ()))
     progress = one.state.progress[identity("b")]

@@ -11,7 +11,7 @@ import pytest
 
 from raftudp.encoding.records import decode_command
 from raftudp.encoding.snapshots import SnapshotDecoder
-from raftudp.replica import backup_requests, snapshot_steps
+from raftudp.replica import backup_requests
 from raftudp.replica import backup_requests as module
 from raftudp.store import state_machine
 from raftudp.store.commands import Put
@@ -30,7 +30,6 @@ def small_limits() -> Iterator[None]:
     with (
         mock.patch.object(module, "BACKUP_BLOCK_BYTES", BLOCK_BYTES),
         mock.patch.object(module, "BACKUP_TIMEOUT_US", TIMEOUT_US),
-        mock.patch.object(snapshot_steps, "SNAPSHOT_BLOCK_BYTES", 1_000),
         mock.patch.object(state_machine, "SNAPSHOT_SLICE_BYTES", 100),
     ):
         yield

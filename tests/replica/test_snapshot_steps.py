@@ -6,24 +6,20 @@ The loaded state is the frozen one, even if pieces are lost, repeated or damaged
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Any
 from unittest import mock
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftudp.congestion.runs import cut
 from raftudp.consensus.inputs import SnapshotArrived, SnapshotDamaged, SnapshotProduced
 from raftudp.consensus.messages import InstallSnapshot
 from raftudp.consensus.outputs import PieceReceived, PieceToSend
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, ServerId, SnapshotHead
 from raftudp.limits import (
-    BODY_BYTES_MINIMUM,
-    NAME_BYTES_MAXIMUM,
-    SNAPSHOT_BLOCK_BYTES,
-    SNAPSHOT_PIECE_BYTES_MAXIMUM,
-    SNAPSHOT_PIECE_OVERHEAD_BYTES,
     SNAPSHOT_PIECES_AHEAD_MAXIMUM,
-    VALUE_BYTES_OLD,
 )
 from raftudp.replica import snapshot_steps as module
 from raftudp.replica.budget import WorkBudget
@@ -31,7 +27,6 @@ from raftudp.replica.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
 from raftudp.store import state_machine
 from raftudp.store.commands import Delete, Operation, Put
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.codec import encode_message
 from tests.store.applying import empty_machine, execute, machine_with_session
 
 INSTANCE_ID = b"i" * 16
@@ -39,15 +34,13 @@ LEADER, OTHER = ServerId("ss-0", INSTANCE_ID), ServerId("ss-1", INSTANCE_ID)
 MEMBERSHIP = Membership((Member("ss-0", "host:1", INSTANCE_ID), Member("ss-1", "host:2", None)))
 CLUSTER = Cluster(INSTANCE_ID, 1, INSTANCE_ID)
 PIECE_BYTES = 40
-BODY_BYTES = PIECE_BYTES + SNAPSHOT_PIECE_OVERHEAD_BYTES
 
 
 @pytest.fixture(scope="module", autouse=True)
 def small_limits() -> Iterator[None]:
     """Small steps, so that a small store takes several."""
-    limits = {"SNAPSHOT_BLOCK_BYTES": 3 * PIECE_BYTES, "SNAPSHOT_PIECE_BYTES_MAXIMUM": PIECE_BYTES}
     with (
-        mock.patch.multiple(module, **limits),
+        mock.patch.object(module, "SNAPSHOT_PIECE_BYTES_MAXIMUM", PIECE_BYTES),
         mock.patch.object(state_machine, "SNAPSHOT_SLICE_BYTES", 100),
     ):
         yield
@@ -56,9 +49,9 @@ def small_limits() -> Iterator[None]:
 class Source:
     """A state machine with a session, its snapshots, and their expected content."""
 
-    def __init__(self, body_bytes: int = BODY_BYTES) -> None:
+    def __init__(self) -> None:
         self.machine = machine_with_session()
-        self.outgoing = OutgoingSnapshots(self.machine, body_bytes)
+        self.outgoing = OutgoingSnapshots(self.machine, 0, PIECE_BYTES)
         self.produced: SnapshotProduced | None = None
 
     def begin(self) -> SnapshotHead:
@@ -73,17 +66,20 @@ class Source:
         assert self.produced is not None
         return self.produced
 
-    def piece(self, number: int, snapshot: int = 1) -> InstallSnapshot | None:
-        index = self.outgoing.index or 0
-        return self.outgoing.fill(
-            PieceToSend(OTHER, InstallSnapshot(3, 4, index, snapshot, number, 0, b""))
-        )
+    def piece(self, number: int, snapshot: int = 1, pieces: int = 1) -> Any:
+        """A piece or a run."""
+        index, count = self.outgoing.index or 0, 0 if self.outgoing.is_producing else self.count
+        message = InstallSnapshot(3, 4, index, snapshot, number, count, b"")
+        return self.outgoing.fill(PieceToSend(OTHER, message, snapshot, PIECE_BYTES, pieces))
+
+    @property
+    def count(self) -> int:
+        return -(-self.outgoing.size_bytes // PIECE_BYTES)
 
     def pieces(self) -> list[InstallSnapshot]:
         """All pieces of the current snapshot."""
-        begun, _, count, *_ = self.produce()
-        filled = [self.piece(number, begun) for number in range(count)]
-        return [piece for piece in filled if piece is not None]
+        begun = self.produce().snapshot
+        return [self.piece(number, begun) for number in range(self.count)]
 
 
 def source_with(keys: int) -> Source:
@@ -116,7 +112,7 @@ def receive(
 def test_a_snapshot_is_sent_in_pieces():
     """All pieces except the last have the same size.
 
-    They have numbers, and the total once it is known.
+    A run has the same bytes as its pieces.
     """
     source = source_with(40)
     head = source.begin()
@@ -124,17 +120,14 @@ def test_a_snapshot_is_sent_in_pieces():
     reports = []
     while source.outgoing.is_producing:
         reports.append(source.outgoing.produce())
-        if source.outgoing.is_producing:
-            unfinished = source.piece(0)
-            assert unfinished is None or unfinished.count == 0
-    pieces = [report.pieces for report in reports]
-    assert pieces == sorted(pieces)
-    assert len(set(pieces)) > 3
-    last = SnapshotProduced(1, head.index, pieces[-1], PIECE_BYTES, True)
+    sizes = [report.size_bytes for report in reports]
+    assert sizes == sorted(sizes)
+    assert len(set(sizes)) > 3
+    last = SnapshotProduced(1, head.index, sizes[-1], PIECE_BYTES, True)
     assert reports[-1] == last == source.outgoing.produce(), "told again on demand"
     assert [report.is_complete for report in reports[:-1]] == [False] * (len(reports) - 1)
-    sent = [source.piece(number) for number in range(last.pieces)]
-    assert {piece.count for piece in sent} == {last.pieces}
+    sent = [source.piece(number) for number in range(source.count)]
+    assert list(cut(source.piece(1, pieces=source.count - 1))) == sent[1:]
     assert {len(piece.data) for piece in sent[:-1]} == {PIECE_BYTES}
     assert 0 < len(sent[-1].data) <= PIECE_BYTES
     assert sum(len(piece.data) for piece in sent) == source.outgoing.size_bytes
@@ -146,7 +139,7 @@ def test_unknown_pieces_are_not_sent():
     source = source_with(5)
     source.begin()
     assert source.piece(0) is None
-    last = source.produce().pieces
+    last = len(source.pieces())
     assert source.piece(last - 1) is not None
     assert source.piece(last) is None
     assert source.piece(10**9) is None
@@ -182,27 +175,27 @@ def test_a_snapshot_of_another_index_is_an_error():
     assert not source.outgoing.is_producing
 
 
-@pytest.mark.parametrize("body_bytes", [BODY_BYTES_MINIMUM, 60_000, 200_000])
-def test_pieces_fit_into_datagrams(body_bytes: int):
-    """For each size of datagrams."""
-    limits = {
-        "SNAPSHOT_BLOCK_BYTES": SNAPSHOT_BLOCK_BYTES,
-        "SNAPSHOT_PIECE_BYTES_MAXIMUM": SNAPSHOT_PIECE_BYTES_MAXIMUM,
-    }
-    with mock.patch.multiple(module, **limits):
-        source = Source(body_bytes)
-        execute(source.machine, Put(b"k", bytes(VALUE_BYTES_OLD)))
-        source.begin()
-        assert source.outgoing._head is not None
-        pieces = source.pieces()
-        sizes = [len(encode_message(piece)) for piece in pieces]
-        longest = max(len(member.name) for member in source.outgoing._head.membership.members)
-        assert max(sizes) <= body_bytes + 2 * (NAME_BYTES_MAXIMUM - longest)
-        assert len(pieces) > 30
-        incoming = receiver()
-        (arrived,) = receive(incoming, pieces)
-        assert isinstance(arrived, SnapshotArrived)
-        assert incoming.take_state_machine().digest() == source.machine.digest()
+@given(st.data())
+def test_runs_can_overlap(data: st.DataObject):
+    """Each byte is loaded once."""
+    source = source_with(20)
+    head, count = source.begin(), len(source.pieces())
+    spans = data.draw(st.lists(st.tuples(st.integers(0, count - 1), st.integers(1, 9))))
+    runs = [source.piece(first, pieces=pieces) for first, pieces in [*spans, (0, count)]]
+    incoming = receiver()
+    assert receive(incoming, runs) == [SnapshotArrived(LEADER, 1, head)]
+    assert incoming.take_state_machine().digest() == source.machine.digest()
+
+
+def test_a_long_run_is_loaded_in_steps():
+    """It may have more keys than one iteration may load."""
+    source, budget = source_with(60), WorkBudget(0, 3)
+    source.begin()
+    run = source.piece(0, pieces=len(source.pieces()))
+    incoming = IncomingSnapshots(empty_machine, budget)
+    assert incoming.receive(PieceReceived(LEADER, run)) is None
+    assert incoming.has_work
+    assert budget.commands > -20
 
 
 operations = st.one_of(

@@ -37,7 +37,6 @@ def work_for(machine: ReplicatedState, files: SlowDisk | None = None) -> Snapsho
         machine,
         make_state_machine=empty_machine,
         budget=WorkBudget(0),
-        body_bytes=BODY_BYTES,
         compaction=Compaction(),
         files=files,
     )
@@ -180,11 +179,13 @@ class Scene:
         """A leader sends its snapshot, in one piece."""
         leaders = machine_with_session()
         execute(leaders, Put(b"k", b"old"), Put(b"k", b"new"))
-        outgoing = OutgoingSnapshots(leaders, BODY_BYTES)
+        outgoing = OutgoingSnapshots(leaders)
         outgoing.begin(head_at(3))
         while outgoing.is_producing:
             outgoing.produce()
-        piece = outgoing.fill(PieceToSend(IDENTITY, InstallSnapshot(1, 1, 3, 1, 0, 1, b"")))
+        piece = outgoing.fill(
+            PieceToSend(IDENTITY, InstallSnapshot(1, 1, 3, 1, 0, 1, b""), 1, BODY_BYTES, 1)
+        )
         assert piece is not None
         news = self.work.handle_outputs(Outputs(pieces_received=[PieceReceived(IDENTITY, piece)]))
         assert news == [SnapshotArrived(IDENTITY, 1, head_at(3))]

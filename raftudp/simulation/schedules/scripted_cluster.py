@@ -14,7 +14,7 @@ from random import Random
 from types import UnionType
 from typing import Any
 
-from raftudp.congestion.runs import cut_runs
+from raftudp.congestion.runs import cut_runs, piece_of
 from raftudp.consensus.inputs import (
     CommandsProposed,
     CreateRequested,
@@ -65,8 +65,7 @@ from raftudp.wire.batches import join_runs
 
 CLUSTER = Cluster(b"the-one-cluster!", 1, b"the-first-epoch!")
 BODY_BYTES = 944
-SNAPSHOT_BODY_BYTES = 4
-"""With the room that short names leave, a piece has 64 bytes."""
+SNAPSHOT_PIECE_BYTES = 64
 """So small that even the snapshot of an empty store has several pieces."""
 HEARTBEAT_US = 50_000
 PreVotes = RequestPreVote | RequestPreVoteResponse
@@ -93,7 +92,7 @@ class Machine:
         self.trace: list[TraceEvent] = []
         self.is_leaving = False
         """Its process ends together with the instance."""
-        self._outgoing = OutgoingSnapshots(self.store, SNAPSHOT_BODY_BYTES)
+        self._outgoing = OutgoingSnapshots(self.store, 0, SNAPSHOT_PIECE_BYTES)
         self._budget = WorkBudget(0)
         self._incoming = IncomingSnapshots(lambda: ReplicatedState(decode_command), self._budget)
         self._pieces: list[tuple[ServerId, int, int]] = []
@@ -140,9 +139,10 @@ class Machine:
     def handle_snapshots(self, outputs: Outputs) -> Iterator[Input | None]:
         """Load and produce snapshots, all at once. Yields what the server must be told."""
         for piece in outputs.pieces_received:
-            key = (piece.leader, piece.message.snapshot, piece.message.number)
-            assert key not in self._pieces, "each piece is handed over once"
-            self._pieces = [*(other for other in self._pieces if other[:2] == key[:2]), key]
+            message, _, numbers = piece_of(piece.message)
+            for key in [(piece.leader, message.snapshot, number) for number in numbers]:
+                assert key not in self._pieces, "each piece is handed over once"
+                self._pieces = [*(other for other in self._pieces if other[:2] == key[:2]), key]
             yield self._incoming.receive(piece)
             while self._incoming.has_work:
                 self._budget.begin_iteration()
