@@ -262,7 +262,8 @@ def handle_pieces_received(
     if progress is None or progress.has_lost_data or report.round > state.round:
         return
     progress.entries.answered(report.round, now_us)
-    progress.entries.pieces_arrived(report, now_us)
+    if report.round >= progress.rewound_at_round:  # otherwise it is about earlier copies
+        progress.entries.pieces_arrived(report, now_us)
     note_heard(state, progress, report.round, now_us)
 
 
