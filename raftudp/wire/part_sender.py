@@ -11,13 +11,14 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from raftudp.congestion.flight import Flight, single
-from raftudp.congestion.path import NEVER, Path
+from raftudp.congestion.path import LOSSY_FROM, NEVER, Path
 from raftudp.congestion.pieces import Progress
 from raftudp.congestion.ranges import Ranges
 from raftudp.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM, Run, run_of
 from raftudp.limits import (
     KIB,
     MESSAGE_BYTES_MAXIMUM,
+    MIB,
     PART_BYTES_OVERHEAD,
     PARTS_MAXIMUM,
     PARTS_MISSING_MAXIMUM,
@@ -33,6 +34,10 @@ LOOPBACK_PART_BYTES: Final = 16 * KIB
 LOOPBACK_IN_FLIGHT_BYTES: Final = 120 * KIB
 """On loopback the only queue is the receiver's socket buffer, usually of 212,992 bytes. It
 overflows before it causes a delay that the path could measure. One more part may leave below this.
+"""
+LOOPBACK_EXTRA_BYTES: Final = 2 * MIB
+"""With a larger buffer that limit would halve the rate. So while almost nothing is lost, a
+sixteenth of all that has arrived is added to it, up to this size.
 """
 _NUMBER_BITS: Final = PARTS_MAXIMUM.bit_length()
 """The key of a part in the `Flight` is its transfer, followed by its number in so many bits."""
@@ -285,11 +290,14 @@ class PartSender:
         return bool(self._with_lost) or (any(self._queues) and self._new_bytes_maximum() > 0)
 
     def _new_bytes_maximum(self) -> int:
+        path = self.path
         if self.is_throttled:
-            return 1 - self.path.in_flight_bytes
-        if self._part_bytes > LOOPBACK_PART_BYTES:
-            return LOOPBACK_IN_FLIGHT_BYTES - self.path.in_flight_bytes
-        return NEVER
+            return 1 - path.in_flight_bytes
+        if self._part_bytes <= LOOPBACK_PART_BYTES:
+            return NEVER
+        extra_bytes = 0 if path.loss > LOSSY_FROM else path.delivered_bytes // 16
+        limit_bytes = LOOPBACK_IN_FLIGHT_BYTES + min(extra_bytes, LOOPBACK_EXTRA_BYTES)
+        return limit_bytes - path.in_flight_bytes
 
     def _take_lost(self, room_bytes: int, now_us: int) -> tuple[OutgoingParts, range]:
         """No numbers if the message was given up."""

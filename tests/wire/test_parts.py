@@ -246,6 +246,25 @@ def test_on_loopback_the_parts_in_flight_fit_into_the_usual_socket_buffer():
     assert 120_000 < sum(len(part.data) for part in parts_of(sender, 0)) < 200_000
 
 
+@pytest.mark.parametrize("buffer_bytes", [212_992, 8_000_000])
+def test_on_loopback_more_is_in_flight_only_if_the_socket_buffer_takes_it(buffer_bytes: int):
+    """A large buffer needs few round trips, and a small one loses little."""
+    sender, receiver, body = PartSender(59_900), PartReceiver(), bytes(1_000_000)
+    now_us = rounds = lost_bytes = 0
+    for transfer in range(PACED, PACED + 100):
+        sender.add(transfer, body, now_us)
+        while sender:
+            parts = parts_of(sender, now_us)
+            for part in parts[: buffer_bytes // 59_900]:
+                receiver.receive(PROCESS, part, now_us)
+            lost_bytes += sum(len(part.data) for part in parts[buffer_bytes // 59_900 :])
+            now_us, rounds = now_us + 500, rounds + 1
+            for acknowledgement in receiver.acknowledgements(PROCESS, [transfer]):
+                sender.acknowledge(acknowledgement, now_us)
+    assert lost_bytes < 0.02 * 100 * len(body)
+    assert rounds < (1_000 if buffer_bytes < len(body) else 200)
+
+
 def test_the_memory_for_incomplete_messages_is_limited_for_each_sender_and_in_all():
     """Messages beyond the limits wait, until others are complete or silent for long."""
     receiver, size = PartReceiver(), 1 << 20
