@@ -12,6 +12,7 @@ from raftudp.store.keys.visibility import View
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps
 from raftudp.wire.client_messages import ListPage, RangePage, RangePages
+from raftudp.wire.part_sender import OutgoingParts
 
 _read = range_requests._read
 
@@ -28,6 +29,17 @@ def _keep_sending(self: Writes, write: PendingWrite) -> None:
         attempt.drop(write)
         if not attempt.writes:
             self._forget_attempt(attempt)
+
+
+@bug(
+    "large-parts-forgotten",
+    ["not done"],
+    script=transfer_schedules.write_sent_again_in_smaller_parts,
+)
+@replaces(OutgoingParts, "begin_again")
+def _forget_earlier_copy(self: OutgoingParts, transfer: int, part_bytes: int) -> None:
+    """A client assumes that parts which are too large for the path now have never arrived."""
+    self._cut(transfer, part_bytes)
 
 
 @bug("pages-in-order-of-arrival", ["list"], script=transfer_schedules.pages_of_two_series)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from random import Random
 
 from raftudp.client.requests import ListKeys
@@ -16,6 +17,7 @@ from raftudp.simulation.schedules.scripted_cluster import BODY_BYTES, CLUSTER
 from raftudp.store.commands import Outcome, Put
 from raftudp.store.keys.items import Item
 from raftudp.wire import client_messages as wire
+from raftudp.wire.codec import decode_request
 from raftudp.wire.parts import PartReceiver, first_part
 
 _LEADER = Source("a:6000", ServerId("a", b"i" * 16), b"p" * 16, CLUSTER)
@@ -23,10 +25,21 @@ _CLIENT_ID = b"c" * 16
 _LATE_US = 60_000_000
 
 
-def _session(seed: int) -> Session:
+def _session(seed: int, body_bytes: Callable[[str], int] = lambda _: BODY_BYTES) -> Session:
     return Session(
-        [_LEADER.server], client_id=_CLIENT_ID, random=Random(seed), body_bytes=lambda _: BODY_BYTES
+        [_LEADER.server], client_id=_CLIENT_ID, random=Random(seed), body_bytes=body_bytes
     )
+
+
+def _open(session: Session) -> None:
+    """Let a session with waiting writes find the leader, and open it there."""
+    (hello,) = (one.request for one in session.take_outgoing(0))
+    assert isinstance(hello, wire.Hello)
+    hint = wire.LeaderHint("a", _LEADER.server)
+    session.receive_answer(_LEADER, wire.HelloAnswer(hello.request, _LEADER.process, hint, True), 0)
+    session.take_outgoing(0)
+    opened = wire.WriteAnswer(_CLIENT_ID, (wire.WriteResult(0, Outcome.DONE, 5),))
+    session.receive_answer(_LEADER, opened, 0)
 
 
 def write_given_up_in_a_shared_message(seed: int) -> None:
@@ -39,13 +52,7 @@ def write_given_up_in_a_shared_message(seed: int) -> None:
     session.submit(Put(b"ahead", bytes(63_500)), 0, _LATE_US)
     given_up = session.submit(Put(b"given up", bytes(2_000)), 0, _LATE_US)
     session.submit(Put(b"wanted", bytes(2_000)), 0, _LATE_US)
-    (hello,) = (one.request for one in session.take_outgoing(0))
-    assert isinstance(hello, wire.Hello)
-    hint = wire.LeaderHint("a", _LEADER.server)
-    session.receive_answer(_LEADER, wire.HelloAnswer(hello.request, _LEADER.process, hint, True), 0)
-    session.take_outgoing(0)
-    opened = wire.WriteAnswer(_CLIENT_ID, (wire.WriteResult(0, Outcome.DONE, 5),))
-    session.receive_answer(_LEADER, opened, 0)
+    _open(session)
     outgoing = session.take_outgoing(0)
     session.cancel(given_up)
     ((_, outcome),) = session.take_completions()
@@ -62,6 +69,30 @@ def write_given_up_in_a_shared_message(seed: int) -> None:
         outgoing = session.take_outgoing(now_us)
     assert b"wanted" in arrived
     if b"given up" in arrived:
+        raise Violation("not done", "the leader got a write whose caller was told `not done`")
+
+
+def write_sent_again_in_smaller_parts(seed: int) -> None:
+    """A refusal is not final if another copy of the write can still arrive.
+
+    The large parts are delayed, and the client takes the path for narrower than it is. The leader
+    refuses the copy in small parts. Then the large ones arrive, and it may accept them.
+    """
+    sizes, receiver = [2 * BODY_BYTES], PartReceiver()
+    session = _session(seed, lambda _: sizes[-1])
+    session.submit(Put(b"key", bytes(5_000)), 0, _LATE_US)
+    _open(session)
+    (large,) = (one.request for one in session.take_outgoing(0))
+    sizes.append(BODY_BYTES)
+    (small,) = (one.request for one in session.take_outgoing(1))
+    assert isinstance(large, Run) and isinstance(small, Run)
+    write = decode_request(receiver.receive(b"", small, 2) or b"")
+    assert isinstance(write, wire.Write)
+    reason, hint = wire.RefusalReason.STORE_FULL, wire.LeaderHint("a", _LEADER.server)
+    refusal = wire.WriteRefused(_CLIENT_ID, write.attempt, reason, hint, (1,))
+    session.receive_answer(_LEADER, refusal, 2)
+    ((_, outcome),) = session.take_completions()
+    if receiver.receive(b"", large, 3) and isinstance(outcome, NotDone):
         raise Violation("not done", "the leader got a write whose caller was told `not done`")
 
 
