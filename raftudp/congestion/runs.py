@@ -17,6 +17,7 @@ RUN_BYTES_MAXIMUM: Final = 4 * GSO_BYTES_MAXIMUM
 RUN_PIECES_MAXIMUM: Final = 4 * GSO_DATAGRAMS_MAXIMUM
 
 EnvelopeT = TypeVar("EnvelopeT", bound=tuple[Any, ...])
+AddressT = TypeVar("AddressT")
 
 
 class Run(NamedTuple):
@@ -29,6 +30,16 @@ class Run(NamedTuple):
     """The first piece, but with the data of all. Its last field is `data`."""
     piece_bytes: int
     """The data of each piece. The last one may have less, but not nothing."""
+
+
+class Segments(NamedTuple):
+    """Datagrams of one size, one after the other, as the kernel takes and gives them with
+    segmentation offload. Only the native module makes them.
+    """
+
+    data: bytes
+    segment_bytes: int
+    """The size of each datagram. The last one may be shorter."""
 
 
 def run_of(message: Any, piece_bytes: int) -> Any:
@@ -90,3 +101,17 @@ def datagram_count(message: object) -> tuple[type, int]:
     if type(message) is not Run:
         return type(message), 1
     return type(message.message), -(-len(message.message.data) // message.piece_bytes)
+
+
+def split_segments(
+    datagrams: Iterable[tuple[bytes | Segments, AddressT]],
+) -> list[tuple[bytes, AddressT]]:
+    """Replace all segments by their datagrams."""
+    singles: list[tuple[bytes, AddressT]] = []
+    for content, address in datagrams:
+        if isinstance(content, Segments):
+            data, size = content
+            singles += [(data[at : at + size], address) for at in range(0, len(data), size)]
+        else:
+            singles.append((content, address))
+    return singles

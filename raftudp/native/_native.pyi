@@ -18,15 +18,17 @@ class Codec:
     def encode(self, message: tuple[Any, ...], /) -> bytes | None: ...
     def decrypt(
         self,
-        datagrams: list[Any],
+        datagrams: Sequence[Any],
         processes: Mapping[bytes, object],
+        joined: dict[int, int],
         decrypt_other: Callable[[bytes], object],
+        decode_other: Callable[[Any, bytes], object],
         /,
     ) -> list[Any]: ...
     def encrypt(
         self,
         cipher: object,
-        counter: int,
+        take_counters: Callable[[int], int],
         messages: Sequence[Any],
         prefixes: Mapping[Any, bytes],
         encode_other: Callable[[Any], bytes],
@@ -50,9 +52,10 @@ class DatagramSocket:
         is_ipv6: bool,
         pair: Callable[[Any, bytes], Any],
         report_error: Callable[[int], None],
+        segments: type,
         /,
     ) -> DatagramSocket: ...
-    def receive(self, maximum: int, /) -> list[Any]: ...
+    def receive(self, enough: int, per_message: int, /) -> list[Any]: ...
     def send(self, datagrams: Sequence[Any], position: int, use_gso: bool, /) -> int: ...
     def forget_senders(self) -> None: ...
 

@@ -55,8 +55,14 @@ PyObject *instance_of(PyObject *class, int count, ...)
 {
     va_list items;
     va_start(items, count);
-    PyObject *arguments = tuple_of(1, collect(count, items));
+    PyObject *fields = collect(count, items);
     va_end(items);
+    return instance_from(class, fields);
+}
+
+PyObject *instance_from(PyObject *class, PyObject *fields)
+{
+    PyObject *arguments = tuple_of(1, fields);
     if (arguments == NULL)
         return NULL;
     newfunc new_tuple = (newfunc)PyType_GetSlot(&PyTuple_Type, Py_tp_new);
@@ -251,6 +257,19 @@ static PyObject *decode_part(Codec *codec, Reader *reader)
         PyLong_FromUnsignedLongLong(total), data);
 }
 
+static PyObject *decode_arrived_parts(Codec *codec, Reader *reader)
+{
+    PyObject *transfer = read_array(reader, 2) ? read_integer(reader) : NULL;
+    PyObject *bits = transfer == NULL ? NULL : read_bytes(reader, 0, (codec->limits[PARTS] + 7) / 8);
+    return instance_of(codec->classes[ARRIVED_PARTS], 2, transfer, bits);
+}
+
+static PyObject *decode_parts_arrived(Codec *codec, Reader *reader)
+{
+    return instance_of(codec->classes[PARTS_ARRIVED], 1, read_items(
+        codec, reader, codec->limits[TRANSFERS_PER_ACKNOWLEDGEMENT], decode_arrived_parts));
+}
+
 static PyObject *decode_key(Codec *codec, Reader *reader)
 {
     return read_bytes(reader, 0, codec->limits[KEY_BYTES]);
@@ -367,6 +386,61 @@ static PyObject *decode_append_entries_response(Codec *codec, Reader *reader)
         PyLong_FromUnsignedLongLong(hint_index), PyLong_FromUnsignedLongLong(hint_term));
 }
 
+static PyObject *decode_entry_piece(Codec *codec, Reader *reader)
+{
+    uint64_t term, round, previous_index, previous_term, commit, entry_term, total, piece_bytes, number;
+    if (!read_number(reader, &term) || !read_number(reader, &round)
+        || !read_head(reader, NUMBER, INT64_MAX - 1, &previous_index)
+        || !read_number(reader, &previous_term) || !read_number(reader, &commit)
+        || !read_head(reader, NUMBER, term, &entry_term) || entry_term < previous_term
+        || !read_head(reader, NUMBER, codec->limits[COMMAND_BYTES], &total)
+        || !read_head(reader, NUMBER, codec->limits[PART_DATA_BYTES], &piece_bytes)
+        || total > piece_bytes * codec->limits[ENTRY_PIECES]
+        || !read_head(reader, NUMBER, codec->limits[ENTRY_PIECES], &number)
+        || number * piece_bytes >= total)
+        return NULL;
+    uint64_t size = Py_MIN(piece_bytes, total - number * piece_bytes);
+    PyObject *data = read_bytes(reader, size, size);
+    return data == NULL ? NULL : instance_of(
+        codec->classes[ENTRY_PIECE], 10, PyLong_FromUnsignedLongLong(term),
+        PyLong_FromUnsignedLongLong(round), PyLong_FromUnsignedLongLong(previous_index),
+        PyLong_FromUnsignedLongLong(previous_term), PyLong_FromUnsignedLongLong(commit),
+        PyLong_FromUnsignedLongLong(entry_term), PyLong_FromUnsignedLongLong(total),
+        PyLong_FromUnsignedLongLong(piece_bytes), PyLong_FromUnsignedLongLong(number), data);
+}
+
+static PyObject *decode_piece_number(Codec *codec, Reader *reader)
+{
+    uint64_t number;
+    return read_head(reader, NUMBER, codec->limits[ENTRY_PIECES], &number)
+        ? PyLong_FromUnsignedLongLong(number) : NULL;
+}
+
+static int are_rising_pairs(PyObject *numbers)
+{
+    for (Py_ssize_t i = 1; i < PyTuple_Size(numbers); i++) {
+        if (PyLong_AsLong(PyTuple_GetItem(numbers, i - 1)) >= PyLong_AsLong(PyTuple_GetItem(numbers, i)))
+            return 0;
+    }
+    return PyTuple_Size(numbers) % 2 == 0;
+}
+
+static PyObject *decode_entry_pieces_received(Codec *codec, Reader *reader)
+{
+    uint64_t term, round, previous_index, piece_bytes;
+    if (!read_number(reader, &term) || !read_number(reader, &round)
+        || !read_number(reader, &previous_index)
+        || !read_head(reader, NUMBER, codec->limits[PART_DATA_BYTES], &piece_bytes) || piece_bytes == 0)
+        return NULL;
+    PyObject *runs = read_items(codec, reader, 2 * codec->limits[ENTRY_RUNS], decode_piece_number);
+    if (runs != NULL && !are_rising_pairs(runs))
+        Py_CLEAR(runs);
+    return runs == NULL ? NULL : instance_of(
+        codec->classes[ENTRY_PIECES_RECEIVED], 5, PyLong_FromUnsignedLongLong(term),
+        PyLong_FromUnsignedLongLong(round), PyLong_FromUnsignedLongLong(previous_index),
+        PyLong_FromUnsignedLongLong(piece_bytes), runs);
+}
+
 /* ---- all messages */
 
 /* The type codes are those of wire/server_decoders.py and wire/client_decoders.py. `count` is that
@@ -378,11 +452,16 @@ static const struct {
 } DECODERS[] = {
     {SERVER, 1, 7, decode_append_entries},
     {SERVER, 2, 8, decode_append_entries_response},
+    {SERVER, 91, 11, decode_entry_piece},
+    {SERVER, 92, 6, decode_entry_pieces_received},
     {REQUEST, 21, 4, decode_write},
     {REQUEST, 22, 3, decode_read},
+    {REQUEST, 30, 6, decode_part},
+    {REQUEST, 60, 2, decode_parts_arrived},
     {ANSWER, 30, 6, decode_part},
     {ANSWER, 41, 3, decode_written},
     {ANSWER, 43, 3, decode_read_answer},
+    {ANSWER, 60, 2, decode_parts_arrived},
     {ANSWER, 86, 9, decode_range_page},
 };
 
@@ -390,7 +469,7 @@ PyObject *decode_body(Codec *codec, int kind, const unsigned char *body, Py_ssiz
 {
     Reader reader = {body, body + size};
     uint64_t count, code;
-    if (!read_head(&reader, ARRAY, 9, &count) || !read_number(&reader, &code))
+    if (!read_head(&reader, ARRAY, 11, &count) || !read_number(&reader, &code))
         return NULL;
     for (size_t i = 0; i < sizeof DECODERS / sizeof DECODERS[0]; i++) {
         if ((int)DECODERS[i].kind != kind || DECODERS[i].code != code || DECODERS[i].count != count)
@@ -403,13 +482,24 @@ PyObject *decode_body(Codec *codec, int kind, const unsigned char *body, Py_ssiz
     return NULL;
 }
 
-/* ---- writing CBOR */
+int read_piece(const unsigned char *body, Py_ssize_t size, Piece *piece)
+{
+    Reader reader = {body, body + size};
+    uint64_t count, data_bytes;
+    if (!read_head(&reader, ARRAY, PIECE_INTEGERS_MAXIMUM + 1, &count) || count < 3)
+        return 0;
+    piece->count = (int)count - 1;
+    for (int i = 0; i < piece->count; i++) {
+        if (!read_number(&reader, &piece->integers[i]))
+            return 0;
+    }
+    if (!read_head(&reader, BYTES, INT64_MAX, &data_bytes))
+        return 0;
+    piece->data_bytes = reader.end - reader.at;
+    return data_bytes == (uint64_t)piece->data_bytes;
+}
 
-typedef struct {
-    unsigned char *data;
-    Py_ssize_t used, size;
-    unsigned char first[1024]; /* `data` points here until more is needed */
-} Writer;
+/* ---- writing CBOR */
 
 enum written { FAILED = -1, OTHER_TYPE = 0, WRITTEN_OK = 1 };
 enum { DEPTH_MAXIMUM = 8, HEAD_BYTES_MAXIMUM = 9 };
@@ -434,6 +524,28 @@ static int reserve(Writer *writer, Py_ssize_t size)
     writer->data = data;
     writer->size = wanted;
     return 1;
+}
+
+void start_writer(Writer *writer)
+{
+    writer->data = writer->first;
+    writer->used = 0;
+    writer->size = sizeof writer->first;
+}
+
+int append_bytes(Writer *writer, const void *data, Py_ssize_t size)
+{
+    if (!reserve(writer, size))
+        return 0;
+    memcpy(writer->data + writer->used, data, (size_t)size);
+    writer->used += size;
+    return 1;
+}
+
+void free_writer(Writer *writer)
+{
+    if (writer->data != writer->first)
+        PyMem_Free(writer->data);
 }
 
 /* Write a head in its shortest form, as cbor2 does. The caller has reserved HEAD_BYTES_MAXIMUM. */
@@ -504,8 +616,7 @@ static PyObject *finish(Writer *writer, enum written written)
     PyObject *encoded = NULL;
     if (written == WRITTEN_OK)
         encoded = PyBytes_FromStringAndSize((const char *)writer->data, writer->used);
-    if (writer->data != writer->first)
-        PyMem_Free(writer->data);
+    free_writer(writer);
     return encoded;
 }
 
@@ -514,8 +625,8 @@ PyObject *encode_message(Codec *codec, PyObject *message)
     PyObject *code = PyDict_GetItemWithError(codec->codes, (PyObject *)Py_TYPE(message));
     if (code == NULL || !PyTuple_Check(message))
         return NULL;
-    Writer writer = {.size = sizeof writer.first};
-    writer.data = writer.first;
+    Writer writer;
+    start_writer(&writer);
     Py_ssize_t count = PyTuple_Size(message);
     write_head(&writer, ARRAY, (uint64_t)count + 1);
     enum written written = write_value(&writer, code, 1);
@@ -524,21 +635,34 @@ PyObject *encode_message(Codec *codec, PyObject *message)
     return finish(&writer, written);
 }
 
+PyObject *encode_piece(const Piece *piece, const char *data)
+{
+    Writer writer; /* its first buffer has room for all heads */
+    start_writer(&writer);
+    write_head(&writer, ARRAY, (uint64_t)piece->count + 1);
+    for (int i = 0; i < piece->count; i++)
+        write_head(&writer, NUMBER, piece->integers[i]);
+    return finish(&writer, write_content(&writer, BYTES, data, piece->data_bytes));
+}
+
 /* ---- the type */
 
 static const char *const CLASS_NAMES[CLASS_COUNT] = {
     "Write", "Read", "GetRequest", "WriteAnswer", "WriteResult", "ReadAnswer", "GetResult",
     "LongGetResult", "AppendEntries", "AppendEntriesResponse", "Entry", "DecryptedDatagram",
-    "Part", "RangePage", "Page",
+    "Part", "RangePage", "Page", "Run", "Segments", "EntryPiece", "EntryPiecesReceived",
+    "PartsArrived", "ArrivedParts",
 };
 static const char *const LIMIT_NAMES[LIMIT_COUNT] = {
     "COMMANDS_PER_REQUEST_MAXIMUM", "COMMAND_BYTES_MAXIMUM", "KEY_BYTES_MAXIMUM",
     "VALUE_BYTES_MAXIMUM", "ENTRIES_PER_MESSAGE_MAXIMUM",
     "PARTS_MAXIMUM", "MESSAGE_BYTES_MAXIMUM", "DATAGRAM_BYTES_MAXIMUM", "LIST_ITEMS_MAXIMUM",
+    "ENTRY_PIECES_MAXIMUM", "ENTRY_RUNS_MAXIMUM", "TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM",
 };
 
 static const char *const NAMES[NAME_COUNT] = {
     "prefixes", "window", "accept", "move_to_end", "decrypt", "encrypt", "replayed", "unauthenticated",
+    "_fields", "number",
 };
 
 /* Return a new reference to a value of the dictionary that Codec() gets, or NULL with KeyError. */
@@ -580,6 +704,8 @@ static int fill(Codec *codec, PyObject *parts)
         || (codec->command_kind = take(parts, "command_kind")) == NULL
         || (codec->no_failure = take(parts, "no_failure")) == NULL
         || (codec->codes = take(parts, "codes")) == NULL
+        || (codec->checksum = take(parts, "Checksum")) == NULL
+        || (codec->crc32 = take(parts, "crc32")) == NULL
         || (codec->invalid_tag = take(parts, "InvalidTag")) == NULL)
         return 0;
     if (!PyTuple_Check(codec->outcomes) || !PyLong_Check(codec->command_kind)
@@ -613,6 +739,8 @@ static void codec_free(PyObject *self)
     Py_XDECREF(codec->no_failure);
     Py_XDECREF(codec->invalid_tag);
     Py_XDECREF(codec->codes);
+    Py_XDECREF(codec->checksum);
+    Py_XDECREF(codec->crc32);
     free_instance(self);
 }
 

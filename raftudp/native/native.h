@@ -11,22 +11,24 @@
 #include <stdint.h>
 
 /* Must be equal to INTERFACE in __init__.py. Increase both if a function or its arguments change. */
-#define INTERFACE 8
+#define INTERFACE 9
 
 /* Names that are looked up often: attributes, methods, and reasons for a refusal. */
 enum name_index {
-    PREFIXES, WINDOW, ACCEPT, MOVE_TO_END, DECRYPT, ENCRYPT, REPLAYED, UNAUTHENTICATED, NAME_COUNT
+    PREFIXES, WINDOW, ACCEPT, MOVE_TO_END, DECRYPT, ENCRYPT, REPLAYED, UNAUTHENTICATED, FIELD_NAMES,
+    NUMBER_FIELD, NAME_COUNT
 };
 
 /* The Python classes and limits that messages need. Filled once by Codec() and never changed. */
 enum class_index {
     WRITE, READ, GET_REQUEST, WRITTEN, WRITE_RESULT, READ_ANSWER, GET_RESULT, LONG_GET_RESULT,
     APPEND_ENTRIES, APPEND_ENTRIES_RESPONSE, ENTRY, DECRYPTED_DATAGRAM, PART, RANGE_PAGE, PAGE,
-    CLASS_COUNT
+    RUN, SEGMENTS, ENTRY_PIECE, ENTRY_PIECES_RECEIVED, PARTS_ARRIVED, ARRIVED_PARTS, CLASS_COUNT
 };
 enum limit_index {
     COMMANDS_PER_REQUEST, COMMAND_BYTES, KEY_BYTES, VALUE_BYTES, ENTRIES_PER_MESSAGE,
-    PARTS, MESSAGE_BYTES, PART_DATA_BYTES, LIST_ITEMS, LIMIT_COUNT
+    PARTS, MESSAGE_BYTES, PART_DATA_BYTES, LIST_ITEMS, ENTRY_PIECES, ENTRY_RUNS,
+    TRANSFERS_PER_ACKNOWLEDGEMENT, LIMIT_COUNT
 };
 typedef struct {
     PyObject_HEAD
@@ -37,8 +39,14 @@ typedef struct {
     PyObject *no_failure;    /* Failure.NONE */
     PyObject *codes;         /* dict: message class -> type code */
     PyObject *invalid_tag;   /* cryptography's exception for a datagram that is not authentic */
+    PyObject *checksum;      /* the class that stands in for a cipher without keys */
+    PyObject *crc32;         /* zlib.crc32 */
     PyObject *names[NAME_COUNT];
 } Codec;
+
+/* GSO_DATAGRAMS_MAXIMUM and GSO_BYTES_MAXIMUM in limits.py, and the limits in congestion/runs.py. */
+enum { GSO_DATAGRAMS = 64, GSO_BYTES = 65000 };
+enum { RUN_PIECES = 256, RUN_BYTES = 260000 };
 
 /* What a datagram's body can be. The numbers are those of `Kind` in wire/envelope.py. */
 enum kind { SERVER = 1, REQUEST = 2, ANSWER = 3 };
@@ -47,6 +55,8 @@ enum kind { SERVER = 1, REQUEST = 2, ANSWER = 3 };
    over. If one of them is NULL, release the others and return NULL with that one's exception. */
 PyObject *tuple_of(int count, ...);
 PyObject *instance_of(PyObject *class, int count, ...);
+/* The same from a tuple, which it takes over. */
+PyObject *instance_from(PyObject *class, PyObject *fields);
 
 /* Decode the body of an authentic datagram. NULL without an exception: not a common message, or not
    valid; the Python code decides. */
@@ -54,6 +64,38 @@ PyObject *decode_body(Codec *codec, int kind, const unsigned char *body, Py_ssiz
 
 /* Encode a message. NULL without an exception: has a field that only the Python code can encode. */
 PyObject *encode_message(Codec *codec, PyObject *message);
+
+/* A body that has the form of a piece: a type code and other integers, then a byte string. */
+enum { PIECE_INTEGERS_MAXIMUM = 12 };
+typedef struct {
+    uint64_t integers[PIECE_INTEGERS_MAXIMUM];
+    int count;
+    Py_ssize_t data_bytes; /* the data is the end of the body */
+} Piece;
+
+/* Returns 0 if the body has another form. It checks no limits of the message. */
+int read_piece(const unsigned char *body, Py_ssize_t size, Piece *piece);
+/* Return the body of a piece. */
+PyObject *encode_piece(const Piece *piece, const char *data);
+
+/* A buffer that grows. */
+typedef struct {
+    unsigned char *data;
+    Py_ssize_t used, size;
+    unsigned char first[2048]; /* `data` points here until more is needed */
+} Writer;
+
+void start_writer(Writer *writer);
+/* Returns 0 with an exception. */
+int append_bytes(Writer *writer, const void *data, Py_ssize_t size);
+void free_writer(Writer *writer);
+
+/* Read bytes, which are one datagram, or `Segments`. Returns 0 with an exception for anything else. */
+typedef struct {
+    const char *data;
+    Py_ssize_t size, segment_bytes;
+} Datagrams;
+int read_datagrams(PyObject *object, Datagrams *datagrams);
 
 /* The size of what comes before the value in a record of store/keys/records.py. It may be above
    the size of the record, which is not valid then. */

@@ -13,12 +13,11 @@
 enum {
     BATCH = 32,                 /* messages of one system call */
     VECTORS = 256,              /* datagrams of one system call; a message can have several (GSO) */
-    GSO_DATAGRAMS = 64,         /* GSO_DATAGRAMS_MAXIMUM and GSO_BYTES_MAXIMUM in limits.py */
-    GSO_BYTES = 65000,
     DATAGRAM_BYTES = 65535,     /* the largest that UDP has */
     INFO_BYTES_MAXIMUM = 20,    /* struct in6_pktinfo */
     PEERS_MAXIMUM = 4096,       /* remembered addresses */
-    UDP_SEGMENT_OPTION = 103,   /* old headers do not have these two */
+    UDP_SEGMENT_OPTION = 103,   /* old headers do not have these three */
+    UDP_GRO_OPTION = 104,
     RXQ_OVFL_OPTION = 40
 };
 
@@ -30,7 +29,7 @@ typedef struct {
 } Peer;
 
 typedef union {
-    char bytes[CMSG_SPACE(sizeof(uint32_t)) + CMSG_SPACE(INFO_BYTES_MAXIMUM)];
+    char bytes[2 * CMSG_SPACE(sizeof(uint32_t)) + CMSG_SPACE(INFO_BYTES_MAXIMUM)];
     struct cmsghdr alignment;
 } Control;
 
@@ -54,7 +53,24 @@ typedef struct {
     PyObject *peers;         /* dict: an address in Python -> its Peer as bytes */
     PyObject *pair;          /* pair(address, packet info) -> the address in Python */
     PyObject *report_error;  /* called with the errno of a failed receive */
+    PyObject *segments;      /* the class Segments */
 } DatagramSocket;
+
+int read_datagrams(PyObject *object, Datagrams *datagrams)
+{
+    PyObject *data = object;
+    if (PyBytes_Check(object)) {
+        datagrams->segment_bytes = PyBytes_Size(data);
+    } else if (!PyTuple_Check(object)
+               || !PyArg_ParseTuple(object, "Sn", &data, &datagrams->segment_bytes)
+               || datagrams->segment_bytes < 1) {
+        PyErr_SetString(PyExc_TypeError, "datagrams must be bytes or Segments");
+        return 0;
+    }
+    datagrams->data = PyBytes_AsString(data);
+    datagrams->size = PyBytes_Size(data);
+    return 1;
+}
 
 /* Start to use the buffers. Returns 0 with an exception if another thread uses them. */
 static int enter(DatagramSocket *self)
@@ -81,9 +97,11 @@ static int make_room(DatagramSocket *self, int slots)
     return 1;
 }
 
-/* Read the ancillary data of a received message. */
-static void read_control(DatagramSocket *self, struct msghdr *message, Peer *peer)
+/* Read the ancillary data of a received message. Returns the size of its datagrams if the kernel has
+   joined several, otherwise 0. */
+static int read_control(DatagramSocket *self, struct msghdr *message, Peer *peer)
 {
+    int segment_bytes = 0;
     int level = self->is_ipv6 ? IPPROTO_IPV6 : IPPROTO_IP;
     int type = self->is_ipv6 ? IPV6_PKTINFO : IP_PKTINFO;
     for (struct cmsghdr *item = CMSG_FIRSTHDR(message); item; item = CMSG_NXTHDR(message, item)) {
@@ -94,8 +112,12 @@ static void read_control(DatagramSocket *self, struct msghdr *message, Peer *pee
         } else if (item->cmsg_level == SOL_SOCKET && item->cmsg_type == RXQ_OVFL_OPTION
                    && size == sizeof self->kernel_drops) {
             memcpy(&self->kernel_drops, CMSG_DATA(item), size);
+        } else if (item->cmsg_level == IPPROTO_UDP && item->cmsg_type == UDP_GRO_OPTION
+                   && size == sizeof segment_bytes) {
+            memcpy(&segment_bytes, CMSG_DATA(item), size);
         }
     }
+    return segment_bytes;
 }
 
 /* Return the address as Python's socket module does: (host, port), for IPv6 with two more numbers. */
@@ -158,7 +180,8 @@ static int receive_some(DatagramSocket *self, int wanted)
     return received;
 }
 
-/* Append datagram number `i` of the batch to `datagrams`. Returns 0 with an exception. */
+/* Append message number `i` of the batch to `datagrams`. Returns the number of its datagrams, or 0
+   with an exception. */
 static int take_received(DatagramSocket *self, int i, PyObject *datagrams)
 {
     struct mmsghdr *message = &self->batch->messages[i];
@@ -168,27 +191,30 @@ static int take_received(DatagramSocket *self, int i, PyObject *datagrams)
     if (peer.name_bytes > sizeof peer.name)
         peer.name_bytes = sizeof peer.name;
     memcpy(&peer.name, &self->batch->names[i], peer.name_bytes);
-    read_control(self, &message->msg_hdr, &peer);
-    PyObject *datagram = tuple_of(
-        2, PyBytes_FromStringAndSize(self->received + (size_t)i * DATAGRAM_BYTES, message->msg_len),
-        sender_of(self, &peer));
+    int segment_bytes = read_control(self, &message->msg_hdr, &peer), size = (int)message->msg_len;
+    int count = segment_bytes > 0 && size > segment_bytes ? (size - 1) / segment_bytes + 1 : 1;
+    PyObject *content = PyBytes_FromStringAndSize(self->received + (size_t)i * DATAGRAM_BYTES, size);
+    if (content != NULL && count > 1)
+        content = instance_of(self->segments, 2, content, PyLong_FromLong(segment_bytes));
+    PyObject *datagram = content == NULL ? NULL : tuple_of(2, content, sender_of(self, &peer));
     int is_done = datagram != NULL && PyList_Append(datagrams, datagram) == 0;
     Py_XDECREF(datagram);
-    return is_done;
+    return is_done ? count : 0;
 }
 
-/* receive(maximum) -> a list of (datagram, address). An error counts as a datagram, so that a socket
-   with constant errors does not block the caller. */
-static PyObject *socket_receive(PyObject *object, PyObject *argument)
+/* receive(enough, per_message) -> a list of (datagram or segments, address). It stops when it has
+   `enough` datagrams, and expects up to `per_message` of them in each message of the kernel. An error
+   counts as a datagram, so that a socket with constant errors does not block the caller. */
+static PyObject *socket_receive(PyObject *object, PyObject *arguments)
 {
     DatagramSocket *self = (DatagramSocket *)object;
-    long left = PyLong_AsLong(argument);
-    if ((left == -1 && PyErr_Occurred()) || !enter(self))
+    int left, per_message;
+    if (!PyArg_ParseTuple(arguments, "ii", &left, &per_message) || !enter(self))
         return NULL;
     PyObject *datagrams = PyList_New(0);
     while (datagrams != NULL && left > 0) {
-        int wanted = left < BATCH ? (int)left : BATCH;
-        int received = make_room(self, wanted) ? receive_some(self, wanted) : 0, is_failed = 0;
+        int wanted = Py_MIN((left - 1) / Py_MAX(per_message, 1) + 1, BATCH);
+        int received = make_room(self, wanted) ? receive_some(self, wanted) : 0;
         if (received < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
             break;
         if (received < 0) {
@@ -196,13 +222,12 @@ static PyObject *socket_receive(PyObject *object, PyObject *argument)
             Py_XDECREF(done);
             left--;
         }
-        for (int i = 0; i < received && !is_failed; i++)
-            is_failed = !take_received(self, i, datagrams);
+        for (int i = 0; i < received && !PyErr_Occurred(); i++)
+            left -= take_received(self, i, datagrams);
         if (PyErr_Occurred())
             Py_CLEAR(datagrams);
         if (received >= 0 && received < wanted)
             break;
-        left -= received > 0 ? received : 0;
     }
     self->is_busy = 0;
     return datagrams;
@@ -278,8 +303,8 @@ static void add_control(struct msghdr *message, int level, int type, const void 
 }
 
 /* Add a message for the datagram at `position`, and with GSO for those after it that can be sent in
-   the same message: of the same size to the same peer; the last may be shorter. Returns the number of
-   datagrams, or 0 if the Python code must send this one. */
+   the same message: of the same size to the same peer; the last may be shorter. Segments are a message
+   of their own. Returns the number of items, or 0 if the Python code must send this one. */
 static int add_message(DatagramSocket *self, PyObject *datagrams, Py_ssize_t position, int use_gso,
                        int number, int vectors_used)
 {
@@ -287,23 +312,30 @@ static int add_message(DatagramSocket *self, PyObject *datagrams, Py_ssize_t pos
     struct msghdr *message = &batch->messages[number].msg_hdr;
     const Peer *first = NULL;
     size_t first_bytes = 0, total = 0;
+    int is_segments = 0;
     int count = 0, maximum = use_gso ? GSO_DATAGRAMS : 1;
     if (maximum > VECTORS - vectors_used)
         maximum = VECTORS - vectors_used;
-    for (; count < maximum && position + count < PyTuple_Size(datagrams); count++) {
+    for (; !is_segments && count < maximum && position + count < PyTuple_Size(datagrams); count++) {
         PyObject *datagram = PyTuple_GetItem(datagrams, position + count), *data, *address;
-        if (!PyArg_ParseTuple(datagram, "SO", &data, &address))
+        Datagrams content;
+        if (!PyArg_ParseTuple(datagram, "OO", &data, &address) || !read_datagrams(data, &content))
             return 0;
-        size_t size = (size_t)PyBytes_Size(data);
+        size_t size = (size_t)content.size;
+        if (content.size > content.segment_bytes) {
+            if (count > 0 || !use_gso || size > GSO_BYTES)
+                break;
+            is_segments = 1;
+        }
         const Peer *peer = peer_of(self, address);
         if (count == 0) {
             first = peer;
-            first_bytes = size;
+            first_bytes = (size_t)content.segment_bytes;
         }
         total += size;
-        if (peer == NULL || peer != first || size > first_bytes || (count > 0 && total > GSO_BYTES))
+        if (peer == NULL || peer != first || (count > 0 && (size > first_bytes || total > GSO_BYTES)))
             break;
-        batch->vectors[vectors_used + count] = (struct iovec){PyBytes_AsString(data), size};
+        batch->vectors[vectors_used + count] = (struct iovec){(void *)content.data, size};
         if (size < first_bytes) {
             count++;
             break;
@@ -317,7 +349,7 @@ static int add_message(DatagramSocket *self, PyObject *datagrams, Py_ssize_t pos
         .msg_iov = &batch->vectors[vectors_used], .msg_iovlen = (size_t)count,
         .msg_control = &batch->controls[number],
     };
-    if (count > 1)
+    if (count > 1 || is_segments)
         add_control(message, IPPROTO_UDP, UDP_SEGMENT_OPTION, &(uint16_t){(uint16_t)first_bytes}, 2);
     if (first->info_bytes > 0)
         add_control(message, self->is_ipv6 ? IPPROTO_IPV6 : IPPROTO_IP,
@@ -342,7 +374,8 @@ static int send_some(DatagramSocket *self, int count)
 }
 
 /* send(datagrams, position, use_gso) -> the position of the first datagram that was not sent. The
-   Python code sends that one, and handles its error. `datagrams` is a sequence of (bytes, address). */
+   Python code sends that one, and handles its error. `datagrams` is a sequence of (datagram or
+   segments, address). */
 static PyObject *socket_send(PyObject *object, PyObject *arguments)
 {
     DatagramSocket *self = (DatagramSocket *)object;
@@ -392,13 +425,16 @@ static PyObject *socket_forget_senders(PyObject *self, PyObject *Py_UNUSED(ignor
     return Py_NewRef(Py_None);
 }
 
-/* DatagramSocket(file descriptor, is_ipv6, pair, report_error) */
+/* DatagramSocket(file descriptor, is_ipv6, pair, report_error, Segments) */
 static PyObject *socket_new(PyTypeObject *type, PyObject *arguments, PyObject *Py_UNUSED(keywords))
 {
     int descriptor, is_ipv6;
-    PyObject *pair, *report_error;
-    if (!PyArg_ParseTuple(arguments, "ipOO", &descriptor, &is_ipv6, &pair, &report_error))
+    PyObject *pair, *report_error, *segments;
+    if (!PyArg_ParseTuple(arguments, "ipOOO!", &descriptor, &is_ipv6, &pair, &report_error,
+                          &PyType_Type, &segments))
         return NULL;
+    if (!PyType_IsSubtype((PyTypeObject *)segments, &PyTuple_Type))
+        return PyErr_Format(PyExc_TypeError, "Segments is not a class of tuples");
     DatagramSocket *self = (DatagramSocket *)PyType_GenericAlloc(type, 0);
     if (self == NULL)
         return NULL;
@@ -406,6 +442,7 @@ static PyObject *socket_new(PyTypeObject *type, PyObject *arguments, PyObject *P
     self->is_ipv6 = is_ipv6;
     self->pair = Py_NewRef(pair);
     self->report_error = Py_NewRef(report_error);
+    self->segments = Py_NewRef(segments);
     self->names = PyDict_New();
     self->peers = PyDict_New();
     self->batch = PyMem_Calloc(1, sizeof(Batch));
@@ -422,6 +459,7 @@ static int socket_traverse(PyObject *object, visitproc visit, void *arg)
     Py_VISIT(Py_TYPE(object));
     Py_VISIT(self->names);
     Py_VISIT(self->peers);
+    Py_VISIT(self->segments);
     Py_VISIT(self->pair);
     Py_VISIT(self->report_error);
     return 0;
@@ -440,6 +478,7 @@ static void socket_free(PyObject *object)
     DatagramSocket *self = (DatagramSocket *)object;
     PyObject_GC_UnTrack(object);
     socket_clear(object);
+    Py_XDECREF(self->segments);
     Py_XDECREF(self->names);
     Py_XDECREF(self->peers);
     PyMem_Free(self->received);
@@ -453,7 +492,7 @@ static PyObject *socket_kernel_drops(PyObject *self, void *Py_UNUSED(closure))
 }
 
 static PyMethodDef socket_methods[] = {
-    {"receive", socket_receive, METH_O, NULL},
+    {"receive", socket_receive, METH_VARARGS, NULL},
     {"send", socket_send, METH_VARARGS, NULL},
     {"forget_senders", socket_forget_senders, METH_NOARGS, NULL},
     {NULL, NULL, 0, NULL},

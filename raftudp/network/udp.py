@@ -13,6 +13,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from raftudp import native
 from raftudp.common.system import IS_LINUX
+from raftudp.congestion.runs import Segments, split_segments
 from raftudp.limits import (
     DATAGRAM_BYTES_MAXIMUM,
     DATAGRAM_BYTES_MINIMUM,
@@ -48,6 +49,8 @@ class AddressPair(NamedTuple):
 SocketAddress: TypeAlias = PlainAddress | AddressPair
 """The source or destination of a datagram. Host and port come first."""
 Datagram: TypeAlias = tuple[bytes, SocketAddress]
+Datagrams: TypeAlias = tuple[bytes | Segments, SocketAddress]
+"""One datagram, or several of one size."""
 
 BUFFER_BYTES_WANTED: Final = 8 * MIB
 """The buffer size that is requested from the kernel. It has room for a burst from all peers at
@@ -59,6 +62,10 @@ SOL_UDP: Final = 17
 UDP_SEGMENT: Final = 103
 """Linux 4.18: generic segmentation offload (GSO). One call sends several datagrams of one size
 (`man 7 udp`).
+"""
+UDP_GRO: Final = 104
+"""Linux 5.0: generic receive offload (GRO). The kernel gives datagrams of one size from one peer in
+one piece.
 """
 SO_RXQ_OVFL: Final = 40
 """Linux: each datagram has the number of datagrams that the socket dropped before it (`man 7
@@ -153,7 +160,7 @@ class UdpSocket:
             None
             if native.DatagramSocket is None
             else native.DatagramSocket(
-                self._socket.fileno(), is_ipv6, self._pair, self._count_receive_error
+                self._socket.fileno(), is_ipv6, self._pair, self._count_receive_error, Segments
             )
         )
         """Receives and sends instead of the methods here, except after an error. None if the native
@@ -169,6 +176,9 @@ class UdpSocket:
             self._watch_addresses()
         self.has_gso = self._supports_gso()
         """Whether the kernel supports GSO."""
+        self.has_gro = False
+        """Whether the kernel may join received datagrams."""
+        self._is_server = is_server
         self._gso_refused: dict[SocketAddress, int] = {}
         """By peer, the smallest datagram size for which GSO was refused."""
         self._refusals: list[GsoRefusal] = []
@@ -247,7 +257,7 @@ class UdpSocket:
     @property
     def kernel_drops(self) -> int:
         """The number of datagrams that the kernel dropped because the receive buffer was full,
-        since the start.
+        since the start. With GRO, those that it had joined count as one.
         """
         return self._kernel_drops if self._native is None else self._native.kernel_drops
 
@@ -276,6 +286,23 @@ class UdpSocket:
         self._kernel_drops = self.kernel_drops
         self._native = None
 
+    def use_gro(self) -> None:
+        """Let the kernel join datagrams, if it can and the native module is active. From now on,
+        call `receive_segments` instead of `receive_batch`.
+        """
+        self.has_gro = self._native is not None and self._set_if_known(SOL_UDP, UDP_GRO, 1)
+
+    def receive_segments(self, maximum: int) -> Sequence[Datagrams]:
+        """Like `receive_batch`, but with the datagrams that the kernel has joined.
+
+        These can only be read together. A server stops so early that they do not exceed `maximum`,
+        because its work in one iteration is limited. A client may get more, with fewer calls.
+        """
+        if self._native is None or not self.has_gro:
+            return self.receive_batch(maximum)
+        joined = GSO_DATAGRAMS_MAXIMUM if self._is_server else 1
+        return self._native.receive(max(1, maximum - joined + 1), joined)
+
     def receive_batch(self, maximum: int) -> list[Datagram]:
         """Read up to `maximum` datagrams that have arrived, without waiting.
 
@@ -283,7 +310,7 @@ class UdpSocket:
         caller.
         """
         if self._native is not None:
-            return self._native.receive(maximum)
+            return self._native.receive(maximum, 1)
         batch: list[Datagram] = []
         receive = self._receive_with_ancillary_data
         for _ in range(maximum):
@@ -346,26 +373,27 @@ class UdpSocket:
         pair = self._pairs[key] = AddressPair(peer[0], peer[1], peer, packet_info)
         return pair
 
-    def send_batch(self, datagrams: Sequence[Datagram]) -> None:
+    def send_batch(self, batch: Sequence[Datagrams]) -> None:
         """Send all datagrams in order. Consecutive datagrams of one size to one peer are sent in
         one call (GSO).
         """
-        if len(datagrams) == 1 and self._native is None:
-            self._send(*datagrams[0])
+        position = self._send_natively(batch, 0)
+        if position == len(batch):
             return
-        position = 0
-        while position < len(datagrams):
-            if self._native is not None:
-                use_gso = self.has_gso and not self._gso_refused
-                position = self._native.send(datagrams, position, use_gso)
-                if position == len(datagrams):
-                    return
+        datagrams, position = split_segments(batch[position:]), 0
+        while (position := self._send_natively(datagrams, position)) < len(datagrams):
             length = self._segments_length(datagrams, position) if self.has_gso else 1
             if length == 1:
                 self._send(*datagrams[position])
             else:
                 self._send_segments(datagrams[position : position + length])
             position += length
+
+    def _send_natively(self, batch: Sequence[Datagrams], position: int) -> int:
+        """Send from `position` on. Returns the first position that the Python code must send."""
+        if self._native is None:
+            return position
+        return self._native.send(batch, position, self.has_gso and not self._gso_refused)
 
     def route_bytes(self, address: SocketAddress) -> int:
         """The largest datagram that this machine's route to the address carries. This sends
@@ -475,6 +503,12 @@ class UdpSocket:
     def _count(self, what: str, error: OSError) -> None:
         """Count an error under a name such as `send ENETUNREACH`."""
         self.errors[f"{what} {errno.errorcode.get(error.errno or 0, 'unknown')}"] += 1
+
+
+def count_datagrams(batch: Sequence[Datagrams]) -> int:
+    """How many datagrams a batch has on the network."""
+    joined = [content for content, _ in batch if type(content) is Segments]
+    return len(batch) + sum([(len(data) - 1) // size for data, size in joined])
 
 
 def segments_length(datagrams: Sequence[Datagram], start: int) -> int:

@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from raftudp.common.quick import new_tuple
+from raftudp.congestion.runs import Segments, datagram_count
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.limits import IDENTIFIER_BYTES
-from raftudp.network.udp import Datagram, SocketAddress
+from raftudp.network.udp import Datagrams, SocketAddress
 from raftudp.replica.received import AnswerTo
 from raftudp.wire.batches import decrypt_batch, encrypt_answers
 from raftudp.wire.client_messages import Answer
@@ -47,28 +48,30 @@ class ApplicationDatagrams:
         for key_id, ring in rings.items():
             self._encryptors.setdefault(key_id, DatagramEncryptor(ring, self._process))
 
-    def decrypt(self, datagrams: list[Datagram]) -> list[DecryptedDatagram | str]:
+    def is_from_application(self, content: bytes | Segments) -> bool:
+        """Whether a datagram names an application key. For segments, the first one decides."""
+        return (content if isinstance(content, bytes) else content.data)[KEY_ID] in self.key_ids
+
+    def decrypt(
+        self, datagrams: Sequence[Datagrams]
+    ) -> list[tuple[DecryptedDatagram | str, SocketAddress]]:
         """Like `decrypt_batch`, but only for requests. The ID of the key is added to each process
         ID, as `Origin.process` describes.
         """
-        results: list[DecryptedDatagram | str] = []
-        decrypted = decrypt_batch(self._decryptor, datagrams)
-        for (data, _), opened in zip(datagrams, decrypted, strict=True):
+        results: list[tuple[DecryptedDatagram | str, SocketAddress]] = []
+        for opened, address in decrypt_batch(self._decryptor, datagrams):
             if isinstance(opened, str):
-                results.append(opened)
-                continue
-            kind, sender, receiver, cluster, process, counter, body, message = opened
-            if kind is Kind.REQUEST:
-                process += data[KEY_ID]
-                fields = (kind, sender, receiver, cluster, process, counter, body, message)
-                results.append(new_tuple(DecryptedDatagram, fields))
+                results.append((opened, address))
+            elif opened.kind is Kind.REQUEST:
+                fields = (*opened[:4], opened.process + opened.key_id, *opened[5:])
+                results.append((new_tuple(DecryptedDatagram, fields), address))
             else:
-                results.append("unauthenticated")
+                results += [("unauthenticated", address)] * datagram_count(opened.message)[1]
         return results
 
     def encrypt(
         self, sender: ServerId, cluster: Cluster | None, answers: Sequence[AnswerTo]
-    ) -> list[Datagram]:
+    ) -> list[Datagrams]:
         """Encrypt each answer with the key of its request. It is dropped if that key is no longer
         valid.
         """
@@ -76,7 +79,7 @@ class ApplicationDatagrams:
         for (address, process), answer in answers:
             receiver = (address, process[:IDENTIFIER_BYTES])
             by_key.setdefault(process[IDENTIFIER_BYTES:], []).append((receiver, answer))
-        datagrams: list[Datagram] = []
+        datagrams: list[Datagrams] = []
         for key_id, some in by_key.items():
             if key_id in self.key_ids:
                 datagrams += encrypt_answers(self._encryptors[key_id], sender, cluster, some)

@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from raftudp.common.quick import new_tuple
-from raftudp.congestion.runs import cut_runs
-from raftudp.consensus.messages import AddressedMessage, DiscoveryMessage
+from raftudp.congestion.runs import Run, datagram_count, split_segments
+from raftudp.consensus.messages import AddressedMessage, DiscoveryMessage, Message
 from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.diagnosis.path_figures import DATAGRAM_BYTES
 from raftudp.errors import DecodeError
@@ -22,11 +22,11 @@ from raftudp.limits import (
 )
 from raftudp.network.addresses import AddressBook
 from raftudp.network.paths import WORTHWHILE_BYTES, PathChange, Paths
-from raftudp.network.udp import Datagram, SocketAddress, UdpSocket
+from raftudp.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
 from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest
 from raftudp.runtime.application_datagrams import ApplicationDatagrams
 from raftudp.runtime.duplicate_process import DuplicateProcessWatch
-from raftudp.wire.batches import decrypt_batch, encrypt_answers, join_runs
+from raftudp.wire.batches import decrypt_batch, encrypt_answers, encrypt_messages
 from raftudp.wire.client_messages import (
     PROBE,
     AddressAnswer,
@@ -38,22 +38,21 @@ from raftudp.wire.client_messages import (
     Part,
     PartsArrived,
     PartsReceived,
+    Read,
+    Write,
 )
 from raftudp.wire.codec import (
     decode_answer,
-    decode_message,
-    decode_request,
-    encode_message,
     encode_request,
 )
 from raftudp.wire.envelope import (
     ANY_SERVER,
-    KEY_ID,
     DatagramDecryptor,
     DatagramEncryptor,
     DecryptedDatagram,
     KeyRing,
     Kind,
+    Route,
 )
 
 HEARD_WITHIN_US: Final = 5_000_000
@@ -127,31 +126,29 @@ class DatagramTransport:
 
     # ---- receiving
 
-    def open_batch(self, datagrams: list[Datagram], now_us: int) -> Arrivals:
+    def open_batch(self, datagrams: Sequence[Datagrams], now_us: int) -> Arrivals:
         """Decrypt and decode datagrams. Invalid ones are counted and get no answer."""
         arrivals = Arrivals([], [])
         requests, mine = arrivals.requests, self.cluster
-        key_ids = self._applications.key_ids
-        if of_applications := [one for one in datagrams if one[0][KEY_ID] in key_ids]:
-            datagrams = [one for one in datagrams if one[0][KEY_ID] not in key_ids]
+        is_from_application = self._applications.is_from_application
+        if of_applications := [one for one in datagrams if is_from_application(one[0])]:
+            datagrams = [one for one in datagrams if not is_from_application(one[0])]
         decrypted = decrypt_batch(self._decryptor, datagrams)
         if of_applications:
-            datagrams += of_applications
-            decrypted = [*decrypted, *self._applications.decrypt(of_applications)]
-        for (_, address), opened in zip(datagrams, decrypted, strict=True):
+            decrypted += self._applications.decrypt(of_applications)
+        for opened, address in decrypted:
             if isinstance(opened, str):
                 self.refused[opened] += 1
                 if opened == "unknown-key":
                     self._unknown_key_us = now_us
                 continue
-            kind, _, receiver, cluster, process, _, _, request = opened
+            _, _, receiver, cluster, process, _, _, _, request = opened
             if (
-                kind is Kind.REQUEST
-                and request is not None
+                type(request) in (Write, Read)
                 and mine is not None
                 and cluster == mine
                 and receiver == ANY_SERVER
-            ):  # the most frequent datagrams: the native module has decoded a write or a read
+            ):  # the most frequent datagrams
                 origin = new_tuple(Origin, (address, process))
                 requests.append(new_tuple(ReceivedRequest, (origin, request, cluster)))
                 self.received[type(request)] += 1
@@ -160,7 +157,7 @@ class DatagramTransport:
                 self._open(opened, address, arrivals, now_us)
             except DecodeError:
                 self.refused["malformed"] += 1
-        return Arrivals(join_runs(arrivals.addressed_messages), join_runs(requests, 1))
+        return arrivals
 
     def _open(
         self, opened: DecryptedDatagram, address: SocketAddress, arrivals: Arrivals, now_us: int
@@ -168,14 +165,17 @@ class DatagramTransport:
         if opened.kind is Kind.ANSWER and opened.receiver.instance_id == self._process:
             self._take_acknowledgement(opened, now_us)
             return
-        if not self._is_for_me(opened):
-            self.refused["misaddressed"] += 1
-            is_for_my_name = opened.receiver.name == self._identity.name
-            self.for_earlier_instances += opened.kind is Kind.SERVER and is_for_my_name
-            return
         message = opened.message
+        message_class, count = datagram_count(message)
+        if not self._is_for_me(opened):
+            self.refused["misaddressed"] += count
+            is_for_my_name = opened.receiver.name == self._identity.name
+            self.for_earlier_instances += count * (opened.kind is Kind.SERVER and is_for_my_name)
+            return
+        if message is None:
+            self.refused["malformed"] += 1
+            return
         if opened.kind is Kind.SERVER:
-            message = message or decode_message(opened.body)
             self.duplicate_processes.observe(opened.sender, opened.process, now_us)
             arrivals.addressed_messages.append(
                 AddressedMessage(opened.sender, opened.receiver, opened.cluster, message)
@@ -187,7 +187,6 @@ class DatagramTransport:
                 # The size must be known before it is needed, also by a follower that may soon lead.
                 self._peer_paths.note_sent(opened.sender.name, WORTHWHILE_BYTES)
         else:
-            message = message or decode_request(opened.body)
             origin = new_tuple(Origin, (address, opened.process))
             if isinstance(message, AddressRequest):
                 known = self._addresses.numeric_address_of(message.server)
@@ -203,7 +202,7 @@ class DatagramTransport:
                 arrivals.requests.append(
                     new_tuple(ReceivedRequest, (origin, message, opened.cluster))
                 )
-        self.received[type(message)] += 1
+        self.received[message_class] += count
 
     def _diagnose(self, request: int, now_us: int) -> DiagnosisAnswer:
         """What this replica knows about its connections and its machine."""
@@ -245,39 +244,42 @@ class DatagramTransport:
         """Send messages to servers, grouped by receiver. A message to an unknown address is
         dropped.
         """
-        by_receiver: dict[ServerId, list[Datagram]] = {}
-        for addressed in cut_runs(addressed_messages):
-            address = self._addresses.address_of(addressed.receiver)
+        messages: list[tuple[tuple[SocketAddress, Route], Message]] = []
+        for sender, receiver, cluster, message in addressed_messages:
+            address = self._addresses.address_of(receiver)
             if address is None:
-                self.without_address += 1
+                self.without_address += datagram_count(message)[1]
                 continue
-            encrypted = self._encrypt_message(addressed)
-            datagrams = by_receiver.setdefault(addressed.receiver, [])
-            datagrams.append((encrypted, address))
-            self.sent[type(addressed.message)] += 1
-        self._socket.send_batch([one for those in by_receiver.values() for one in those])
-
-    def _encrypt_message(self, addressed: AddressedMessage) -> bytes:
-        body = encode_message(addressed.message)
-        return self._encryptor.encrypt(
-            Kind.SERVER, addressed.sender, addressed.receiver, addressed.cluster, body
-        )
+            messages.append(((address, (Kind.SERVER, sender, receiver, cluster)), message))
+        self._count_sent(messages)
+        by_address: dict[SocketAddress, list[Datagrams]] = {}
+        for datagrams in encrypt_messages(self._encryptor, messages):
+            by_address.setdefault(datagrams[1], []).append(datagrams)
+        self._socket.send_batch([one for those in by_address.values() for one in those])
 
     def send_answers(self, answers: Sequence[AnswerTo]) -> None:
         """Send answers to clients."""
-        answers = cut_runs(answers)
-        self.sent.update([type(answer) for _, answer in answers])
+        self._count_sent(answers)
         datagrams = self._encrypt_answers(answers)
         self._socket.send_batch(datagrams)
         self._note_large_answers(answers, datagrams)
 
-    def _encrypt_answers(self, answers: Sequence[AnswerTo]) -> list[Datagram]:
-        datagrams: list[Datagram] = []
+    def _encrypt_answers(self, answers: Sequence[AnswerTo]) -> list[Datagrams]:
+        datagrams: list[Datagrams] = []
         if to_applications := [one for one in answers if one.origin.is_application]:
             answers = [one for one in answers if not one.origin.is_application]
             datagrams = self._applications.encrypt(self._identity, self.cluster, to_applications)
         datagrams += encrypt_answers(self._encryptor, self._identity, self.cluster, answers)
         return datagrams
+
+    def _count_sent(self, messages: Sequence[tuple[object, object]]) -> None:
+        sent = self.sent
+        for _, message in messages:
+            if type(message) is Run:
+                message_class, count = datagram_count(message)
+                sent[message_class] += count
+            else:
+                sent[type(message)] += 1
 
     # ---- the size of datagrams
 
@@ -317,14 +319,15 @@ class DatagramTransport:
         self._logged_bytes.update(changes)
         return changes
 
-    def _note_large_answers(self, answers: Sequence[AnswerTo], datagrams: list[Datagram]) -> None:
-        if large := [one for one in datagrams if len(one[0]) > LARGE_DATAGRAM_BYTES]:
+    def _note_large_answers(self, answers: Sequence[AnswerTo], datagrams: list[Datagrams]) -> None:
+        sizes = [(len(one if isinstance(one, bytes) else one.data), to) for one, to in datagrams]
+        if large := [one for one in sizes if one[0] > LARGE_DATAGRAM_BYTES]:
             origins = {origin.address: origin for origin, _ in answers}
-            for datagram in large:
-                self._client_paths.note_sent(origins[datagram[1]], len(datagram[0]))
+            for size_bytes, address in large:
+                self._client_paths.note_sent(origins[address], size_bytes)
 
     def _probe_for_client(self, origin: Origin, probe: Part) -> Datagram | None:
-        return next(iter(self._encrypt_answers([AnswerTo(origin, probe)])), None)
+        return next(iter(split_segments(self._encrypt_answers([AnswerTo(origin, probe)]))), None)
 
     def _probe_for_peer(self, name: str, probe: Part) -> Datagram | None:
         """It is a client's request, because every version of a replica acknowledges that."""

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
 from raftudp.network.addresses import AddressBook
-from raftudp.network.udp import UdpSocket
+from raftudp.network.udp import UdpSocket, count_datagrams
 from raftudp.replica.replica import Replica
 from raftudp.runtime.datagram_transport import DatagramTransport
 from raftudp.runtime.disk_storage import DiskStorage
@@ -72,6 +72,7 @@ class Loop:
         """`run_periodic_tasks` is called every two seconds and after `request_periodic_tasks`."""
         self._replica = replica
         self._socket = udp_socket
+        udp_socket.use_gro()
         self._transport = transport
         self._addresses = addresses
         self._telemetry = telemetry
@@ -170,7 +171,7 @@ class Loop:
         woken_us = self._clock()
         publisher = self._publisher
         publisher.delay_us = max(publisher.delay_us, woken_us - self._ended_us - 1_000 * sleep_ms)
-        datagrams = self._socket.receive_batch(DATAGRAMS_PER_WAKEUP)
+        datagrams = self._socket.receive_segments(DATAGRAMS_PER_WAKEUP)
         now_us = self._clock()
         pause_us, self._read_us = now_us - self._read_us - 1_000 * sleep_ms, now_us
         if pause_us > USUAL_DELAY_US:
@@ -179,7 +180,7 @@ class Loop:
             self._report_durable(self._disk, now_us)
         if datagrams or now_us >= self._replica.next_deadline():
             publisher.wakeups += 1
-            publisher.datagrams_received += len(datagrams)
+            publisher.datagrams_received += count_datagrams(datagrams)
             arrivals = self._transport.open_batch(datagrams, now_us)
             self._replica.handle(arrivals.addressed_messages, arrivals.requests, now_us)
             self._update_status(now_us)

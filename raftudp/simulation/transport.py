@@ -8,11 +8,11 @@ from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, cast
 
 from raftudp.client.session.roster import Source
-from raftudp.congestion.runs import cut_runs
+from raftudp.congestion.runs import cut_runs, split_segments
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.vocabulary import ANY_INSTANCE, ServerId
 from raftudp.network.addresses import AddressBook
-from raftudp.network.udp import Datagram, UdpSocket
+from raftudp.network.udp import Datagrams, UdpSocket
 from raftudp.replica.received import AnswerTo, ReceivedRequest
 from raftudp.runtime.datagram_transport import DatagramTransport
 from raftudp.simulation.network import EncryptedPacket
@@ -157,9 +157,9 @@ class EncryptedTransport:
         """The process continues as another server."""
         self._transport.take_identity(identity)
 
-    def send_batch(self, datagrams: Sequence[Datagram]) -> None:
+    def send_batch(self, datagrams: Sequence[Datagrams]) -> None:
         """Send datagrams. Takes the place of the socket."""
-        for data, address in datagrams:
+        for data, address in split_segments(datagrams):
             packet = EncryptedPacket(self._process.name, data, self._content)
             self._send(self._process.name, str(address[0]), packet)
 

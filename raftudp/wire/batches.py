@@ -1,106 +1,127 @@
 """Decrypts and encrypts datagrams in batches: with the native module if it is active, otherwise one
-after the other. Both give the same results (tests/native compares them).
+after the other. Runs are cut and joined here.
+
+Both ways give the same datagrams and messages (tests/native compares them).
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any, Final, TypeVar
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final
 
 from raftudp.common.quick import new_tuple
 from raftudp.congestion.runs import (
     RUN_BYTES_MAXIMUM,
     RUN_PIECES_MAXIMUM,
+    AddressT,
     EnvelopeT,
     Run,
+    Segments,
+    cut_runs,
+    datagram_count,
+    split_segments,
     with_message,
 )
-from raftudp.consensus.messages import EntryPiece, InstallSnapshot
+from raftudp.consensus.messages import EntryPiece, InstallSnapshot, Message
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.errors import EnvelopeError
 from raftudp.wire.client_messages import Answer, Part, Request
-from raftudp.wire.codec import encode_answer, encode_request
+from raftudp.wire.codec import code_of, decode_body, encode_answer, encode_message, encode_request
 from raftudp.wire.envelope import (
-    ANY_SERVER,
     DatagramDecryptor,
     DatagramEncryptor,
     DecryptedDatagram,
-    Kind,
+    Route,
 )
 from raftudp.wire.native_codec import CODEC
 
-AddressT = TypeVar("AddressT")
-
-JOINED: Final[tuple[type, ...]] = (
-    # The receivers of these messages take runs.
+JOINED: Final[tuple[Any, ...]] = (
     Part,
     EntryPiece,
     InstallSnapshot,
 )
+"""The pieces that are joined. All their fields but `data` are integers. If a decoder accepts two
+pieces of a run, it must accept those between them.
+"""
+_COUNTER_AT: Final = DecryptedDatagram._fields.index("counter")
+_NUMBER_AT: Final = {code_of(one): one._fields.index("number") for one in JOINED}
 
 
 def decrypt_batch(
-    decryptor: DatagramDecryptor, datagrams: list[tuple[bytes, AddressT]]
-) -> Sequence[DecryptedDatagram | str]:
-    """Decrypt datagrams. Returns a reason, as in EnvelopeError, for each one that is refused."""
+    decryptor: DatagramDecryptor, datagrams: Sequence[tuple[bytes | Segments, AddressT]]
+) -> list[tuple[DecryptedDatagram | str, AddressT]]:
+    """Decrypt and decode datagrams, and join pieces into runs. Returns a reason, as in
+    EnvelopeError, for each datagram that is refused.
+    """
 
     def decrypt(datagram: bytes) -> DecryptedDatagram | str:
         try:
-            return decryptor.decrypt(datagram)
+            opened = decryptor.decrypt(datagram)
         except EnvelopeError as error:
             return error.reason
+        return new_tuple(DecryptedDatagram, (*opened[:-1], decode_body(opened.kind, opened.body)))
 
-    if CODEC is None:
-        return [decrypt(datagram) for datagram, _ in datagrams]
-    return CODEC.decrypt(datagrams, decryptor.processes, decrypt)
+    if CODEC is not None:
+        return CODEC.decrypt(datagrams, decryptor.processes, _NUMBER_AT, decrypt, decode_body)
+    singles = [(decrypt(datagram), address) for datagram, address in split_segments(datagrams)]
+    envelopes = [
+        (address, one, None) if isinstance(one, str) else (address, one[:_COUNTER_AT], one.message)
+        for one, address in singles
+    ]
+    results = []
+    position = 0
+    for address, _, message in join_runs(envelopes):
+        opened = singles[position][0]
+        if type(message) is Run and not isinstance(opened, str):
+            opened = opened._replace(body=b"", message=message)
+        results.append((opened, address))
+        position += datagram_count(message)[1]
+    return results
+
+
+def encrypt_messages(
+    encryptor: DatagramEncryptor,
+    messages: Sequence[tuple[tuple[AddressT, Route], Message | Run]],
+) -> Sequence[tuple[bytes | Segments, AddressT]]:
+    """Encode and encrypt messages to servers. Each has its address and its route."""
+    return _encrypt(encryptor, messages, encryptor.prefixes, encode_message)
 
 
 def encrypt_answers(
     encryptor: DatagramEncryptor,
     sender: ServerId,
     cluster: Cluster | None,
-    answers: Sequence[tuple[tuple[AddressT, bytes], Answer]],
-) -> list[tuple[bytes, AddressT]]:
+    answers: Sequence[tuple[tuple[AddressT, bytes], Answer | Run]],
+) -> Sequence[tuple[bytes | Segments, AddressT]]:
     """Encode and encrypt answers. Each has the address and the process ID of its client."""
-    if CODEC is None:
-        return [
-            (
-                encryptor.encrypt(
-                    Kind.ANSWER,
-                    sender,
-                    new_tuple(ServerId, ("", process)),
-                    cluster,
-                    encode_answer(answer),
-                ),
-                address,
-            )
-            for (address, process), answer in answers
-        ]
-    counter = encryptor.take_counters(len(answers))
     prefixes = encryptor.prefixes_of_answers(sender, cluster)
-    return CODEC.encrypt(encryptor.cipher, counter, answers, prefixes, encode_answer)
+    return _encrypt(encryptor, answers, prefixes, encode_answer)
 
 
 def encrypt_requests(
     encryptor: DatagramEncryptor,
     sender: ServerId,
-    requests: Sequence[tuple[tuple[AddressT, Cluster | None], Request | bytes]],
-) -> list[tuple[bytes, AddressT]]:
+    requests: Sequence[tuple[tuple[AddressT, Cluster | None], Request | Run | bytes]],
+) -> Sequence[tuple[bytes | Segments, AddressT]]:
     """Encrypt requests to any server. Each has its address, and the cluster to name. It may be
     encoded already.
     """
-    if CODEC is None:
-        return [
-            (encryptor.encrypt(Kind.REQUEST, sender, ANY_SERVER, cluster, _body(request)), address)
-            for (address, cluster), request in requests
-        ]
-    counter = encryptor.take_counters(len(requests))
-    prefixes = encryptor.prefixes_of_requests(sender)
-    return CODEC.encrypt(encryptor.cipher, counter, requests, prefixes, encode_request)
+    return _encrypt(encryptor, requests, encryptor.prefixes_of_requests(sender), encode_request)
 
 
-def _body(request: Request | bytes) -> bytes:
-    return request if isinstance(request, bytes) else encode_request(request)
+def _encrypt(
+    encryptor: DatagramEncryptor,
+    messages: Sequence[tuple[tuple[AddressT, Any], object]],
+    prefixes: Mapping[Any, bytes],
+    encode: Callable[[Any], bytes],
+) -> Sequence[tuple[bytes | Segments, AddressT]]:
+    if CODEC is not None:
+        return CODEC.encrypt(encryptor.cipher, encryptor.take_counters, messages, prefixes, encode)
+    datagrams = []
+    for (address, key), message in cut_runs(messages):
+        body = message if isinstance(message, bytes) else encode(message)
+        datagrams.append((encryptor.encrypt_after(prefixes[key], body), address))
+    return datagrams
 
 
 def join_runs(envelopes: Sequence[EnvelopeT], at: int = -1) -> list[EnvelopeT]:

@@ -8,7 +8,7 @@ active, it encodes and decodes the common messages.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from raftudp.consensus.messages import Message
 from raftudp.encoding import cbor
@@ -27,6 +27,12 @@ _MESSAGE_CODES = {kind: code for code, (kind, _) in MESSAGES.items()}
 _REQUEST_CODES = {kind: code for code, (kind, _) in REQUESTS.items()}
 _ANSWER_CODES = {kind: code for code, (kind, _) in ANSWERS.items()}
 _ACTION_CODES = {kind: code for code, (kind, _) in ACTIONS.items()}
+_CODES: dict[type, int] = {**_MESSAGE_CODES, **_REQUEST_CODES, **_ANSWER_CODES}
+_TABLES: dict[Kind, Mapping[int, Row[Any]]] = {
+    Kind.SERVER: MESSAGES,
+    Kind.REQUEST: REQUESTS,
+    Kind.ANSWER: ANSWERS,
+}
 
 
 class _MessageEncoder:
@@ -90,6 +96,19 @@ def encode_answer(answer: Answer) -> bytes:
 def decode_answer(data: bytes) -> Answer:
     """Decode a replica's answer, or raise `DecodeError`."""
     return _decode(Kind.ANSWER, data, ANSWERS)
+
+
+def decode_body(kind: Kind, data: bytes) -> object:
+    """Decode the body of a datagram. None if it is not valid."""
+    try:
+        return _decode(kind, data, _TABLES[kind])
+    except DecodeError:
+        return None
+
+
+def code_of(message_class: type) -> int:
+    """The type code of a class of messages."""
+    return _CODES[message_class]
 
 
 def _decode(kind: Kind, data: bytes, table: Mapping[int, Row[T]]) -> T:

@@ -16,7 +16,7 @@ import struct
 from collections import OrderedDict
 from collections.abc import Callable
 from enum import IntEnum
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from cryptography.exceptions import InvalidTag
 
@@ -77,6 +77,10 @@ class Kind(IntEnum):
     """A replica's `client_messages.Answer`."""
 
 
+Route: TypeAlias = tuple[Kind, ServerId, ServerId, Cluster | None]
+"""What a prefix names: the kind, the sender, the receiver and the cluster."""
+
+
 class DecryptedDatagram(NamedTuple):
     """An authentic datagram that was not received before."""
 
@@ -87,10 +91,13 @@ class DecryptedDatagram(NamedTuple):
     cluster: Cluster | None
     process: bytes
     """The sending process. One instance can continue in another process."""
+    key_id: bytes
     counter: int
+    """For a run, that of its first piece."""
     body: bytes
+    """Empty for a run."""
     message: Any = None
-    """The decoded body, if the native module has decoded it."""
+    """The decoded body or a `Run`, from `decrypt_batch`. None if the body is not valid."""
 
 
 class _Prefix(NamedTuple):
@@ -140,7 +147,7 @@ class DatagramEncryptor:
         self._process = process
         self._fork_count = fork_count()
         self._counter = 0
-        self._prefixes: dict[tuple[Kind, ServerId, ServerId, Cluster | None], bytes] = {}
+        self.prefixes: Prefixes[Route] = Prefixes(self._build_prefix)
         self._of_answers: tuple[ServerId, Cluster | None, Prefixes[bytes]] | None = None
         self._of_requests: tuple[ServerId, Prefixes[Cluster | None]] | None = None
         self.replace_keys(keys)
@@ -152,7 +159,7 @@ class DatagramEncryptor:
         assert cipher is not None, "the key ring has its own encryption key"
         self.cipher = cipher
         self._tag_bytes = Checksum.tag_bytes if keys is None else _TAG_BYTES
-        self._prefixes.clear()
+        self.prefixes.clear()
         self._of_answers = self._of_requests = None
 
     def encrypt(
@@ -164,8 +171,12 @@ class DatagramEncryptor:
         body: bytes,
     ) -> bytes:
         """Return the datagram that contains `body`. Raises RaftudpError after a fork."""
+        return self.encrypt_after(self.prefixes[kind, sender, receiver, cluster], body)
+
+    def encrypt_after(self, prefix: bytes, body: bytes) -> bytes:
+        """The same as `encrypt`, with one of this encryptor's prefixes."""
         counter = self.take_counters(1).to_bytes(_COUNTER_BYTES)
-        header = self.prefix(kind, sender, receiver, cluster) + counter
+        header = prefix + counter
         return header + self.cipher.encrypt(_NONCE_HEAD + counter, body, header)
 
     def take_counters(self, count: int) -> int:
@@ -182,25 +193,13 @@ class DatagramEncryptor:
         self._counter += count
         return first
 
-    def prefix(
-        self, kind: Kind, sender: ServerId, receiver: ServerId, cluster: Cluster | None
-    ) -> bytes:
-        """Return the prefix of all datagrams between these two."""
-        route = (kind, sender, receiver, cluster)
-        prefix = self._prefixes.get(route)
-        if prefix is None:
-            if len(self._prefixes) >= SENDING_PROCESSES_MAXIMUM:
-                del self._prefixes[next(iter(self._prefixes))]
-            prefix = self._prefixes[route] = self._build_prefix(*route)
-        return prefix
-
     def prefixes_of_answers(self, sender: ServerId, cluster: Cluster | None) -> Prefixes[bytes]:
         """Return the prefixes of answers by the client's process, until the keys are replaced."""
         known = self._of_answers
         if known is None or known[0] != sender or known[1] != cluster:
 
             def build(process: bytes) -> bytes:
-                return self.prefix(Kind.ANSWER, sender, ServerId("", process), cluster)
+                return self._build_prefix((Kind.ANSWER, sender, ServerId("", process), cluster))
 
             known = self._of_answers = (sender, cluster, Prefixes(build))
         return known[2]
@@ -211,7 +210,7 @@ class DatagramEncryptor:
         if known is None or known[0] != sender:
 
             def build(cluster: Cluster | None) -> bytes:
-                return self.prefix(Kind.REQUEST, sender, ANY_SERVER, cluster)
+                return self._build_prefix((Kind.REQUEST, sender, ANY_SERVER, cluster))
 
             known = self._of_requests = (sender, Prefixes(build))
         return known[1]
@@ -221,9 +220,8 @@ class DatagramEncryptor:
         names = len(sender.name) + len(receiver.name)
         return _PREFIX_BYTES_MINIMUM + names + _COUNTER_BYTES + self._tag_bytes
 
-    def _build_prefix(
-        self, kind: Kind, sender: ServerId, receiver: ServerId, cluster: Cluster | None
-    ) -> bytes:
+    def _build_prefix(self, route: Route) -> bytes:
+        kind, sender, receiver, cluster = route
         names = b""
         for name in (sender.name, receiver.name):
             assert not name or is_name(name), (
@@ -303,9 +301,9 @@ class DatagramDecryptor:
         if not process.window.accept(number):
             raise EnvelopeError("replayed")
         kind, sender, receiver, cluster, _ = known
-        return new_tuple(
-            DecryptedDatagram, (kind, sender, receiver, cluster, process_id, number, body, None)
-        )
+        key_id = datagram[KEY_ID]
+        fields = (kind, sender, receiver, cluster, process_id, key_id, number, body, None)
+        return new_tuple(DecryptedDatagram, fields)
 
     def _cipher_for(self, datagram: bytes) -> Cipher:
         cipher = _cipher(self._keys, datagram[KEY_ID], datagram[_PROCESS])

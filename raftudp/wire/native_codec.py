@@ -3,21 +3,30 @@
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
+from zlib import crc32
 
 from cryptography.exceptions import InvalidTag
 
 from raftudp import limits, native
-from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
+from raftudp.congestion.runs import Run, Segments
+from raftudp.consensus.messages import (
+    AppendEntries,
+    AppendEntriesResponse,
+    EntryPiece,
+    EntryPiecesReceived,
+)
 from raftudp.consensus.vocabulary import Entry, EntryKind
 from raftudp.store.commands import Outcome
 from raftudp.store.keys.commands import Failure, Page
 from raftudp.wire.client_decoders import ANSWERS, REQUESTS
 from raftudp.wire.client_messages import (
     Admin,
+    ArrivedParts,
     GetRequest,
     GetResult,
     LongGetResult,
     Part,
+    PartsArrived,
     RangePage,
     Read,
     ReadAnswer,
@@ -27,6 +36,7 @@ from raftudp.wire.client_messages import (
     WriteResult,
 )
 from raftudp.wire.envelope import DecryptedDatagram
+from raftudp.wire.keys import Checksum
 from raftudp.wire.server_decoders import MESSAGES
 
 if TYPE_CHECKING:
@@ -48,6 +58,12 @@ _CLASSES: Final = (
     Part,
     RangePage,
     Page,
+    Run,
+    Segments,
+    EntryPiece,
+    EntryPiecesReceived,
+    PartsArrived,
+    ArrivedParts,
 )
 _LIMITS: Final = (
     "COMMANDS_PER_REQUEST_MAXIMUM",
@@ -59,6 +75,9 @@ _LIMITS: Final = (
     "MESSAGE_BYTES_MAXIMUM",
     "DATAGRAM_BYTES_MAXIMUM",
     "LIST_ITEMS_MAXIMUM",
+    "ENTRY_PIECES_MAXIMUM",
+    "ENTRY_RUNS_MAXIMUM",
+    "TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM",
 )
 _ENCODED_IN_PYTHON: Final = (Admin, WriteRefused)
 """`wire.codec` changes these before it encodes them."""
@@ -82,6 +101,8 @@ def make_codec() -> _native.Codec | None:
             "command_kind": EntryKind.COMMAND,
             "no_failure": Failure.NONE,
             "codes": codes,
+            "Checksum": Checksum,
+            "crc32": crc32,
             "InvalidTag": InvalidTag,
         }
     )

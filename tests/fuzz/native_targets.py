@@ -8,15 +8,17 @@ from contextlib import suppress
 from typing import TypeAlias
 
 from raftudp import native
+from raftudp.congestion.runs import Segments, cut, split_segments
+from raftudp.encoding import cbor
 from raftudp.encoding.records import decode_command
 from raftudp.etcd.answer_formats import encode_key_values
-from raftudp.network.udp import UdpSocket
+from raftudp.network.udp import Datagrams, UdpSocket
 from raftudp.store.keys.records import KeyValue, record_of
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire import batches, codec
-from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, Kind
+from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
 from tests.fuzz.examples import examples
-from tests.native import test_batches, test_messages
+from tests.native import test_batches, test_messages, test_runs
 from tests.store import test_state_machine
 
 Change: TypeAlias = Callable[[bytes], bytes]
@@ -87,23 +89,43 @@ def decrypt() -> Run:
     return run
 
 
+def runs() -> Run:
+    """Runs that the network has changed, and authentic pieces with damaged bodies."""
+    comparisons = [test_runs.Comparison(keys) for keys in (None, KeyRing([test_batches.KEY]))]
+
+    def run(chance: random.Random, change: Change) -> None:
+        comparison = chance.choice(comparisons)
+        batch = comparison.random_batch(chance) if chance.random() < 0.5 else []
+        for piece in list(cut(test_runs.random_run(chance)))[-6:]:
+            body = cbor.encode((codec.code_of(type(piece)), *piece))
+            batch += comparison.send(change(body) if chance.random() < 0.3 else body, like=piece)
+        comparison.receive(batch)
+
+    return run
+
+
 def sockets() -> Run:
     """Batches of datagrams of all sizes to valid and invalid addresses, over loopback."""
     sender, receiver = UdpSocket("::", 0), UdpSocket("::", 0, is_server=True)
+    sender.use_gro()
+    receiver.use_gro()
     port = receiver.local_address[1]
     places = [("::1", port, 0, 0), ("::ffff:127.0.0.2", port, 0, 0), ("::1", 0, 0, 0)]
 
     def run(chance: random.Random, change: Change) -> None:
-        datagrams = []
+        datagrams: list[Datagrams] = []
         for _ in range(chance.randrange(40)):
             size = chance.choice((0, 1, 100, 100, 100, 101, 1_200, 9_000, 66_000))
-            datagrams += [(change(bytes(size)), chance.choice(places))] * chance.choice((1, 1, 3))
+            data = change(bytes(size))
+            content = Segments(data, chance.choice((50, 1_200))) if chance.random() < 0.2 else data
+            datagrams += [(content, chance.choice(places))] * chance.choice((1, 1, 3))
         sender.send_batch(datagrams)
-        received = receiver.receive_batch(chance.choice((1, 2, 31, 32, 33, 256)))
-        assert {data for data, _ in received} <= {data for data, _ in datagrams}
-        receiver.send_batch([(b"answer", address) for _, address in received])
+        received = receiver.receive_segments(chance.choice((1, 2, 31, 32, 33, 256)))
+        sent = {data for data, _ in split_segments(datagrams)}
+        assert {data for data, _ in split_segments(received)} <= sent
+        receiver.send_batch(received)
         for one in (sender, receiver):
-            while one.receive_batch(256):
+            while one.receive_segments(256):
                 pass
         sender.retry_gso()
 
@@ -157,6 +179,7 @@ TARGETS: dict[str, Callable[[], Run]] = {
     "decode": decode,
     "encode": encode,
     "decrypt": decrypt,
+    "runs": runs,
     "sockets": sockets,
     "store": store,
     "key-values": key_values,

@@ -12,11 +12,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from raftudp.congestion.runs import split_segments
 from raftudp.consensus.messages import DiscoveryMessage
 from raftudp.consensus.vocabulary import ANY_INSTANCE, ServerId
 from raftudp.limits import DATAGRAM_BYTES_MAXIMUM
 from raftudp.network.addresses import AddressBook
-from raftudp.network.udp import Datagram, UdpSocket
+from raftudp.network.udp import Datagram, Datagrams, UdpSocket
 from raftudp.runtime.datagram_transport import DatagramTransport
 from raftudp.store.commands import Put
 from raftudp.wire.client_messages import ChallengeAnswer, ChallengeRequest, WriteAnswer
@@ -58,9 +59,9 @@ class ReplicaAccess:
         )
         self.false_requests.membership = cluster.membership
 
-    def send_batch(self, datagrams: Sequence[Datagram]) -> None:
+    def send_batch(self, datagrams: Sequence[Datagrams]) -> None:
         """Takes the place of the socket."""
-        self.sent += datagrams
+        self.sent += split_segments(datagrams)
 
     def take(self, datagrams: Sequence[bytes]) -> None:
         """Run one iteration as the event loop does, and decode everything that the replica

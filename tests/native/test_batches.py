@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from typing import Any
 
 import pytest
@@ -29,7 +31,6 @@ from raftudp.wire.client_messages import (
 from raftudp.wire.envelope import (
     DatagramDecryptor,
     DatagramEncryptor,
-    DecryptedDatagram,
     KeyRing,
     Kind,
 )
@@ -47,17 +48,20 @@ ADDRESS = ("127.0.0.1", 9)
 modes = pytest.mark.parametrize("keys", [KeyRing([KEY]), None], ids=["encrypted", "plain"])
 
 
-def decrypt(decryptor: DatagramDecryptor, datagrams: list[bytes], *, native: bool) -> list[Any]:
-    """Decrypt a batch. Messages that the native module decoded are replaced by None."""
+@contextmanager
+def python_code() -> Iterator[None]:
+    """Work without the native module."""
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr(codec, "CODEC", None)
-        if not native:
-            patched.setattr(batches, "CODEC", None)
+        patched.setattr(batches, "CODEC", None)
+        yield
+
+
+def decrypt(decryptor: DatagramDecryptor, datagrams: list[bytes], *, native: bool) -> list[Any]:
+    """Decrypt and decode a batch."""
+    with nullcontext() if native else python_code():
         opened = batches.decrypt_batch(decryptor, [(data, ADDRESS) for data in datagrams])
-        for one in opened:
-            if isinstance(one, DecryptedDatagram) and one.message is not None:
-                assert one.message == codec.decode_request(one.body)
-    return [one if isinstance(one, str) else one._replace(message=None) for one in opened]
+    return [one for one, _ in opened]
 
 
 @modes

@@ -14,6 +14,7 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp import limits, native
+from raftudp.congestion import runs
 from raftudp.store import sessions
 from raftudp.store.keys import records
 
@@ -84,8 +85,10 @@ def test_a_missing_module_is_explained(
         ("store.c", "KEY_BYTES_OLD", limits.KEY_BYTES_OLD),
         ("store.c", "REVISION_BYTES", limits.REVISION_BYTES),
         ("store.c", "OUTCOME_BITS", sessions.OUTCOME_BITS),
-        ("sockets.c", "GSO_DATAGRAMS", limits.GSO_DATAGRAMS_MAXIMUM),
-        ("sockets.c", "GSO_BYTES", limits.GSO_BYTES_MAXIMUM),
+        ("native.h", "GSO_DATAGRAMS", limits.GSO_DATAGRAMS_MAXIMUM),
+        ("native.h", "GSO_BYTES", limits.GSO_BYTES_MAXIMUM),
+        ("native.h", "RUN_PIECES", runs.RUN_PIECES_MAXIMUM),
+        ("native.h", "RUN_BYTES", runs.RUN_BYTES_MAXIMUM),
     ],
 )
 def test_constants_are_equal_on_both_sides(file: str, name: str, expected: int) -> None:

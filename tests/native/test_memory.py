@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from raftudp.congestion.runs import Run
 from raftudp.encoding.records import decode_command
 from raftudp.network.udp import UdpSocket
 from raftudp.store.keys.history import HistoryLimits
@@ -19,6 +20,7 @@ from raftudp.wire import batches
 from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, Kind
 from tests.native.test_batches import ADDRESS, ANYBODY, SERVER
 from tests.native.test_messages import COMMON, FAMILIES
+from tests.native.test_runs import encrypt, parts
 from tests.network.test_udp import take
 from tests.store.test_state_machine import COMMAND, apply_plainly, entries_of
 
@@ -75,6 +77,23 @@ def test_batches() -> None:
         batches.encrypt_answers(encryptor, SERVER, None, answers)
         with suppress(struct.error):
             batches.encrypt_answers(encryptor, SERVER, None, [((ADDRESS, 1), answers[0][1])])  # type: ignore[list-item]  # invalid on purpose
+
+    assert growth_bytes(work) < GROWTH_BYTES_MAXIMUM
+
+
+def test_runs() -> None:
+    """Runs that are joined, repeated, invalid at their end, or can't be encoded."""
+    encryptor, decryptor = DatagramEncryptor(None, b"p" * 16), DatagramDecryptor(None)
+    valid, invalid = parts(3, 1_000, first=23), parts(3, 10, first=998)
+
+    def work() -> None:
+        sent = encrypt(encryptor, valid) + encrypt(encryptor, invalid)
+        batches.decrypt_batch(decryptor, sent * 2)
+        wrong: list[Any] = [*encrypt(encryptor, valid), (None, ADDRESS)]
+        with suppress(TypeError):
+            batches.decrypt_batch(decryptor, wrong)
+        with suppress(OverflowError):
+            encrypt(encryptor, Run(valid.message._replace(count=-1), 10))
 
     assert growth_bytes(work) < GROWTH_BYTES_MAXIMUM
 

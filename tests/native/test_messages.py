@@ -40,6 +40,11 @@ COMMON = [
     (Kind.ANSWER, w.RangePage(1, Failure.NONE, 7, 9, b"a", PAGE, False, True)),
     (Kind.SERVER, m.AppendEntries(4, 1, 9, 3, 8, (Entry(3, EntryKind.COMMAND, b"data"),) * 30)),
     (Kind.SERVER, m.AppendEntriesResponse(4, 1, True, 10, 0, 0, 0)),
+    (Kind.SERVER, m.EntryPiece(4, 1, 9, 3, 8, 4, 14, 4, 2, b"data")),
+    (Kind.SERVER, m.EntryPiecesReceived(4, 1, 9, 4, (0, 2, 3, 4))),
+    (Kind.REQUEST, w.Part(2**50, 1, 2, 9, b"data")),
+    (Kind.REQUEST, w.PartsArrived((w.ArrivedParts(2**62, b"\x05"),) * 2)),
+    (Kind.ANSWER, w.PartsArrived((w.ArrivedParts(2**62, b"\x05"),))),
 ]
 
 
@@ -114,6 +119,8 @@ def range_page(total: int, keys: list[bytes], records: list[bytes], start: bytes
 
 
 KEYS, KEY, VALUE = limits.LIST_ITEMS_MAXIMUM, limits.KEY_BYTES_MAXIMUM, limits.VALUE_BYTES_MAXIMUM
+PIECES, RUNS = limits.ENTRY_PIECES_MAXIMUM, limits.ENTRY_RUNS_MAXIMUM
+BITS_BYTES, TRANSFERS = -(-limits.PARTS_MAXIMUM // 8), limits.TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM
 
 
 @pytest.mark.parametrize(
@@ -151,6 +158,25 @@ KEYS, KEY, VALUE = limits.LIST_ITEMS_MAXIMUM, limits.KEY_BYTES_MAXIMUM, limits.V
             False,
             (1, 5, 1, 9, 4, 8, ((4, 1, bytes(limits.COMMAND_BYTES_MAXIMUM + 1)),)),
         ),
+        (Kind.SERVER, True, (91, 5, 1, 9, 4, 8, 4, 7, 4, 1, b"end")),
+        (Kind.SERVER, False, (91, 5, 1, 9, 4, 8, 3, 7, 4, 1, b"end")),
+        (Kind.SERVER, False, (91, 5, 1, 9, 4, 8, 6, 7, 4, 1, b"end")),
+        (Kind.SERVER, False, (91, 5, 1, 9, 4, 8, 4, 7, 4, 0, b"end")),
+        (Kind.SERVER, False, (91, 5, 1, 9, 4, 8, 4, 8, 4, 2, b"")),
+        (Kind.SERVER, False, (91, 5, 1, 9, 4, 8, 4, 0, 0, 0, b"")),
+        (Kind.SERVER, False, (91, 5, 1, 9, 4, 8, 4, 4, 4, 2**62, b"data")),
+        (Kind.SERVER, False, (91, 5, 1, limits.INTEGER_MAXIMUM, 4, 8, 4, 7, 4, 1, b"end")),
+        (Kind.SERVER, True, (91, 5, 1, 9, 4, 8, 4, PIECES, 1, PIECES - 1, b"x")),
+        (Kind.SERVER, False, (91, 5, 1, 9, 4, 8, 4, PIECES + 1, 1, 0, b"x")),
+        (Kind.SERVER, True, (92, 5, 1, 9, 4, (*range(2 * RUNS - 1), PIECES))),
+        (Kind.SERVER, False, (92, 5, 1, 9, 4, (*range(2 * RUNS + 2),))),
+        (Kind.SERVER, False, (92, 5, 1, 9, 4, (0, PIECES + 1))),
+        (Kind.SERVER, False, (92, 5, 1, 9, 4, (0, 1, 1, 2))),
+        (Kind.SERVER, False, (92, 5, 1, 9, 4, (0,))),
+        (Kind.SERVER, False, (92, 5, 1, 9, 0, ())),
+        (Kind.ANSWER, True, (60, ((1, bytes(BITS_BYTES)),) * TRANSFERS)),
+        (Kind.ANSWER, False, (60, ((1, bytes(BITS_BYTES + 1)),))),
+        (Kind.ANSWER, False, (60, ((1, b""),) * (TRANSFERS + 1))),
         (Kind.SERVER, False, (1, 5, 1, 9, 4, 8, ((3, 1, b""),))),
         (Kind.SERVER, False, (1, 5, 1, 9, 4, 8, ((6, 1, b""),))),
         (Kind.SERVER, False, (1, 5, 1, limits.INTEGER_MAXIMUM, 4, 8, ((5, 1, b""),))),

@@ -4,14 +4,22 @@ from __future__ import annotations
 
 import selectors
 import socket
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 
 import pytest
 
 from raftudp import native
-from raftudp.limits import GSO_BYTES_MAXIMUM, GSO_DATAGRAMS_MAXIMUM
-from raftudp.network.udp import AddressPair, Datagram, UdpSocket, segments_length
+from raftudp.congestion.runs import Segments, split_segments
+from raftudp.limits import DATAGRAMS_PER_WAKEUP, GSO_BYTES_MAXIMUM, GSO_DATAGRAMS_MAXIMUM
+from raftudp.network.udp import (
+    AddressPair,
+    Datagram,
+    Datagrams,
+    UdpSocket,
+    count_datagrams,
+    segments_length,
+)
 
 PEER = ("127.0.0.1", 9)
 OTHER = ("127.0.0.1", 10)
@@ -70,6 +78,68 @@ def test_a_batch_arrives_whole_and_in_order(
     sender.send_batch([(data, receiver.local_address) for data in sent])
     assert receive(receiver, len(sent)) == sent
     assert not sender.errors
+
+
+def take_batches(server: UdpSocket, count: int) -> list[Sequence[Datagrams]]:
+    """Take `count` datagrams, as the iterations of a replica do."""
+    batches: list[Sequence[Datagrams]] = []
+    with selectors.DefaultSelector() as selector:
+        selector.register(server, selectors.EVENT_READ)
+        while sum(map(count_datagrams, batches)) < count and selector.select(WAIT_S):
+            batches.append(server.receive_segments(DATAGRAMS_PER_WAKEUP))
+    return batches
+
+
+@pytest.mark.parametrize("has_gso", [True, False])
+@pytest.mark.parametrize("wants_gro", [True, False])
+def test_segments_arrive_in_order(
+    pair: tuple[UdpSocket, UdpSocket], has_gso: bool, wants_gro: bool
+) -> None:
+    """They stay together with both offloads, and are single datagrams otherwise."""
+    sender, receiver = pair
+    sender.has_gso = sender.has_gso and has_gso
+    if wants_gro:
+        receiver.use_gro()
+    segments = Segments(bytes(range(250)) * 10, 1_000)
+    contents: list[bytes | Segments] = [bytes(1_000), segments, segments, b"last"]
+    batch = [(content, receiver.local_address) for content in contents]
+    sender.send_batch(batch)
+    arrived = [one for some in take_batches(receiver, 8) for one in some]
+    assert [data for data, _ in split_segments(arrived)] == [
+        data for data, _ in split_segments(batch)
+    ]
+    assert len(arrived) == (4 if sender.has_gso and receiver.has_gro else 8)
+    assert not sender.errors
+
+
+@pytest.mark.parametrize("singles", [0, 1, 64, 65])
+def test_joined_datagrams_count_for_the_limit_of_a_server(host: str, singles: int) -> None:
+    """The work of an iteration is limited, however the kernel has joined the requests."""
+    with closing(UdpSocket(host, 0)) as sender, closing(UdpSocket(host, 0, is_server=True)) as one:
+        one.use_gro()
+        for _ in range(singles):
+            sender.send_batch([(b"single", one.local_address)])
+        sender.send_batch([(b"joined", one.local_address)] * 4 * GSO_DATAGRAMS_MAXIMUM)
+        total = singles + 4 * GSO_DATAGRAMS_MAXIMUM
+        counts = [len(split_segments(batch)) for batch in take_batches(one, total)]
+    assert sum(counts) == total
+    assert max(counts) <= DATAGRAMS_PER_WAKEUP
+
+
+def test_segments_are_answered_from_the_address_that_got_them() -> None:
+    """The kernel tells the size of the segments together with this machine's address."""
+    with (
+        closing(UdpSocket("127.0.0.1", 0)) as client,
+        closing(UdpSocket("0.0.0.0", 0, is_server=True)) as server,  # as a replica
+    ):
+        client.use_gro()
+        server.use_gro()
+        place = ("127.0.0.2", server.local_address[1])
+        batch = [(Segments(bytes(range(250)), 100), place)]
+        client.send_batch(batch)
+        server.send_batch([one for some in take_batches(server, 3) for one in some])
+        answers = [one for some in take_batches(client, 3) for one in some]
+    assert split_segments(answers) == split_segments(batch)
 
 
 def test_errors_do_not_affect_other_datagrams(pair: tuple[UdpSocket, UdpSocket]) -> None:

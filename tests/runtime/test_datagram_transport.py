@@ -6,13 +6,15 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Sequence
-from typing import cast
+from typing import Any, cast
 
 import pytest
 
+from raftudp.congestion.runs import Run, Segments, cut_runs, split_segments
 from raftudp.consensus.messages import (
     AddressedMessage,
     DiscoveryMessage,
+    EntryPiece,
     RequestVote,
     TimeoutNow,
 )
@@ -23,9 +25,10 @@ from raftudp.consensus.vocabulary import (
     ServerId,
 )
 from raftudp.network.addresses import AddressBook
-from raftudp.network.udp import Datagram, SocketAddress, UdpSocket
+from raftudp.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
 from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest
 from raftudp.runtime.datagram_transport import DatagramTransport
+from raftudp.wire.batches import decrypt_batch, encrypt_requests
 from raftudp.wire.client_messages import (
     PROBE,
     AddressAnswer,
@@ -66,8 +69,8 @@ class Wire:
         self.whole: list[Datagram] = []
         """The datagrams that must not be split into fragments."""
 
-    def send_batch(self, datagrams: Sequence[Datagram]) -> None:
-        self.sent += datagrams
+    def send_batch(self, datagrams: Sequence[Datagrams]) -> None:
+        self.sent += split_segments(datagrams)
 
     def route_bytes(self, _address: SocketAddress) -> int:
         return 8_900
@@ -421,3 +424,34 @@ def test_the_application_key_is_derived_as_documented() -> None:
     extracted = hmac.digest(b"", b"k" * 32, "sha256")
     expanded = hmac.digest(extracted, b"raftudp application key\x01", "sha256")
     assert KEYS.application_keys() == [b"app-key1" + expanded[:24]]
+
+
+def test_a_run_counts_as_its_datagrams(me: Place, peer: Place) -> None:
+    """The metrics count what is on the network: sent, received and refused."""
+    run: Any = Run(EntryPiece(1, 1, 0, 0, 0, 1, 25, 10, 0, bytes(25)), 10)
+    for_me = AddressedMessage(PEER, ME, CLUSTER, run)
+    for_earlier = for_me._replace(receiver=ME._replace(instance_id=b"e" * 16))
+    peer.transport.send_messages([for_me, for_earlier, for_me._replace(receiver=STRANGER)])
+    assert (peer.transport.sent, peer.transport.without_address) == ({EntryPiece: 6}, 3)
+    arrivals = me.transport.open_batch(peer.wire.sent, 0)
+    assert cut_runs(arrivals.addressed_messages) == cut_runs([for_me])
+    assert me.transport.received == {EntryPiece: 3}
+    assert (me.transport.refused, me.transport.for_earlier_instances) == ({"misaddressed": 3}, 3)
+
+
+def test_runs_of_an_application(me: Place) -> None:
+    """Its segments are joined, stay those of an application, and are answered with its key."""
+    keys, client = KeyRing(KEYS.application_keys()), ServerId("", b"client-process-1")
+    encryptor, run = DatagramEncryptor(keys, client.instance_id), Run(Part(1, 0, 3, 3, b"abc"), 1)
+    for _ in range(2):  # the second time, the sender is known
+        sent = encrypt_requests(encryptor, client, [((CLIENT, CLUSTER), run)])
+        singles = [data for data, _ in split_segments(sent)]
+        segments = Segments(b"".join(singles), len(singles[0]))
+        requests = me.transport.open_batch([(segments, CLIENT)], 0).requests
+    ((origin, request, _),) = requests
+    assert origin.is_application
+    me.transport.send_answers([AnswerTo(origin, request)])  # type: ignore[arg-type]  # a run
+    answers = decrypt_batch(DatagramDecryptor(keys), me.wire.sent)
+    messages = [(one.message,) for one, _ in answers if not isinstance(one, str)]
+    assert cut_runs(messages) == cut_runs([(run,)])
+    assert me.transport.sent == {Part: 3}

@@ -16,6 +16,7 @@ from raftudp.errors import EnvelopeError, RaftudpError
 from raftudp.limits import REPLAY_WINDOW_BITS, SENDING_PROCESSES_MAXIMUM
 from raftudp.wire import envelope
 from raftudp.wire.envelope import (
+    KEY_ID,
     DatagramDecryptor,
     DatagramEncryptor,
     DecryptedDatagram,
@@ -85,7 +86,7 @@ def test_encrypted_datagrams_are_decrypted(
     for counter in range(2):
         datagram = encryptor.encrypt(kind, sender, receiver, cluster, body)
         assert decryptor.decrypt(datagram) == DecryptedDatagram(
-            kind, sender, receiver, cluster, PROCESS, counter, body
+            kind, sender, receiver, cluster, PROCESS, datagram[KEY_ID], counter, body
         )
 
 

@@ -22,7 +22,7 @@ from raftudp.client.session.roster import Source
 from raftudp.common.clock import monotonic_us
 from raftudp.common.quick import new_tuple
 from raftudp.congestion.path import NEVER
-from raftudp.congestion.runs import Run, cut
+from raftudp.congestion.runs import Run, split_segments
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.diagnosis.commands import Places
 from raftudp.errors import NotDone, RemoteError
@@ -36,7 +36,7 @@ from raftudp.limits import (
 )
 from raftudp.network.addresses import look_up_for
 from raftudp.network.udp import Datagram, SocketAddress, UdpSocket
-from raftudp.wire.batches import decrypt_batch, encrypt_requests, join_runs
+from raftudp.wire.batches import decrypt_batch, encrypt_requests
 from raftudp.wire.client_messages import (
     PROBE,
     Part,
@@ -45,7 +45,6 @@ from raftudp.wire.client_messages import (
     RefusalReason,
     Request,
 )
-from raftudp.wire.codec import decode_answer
 from raftudp.wire.envelope import (
     ANY_SERVER,
     DatagramDecryptor,
@@ -133,6 +132,7 @@ class Link:
             places=places,
         )
         self.socket = _open_socket()
+        self.socket.use_gro()
         self._addresses = ServerAddresses(look_up_for(self.socket.family), wake)
         self.session.roster.resolution_problem = self._addresses.resolution_problem
         self.session.roster.has_key = self._keys.ring is not None
@@ -171,7 +171,8 @@ class Link:
         self._paths.note_sent(address, size_bytes)
 
     def _encrypt_probe(self, address: SocketAddress, probe: Part) -> Datagram:
-        return encrypt_requests(self._encryptor, self._identity, [((address, None), probe)])[0]
+        requests = [((address, None), probe)]
+        return split_segments(encrypt_requests(self._encryptor, self._identity, requests))[0]
 
     def submit(self, operation: Operation, time_us: int, deadline_us: int) -> int:
         """Start an operation, as `Session.submit` does. It is sent with the next `send`, or now if
@@ -194,20 +195,11 @@ class Link:
         A caller that expects few datagrams passes a small `maximum`, which saves a system call. It
         must be called again if more have arrived.
         """
-        arrived = self.socket.receive_batch(maximum)
+        arrived = self.socket.receive_segments(maximum)
         time_us = monotonic_us()
-        answers = []
-        for (_, address), opened in zip(
-            arrived, decrypt_batch(self._decryptor, arrived), strict=True
-        ):
-            if not isinstance(opened, str) and opened.kind is Kind.ANSWER:
-                try:
-                    answer = opened.message or decode_answer(opened.body)
-                except RemoteError:
-                    continue  # the request is sent again
-                answers.append((address, opened[:5], answer))
-        for address, header, answer in join_runs(answers):
-            self._take(new_tuple(DecryptedDatagram, (*header, 0, b"", answer)), address, time_us)
+        for opened, address in decrypt_batch(self._decryptor, arrived):
+            if not isinstance(opened, str):
+                self._take(opened, address, time_us)
         self.session.handle_timer(time_us)
         return time_us
 
@@ -216,12 +208,15 @@ class Link:
 
         None for everything else. Then call `receive` or `turn`.
         """
-        arrived = self.socket.receive_batch(1)
+        arrived = self.socket.receive_segments(1)
         if not arrived:
             return None
         time_us = monotonic_us()
-        (opened,) = decrypt_batch(self._decryptor, arrived)
-        if isinstance(opened, str) or not self._take(opened, arrived[0][1], time_us):
+        decrypted = decrypt_batch(self._decryptor, arrived)
+        is_completed = False
+        for opened, address in decrypted:  # several, if the kernel has joined them
+            is_completed = not isinstance(opened, str) and self._take(opened, address, time_us)
+        if not is_completed or len(decrypted) > 1:
             return None
         (completion,) = self.session.take_completions()
         return completion
@@ -259,14 +254,9 @@ class Link:
 
     def _take(self, opened: DecryptedDatagram, address: SocketAddress, time_us: int) -> bool:
         """Process a datagram. Returns whether it completed the operation of the fast path."""
-        kind, sender, receiver, cluster, process, _, body, answer = opened
-        if kind is not Kind.ANSWER or receiver != self._identity:
-            return False
-        if answer is None:  # the native module has not decoded it
-            try:
-                answer = decode_answer(body)
-            except RemoteError:
-                return False  # the request is sent again
+        kind, sender, receiver, cluster, process, _, _, _, answer = opened
+        if kind is not Kind.ANSWER or receiver != self._identity or answer is None:
+            return False  # the request is sent again
         session = self.session
         if session.take_usual_answer((sender, process, cluster), answer, time_us):
             return True
@@ -300,7 +290,7 @@ class Link:
     def _send(self, outgoing: list[Outgoing], time_us: int) -> set[str]:
         """Send the datagrams. Returns the servers whose address is not known yet."""
         without_address: set[str] = set()
-        requests: list[tuple[tuple[SocketAddress, Cluster | None], Request | bytes]] = []
+        requests: list[tuple[tuple[SocketAddress, Cluster | None], Request | Run | bytes]] = []
         for message in outgoing:
             address = self._addresses.address_of(message.server, time_us)
             if address is not None:
@@ -308,10 +298,7 @@ class Link:
                 size_bytes = len(request.message.data if type(request) is Run else body)
                 if (size_bytes := size_bytes + self._overhead_bytes) > LARGE_DATAGRAM_BYTES:
                     self._note_large(address, size_bytes)
-                if isinstance(request, Run):
-                    requests += [((address, cluster), part) for part in cut(request)]
-                else:
-                    requests.append(((address, cluster), body))
+                requests.append(((address, cluster), request if type(request) is Run else body))
             else:
                 without_address.add(message.server)
                 if len(self._held) < HELD_MAXIMUM:

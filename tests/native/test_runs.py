@@ -1,0 +1,225 @@
+"""Runs are cut and joined in the same way with and without the native module."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from random import Random
+from typing import Any
+
+import pytest
+
+from raftudp.congestion.runs import (
+    RUN_BYTES_MAXIMUM,
+    RUN_PIECES_MAXIMUM,
+    Run,
+    Segments,
+    cut,
+    datagram_count,
+    split_segments,
+)
+from raftudp.consensus.messages import EntryPiece, InstallSnapshot
+from raftudp.limits import GSO_BYTES_MAXIMUM, GSO_DATAGRAMS_MAXIMUM, REPLAY_WINDOW_BITS
+from raftudp.wire import batches
+from raftudp.wire.client_messages import Part
+from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
+from tests.native.test_batches import ADDRESS, CLUSTER, SERVER, modes, python_code
+
+pytestmark = pytest.mark.skipif(batches.CODEC is None, reason="the native module is not active")
+
+OTHER_ADDRESS = ("127.0.0.1", 10)
+
+
+def random_run(chance: Random) -> Run:
+    """A run of any type. It may go on beyond the last valid piece."""
+    size = chance.choice((1, 23, 24, 255, 256, 1_300))
+    first = chance.choice((0, 0, 20, 250, 65_530))
+    count = chance.choice((2, 3, 8, 8, 8, 70))
+    data = chance.randbytes(size * count - chance.choice((0, chance.randrange(size))))
+    end = first + count - chance.choice((0, 0, 0, 1, 3))
+    total = max(1, min(end * size, first * size + len(data)))
+    messages = (
+        Part(2**62, first, max(end, 0), total, data),
+        InstallSnapshot(3, 1, 9, 7, first, max(end, 0), data),
+        EntryPiece(3, 1, 9, 2, 8, 3, total, size, first, data),
+    )
+    return Run(chance.choice(messages), size)
+
+
+def parts(count: int, size: int, first: int = 0) -> Run:
+    """A valid run of parts."""
+    return Run(Part(1, first, 1_000, 1_000_000, Random(count).randbytes(count * size)), size)
+
+
+def encrypt(encryptor: DatagramEncryptor, message: Any, like: object = None) -> list[Any]:
+    """The datagrams or segments of a run, of a message, or of a body that is `like` a message."""
+    kind = Kind.REQUEST if datagram_count(like or message)[0] is Part else Kind.SERVER
+    if kind is Kind.REQUEST:
+        return [*batches.encrypt_requests(encryptor, SERVER, [((ADDRESS, CLUSTER), message)])]
+    route = (kind, SERVER, SERVER, CLUSTER)
+    return [*batches.encrypt_messages(encryptor, [((ADDRESS, route), message)])]
+
+
+def pieces_of(results: Sequence[tuple[Any, Any]]) -> list[object]:
+    """One result for each datagram."""
+    pieces: list[object] = []
+    for opened, address in results:
+        if isinstance(opened, str):
+            pieces.append((opened, address))
+        else:
+            messages = cut(opened.message) if type(opened.message) is Run else [opened.message]
+            pieces += [(opened[:6], type(one), one, address) for one in messages]
+    return pieces
+
+
+class Comparison:
+    """Senders and a receiver, each with and without the native module."""
+
+    def __init__(self, keys: KeyRing | None) -> None:
+        self._senders = [
+            (DatagramEncryptor(keys, process), DatagramEncryptor(keys, process))
+            for process in (b"a" * 16, b"b" * 16)
+        ]
+        self._receivers = DatagramDecryptor(keys), DatagramDecryptor(keys)
+
+    def send(self, message: object, sender: int = 0, like: object = None) -> list[Any]:
+        """Encrypt a run or a message. Both must give the same datagrams."""
+        with_native, without = self._senders[sender]
+        sent = encrypt(with_native, message, like)
+        with python_code():
+            assert split_segments(sent) == encrypt(without, message, like)
+        for content, _ in sent:
+            if type(content) is Segments:
+                most = min(GSO_BYTES_MAXIMUM, GSO_DATAGRAMS_MAXIMUM * content.segment_bytes)
+                assert content.segment_bytes < len(content.data) <= most
+        return sent
+
+    def receive(self, batch: list[Any]) -> tuple[list[Any], list[Any]]:
+        """Decrypt a batch. Both must give the same pieces. Returns the results of both."""
+        with_native = batches.decrypt_batch(self._receivers[0], batch)
+        with python_code():
+            without = batches.decrypt_batch(self._receivers[1], batch)
+        assert pieces_of(with_native) == pieces_of(without)
+        return with_native, without
+
+    def messages(self, batch: list[Any]) -> list[Any]:
+        """Decrypt a batch that both must join in the same way."""
+        with_native, without = self.receive(batch)
+        assert with_native == without
+        return [one if isinstance(one, str) else one.message for one, _ in without]
+
+    def introduce(self) -> Comparison:
+        """Make the senders known. The native module does not join the first datagram."""
+        for sender in range(2):
+            self.receive(self.send(parts(1, 1).message, sender))
+        return self
+
+    def random_batch(self, chance: Random) -> list[Any]:
+        """Runs of both senders, with lost, repeated, reordered and damaged datagrams."""
+        batch: list[Any] = []
+        for _ in range(chance.randrange(1, 4)):
+            sent = self.send(random_run(chance), chance.randrange(2))
+            batch += split_segments(sent) if chance.random() < 0.5 else sent
+        for _ in range(chance.randrange(4)):
+            here, there = chance.randrange(len(batch)), chance.randrange(len(batch))
+            content, address = batch[here]
+            data = content.data if type(content) is Segments else content
+            match chance.randrange(5):
+                case 0:
+                    batch[here] = batch[there]
+                case 1:
+                    batch.insert(there, batch.pop(here))
+                case 2:
+                    batch[here] = (content, OTHER_ADDRESS)
+                case 3:
+                    batch[here] = (Segments(data, chance.randrange(100, 2_000)), address)
+                case 4:
+                    at = chance.randrange(len(data))
+                    data = data[:at] + chance.randbytes(1) + data[at + 1 :]
+                    is_joined = type(content) is Segments
+                    batch[here] = (content._replace(data=data) if is_joined else data, address)
+        return batch
+
+
+@modes
+def test_random_runs_give_the_same_pieces(keys: KeyRing | None) -> None:
+    """Valid and invalid runs of each type, also after the network has changed them."""
+    comparison, chance = Comparison(keys), Random(1)
+    for _ in range(100):
+        comparison.receive(comparison.random_batch(chance))
+
+
+@modes
+def test_a_run_arrives_as_it_was_sent(keys: KeyRing | None) -> None:
+    """The segments end where the number needs another byte, and the run goes on."""
+    comparison, run = Comparison(keys).introduce(), parts(250, 100, first=20)
+    sent = comparison.send(run)
+    assert [len(split_segments([one])) for one in sent] == [4, 64, 64, 64, 40, 14]
+    assert comparison.messages(sent) == [run]
+
+
+@pytest.mark.parametrize("size", [10, 1_300, 59_000])
+def test_a_received_run_has_a_limit(size: int) -> None:
+    """The piece after the longest run begins the next one."""
+    most = min(RUN_PIECES_MAXIMUM, RUN_BYTES_MAXIMUM // size)
+    comparison = Comparison(None).introduce()
+    messages = comparison.messages(comparison.send(parts(most + 2, size)))
+    assert [datagram_count(message) for message in messages] == [(Part, most), (Part, 2)]
+
+
+def test_what_ends_a_run() -> None:
+    """A short piece, a longer one, a gap, another field, another sender or another address."""
+    comparison, first = Comparison(None).introduce(), parts(2, 10)
+    third = first.message._replace(number=2, data=bytes(10))
+    for other in (
+        third._replace(data=bytes(11)),
+        third._replace(data=b""),
+        third._replace(number=3),
+        third._replace(transfer=2),
+        third._replace(total_bytes=9),
+    ):
+        assert comparison.messages(comparison.send(first) + comparison.send(other)) == [
+            first,
+            other,
+        ]
+    assert comparison.messages(comparison.send(first) + comparison.send(third, 1)) == [first, third]
+    batch = [*comparison.send(first), (comparison.send(third)[0][0], OTHER_ADDRESS)]
+    assert comparison.messages(batch) == [first, third]
+    short = Run(first.message._replace(data=bytes(19)), 10)
+    assert comparison.messages(comparison.send(short) + comparison.send(third)) == [short, third]
+
+
+def test_an_invalid_piece_is_not_hidden_in_a_run() -> None:
+    """The number of the last part is not below the count, so it has no message."""
+    comparison = Comparison(None).introduce()
+    for results in comparison.receive(comparison.send(parts(3, 10, first=998))):
+        assert results[-1][0].message is None
+        assert len(pieces_of(results[:-1])) == 2
+
+
+def test_each_piece_has_its_own_counter() -> None:
+    """A repeated run is refused piece by piece. A late one is accepted within the window."""
+    comparison, run = Comparison(None).introduce(), parts(4, 10)
+    late = comparison.send(run)
+    for _ in range(REPLAY_WINDOW_BITS // 64 - 1):
+        comparison.send(parts(64, 1))
+    comparison.receive(comparison.send(parts(62, 1)))
+    refused, again, rest = comparison.messages(late)
+    assert (refused, again, [*cut(rest)]) == ("replayed", "replayed", [*cut(run)][2:])
+    assert comparison.messages(late) == ["replayed"] * 4
+
+
+@pytest.mark.parametrize(
+    "run",
+    [
+        Run(parts(2, 10).message, 0),
+        Run(parts(2, 10).message._replace(data="text"), 1),
+        Run(parts(2, 10).message._replace(count=-1), 10),
+        Run((), 1),
+    ],
+)
+def test_a_wrong_run_is_an_error(run: Run) -> None:
+    """A fault of the caller gives an exception, and no datagram."""
+    with pytest.raises((ValueError, OverflowError)):
+        batches.encrypt_requests(
+            DatagramEncryptor(None, b"p" * 16), SERVER, [((ADDRESS, None), run)]
+        )
