@@ -10,9 +10,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final, Literal, Protocol
 
 from raftudp.common.sizes import size_text
+from raftudp.common.system import IS_LINUX
 from raftudp.disk.durability import sync
 from raftudp.errors import BackupError
-from raftudp.limits import BACKUP_BLOCK_BYTES, BACKUP_INPUT_BYTES_MAXIMUM, MIB
+from raftudp.limits import BACKUP_BLOCK_BYTES, BACKUP_INPUT_BYTES_MAXIMUM, MIB, SNAPSHOT_SYNC_BYTES
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
@@ -82,8 +83,12 @@ class NewFile:
         self._file.truncate()
 
     def write(self, data: bytes) -> None:
-        """Add bytes."""
+        """Add bytes. The disk writes them during the download, so that `finish` waits little."""
+        before = self._file.tell()
         self._file.write(data)
+        if IS_LINUX and self._file.tell() // SNAPSHOT_SYNC_BYTES > before // SNAPSHOT_SYNC_BYTES:
+            with suppress(OSError):  # only a hint; it begins the writes and does not wait for them
+                os.posix_fadvise(self._file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
     def finish(self) -> None:
         """Give it its name. An earlier file of that name is replaced."""
