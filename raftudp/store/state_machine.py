@@ -1,6 +1,6 @@
 """The replicated state machine: applies the log's commands in order to the keys and sessions.
 
-A command is one entry. Below the feature level `ONE_REVISION`, a large one is split into
+A command is one entry. Below the feature level `WHOLE_COMMANDS`, a large one is split into
 consecutive entries of one term, of which the last is an ordinary command entry. If the leader
 changes in between, the command stays incomplete: its parts are dropped at the first entry of
 another term or kind.

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from raftudp.consensus.vocabulary import Entry, Role
+from raftudp.consensus.vocabulary import Entry, EntryKind, Role
 from raftudp.encoding.changes import decode_changes
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.encoding.records import decode_command
@@ -24,6 +24,7 @@ from raftudp.store.keys import commands as k
 from raftudp.store.keys.changes import Place
 from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import work_of
 from raftudp.wire import client_messages as w
 from tests.replica.in_memory_cluster import (
     CLUSTER,
@@ -283,6 +284,22 @@ def test_a_digest_that_is_requested_just_before_a_command_ends(
         administrator.send(leader, request)
     iterate_until(cluster, lambda: state_of(leader).get(b"other"))
     assert not administrator.ask(leader, request, w.DigestAnswer).is_expected
+
+
+def test_the_bytes_of_puts_count_when_they_are_applied() -> None:
+    """Also in the native module. A follower gets more of them at once than a share has room for."""
+    cluster = InMemoryCluster(3, body_bytes=60_000).create_cluster()
+    client, follower = cluster.connect(), cluster.follower()
+    cluster.run(ELECTION_US)
+    first, count, value = follower.replica.last_applied, 1_000, bytes(8_000)
+    entries = [
+        Entry(1, EntryKind.COMMAND, client.encoded(number, Put(b"key", value)))
+        for number in range(1, count + 1)
+    ]
+    follower.replica.budget.begin_iteration()
+    follower.replica._applier.apply(entries, cluster.now_us)
+    applied = follower.replica.last_applied - first
+    assert 0 < work_of(0, applied * len(value)) < 1.5 * follower.replica.budget.share
 
 
 # ---- snapshots
