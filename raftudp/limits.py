@@ -95,7 +95,7 @@ APPEND_ENTRIES_OVERHEAD_BYTES = 72
 ENTRY_OVERHEAD_BYTES = 16
 """The fields of one entry beside its data."""
 ENTRY_DATA_BYTES_MAXIMUM = 768
-"""Below the feature level `ONE_REVISION`, a larger command becomes several entries. From that
+"""Below the feature level `WHOLE_COMMANDS`, a larger command becomes several entries. From that
 level on, each command is one entry.
 """
 ENTRIES_PER_MESSAGE_MAXIMUM = 4_096
@@ -167,6 +167,8 @@ DISK_RECORD_BYTES_MAXIMUM = 4 * MIB
 DISK_ENTRIES_PER_RECORD = 2_048
 BATCH_BYTES_MAXIMUM = 4 * MIB
 """The size of one disk write. The records of a single step may be larger."""
+LARGE_BATCH_BYTES = 64 * KIB
+"""After a segment with batches of this size on average, the next one's zeros are not written."""
 WRITTEN_AT_ONCE_BYTES_MAXIMUM = 256 * KIB
 """The event loop writes and syncs up to this size itself if the disk is fast. Larger writes go to
 the writer thread.

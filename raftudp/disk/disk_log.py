@@ -194,9 +194,10 @@ class DiskLog:
             has_first_batch,
             log_state.place,
         )
+        is_large = self._segment is not None and self._segment.has_large_batches
         if self._segment is not None:
             self._segment.close()
-        self._segment = make_segment(self._files, header, ASIDE)
+        self._segment = make_segment(self._files, header, ASIDE, for_large_batches=is_large)
         if tail:
             self._segment.append(tail)
             self._log_state = log_state._replace(place=self._segment.place)

@@ -7,6 +7,7 @@ OSError.
 
 from __future__ import annotations
 
+import errno
 import os
 import re
 import shutil
@@ -28,6 +29,11 @@ class File(Protocol):
 
     def write(self, offset: int, data: bytes) -> None:
         """Write all of `data` at `offset`. It is not durable before `sync`."""
+
+    def reserve(self, size_bytes: int) -> bool:
+        """Give an empty file this size, and room on the disk, without writing. It reads as zeros.
+        Returns False if that is not possible. The size is not durable before `sync`.
+        """
 
     def sync(self) -> None:
         """Wait until everything that was written is durable, and the size of the file."""
@@ -99,6 +105,18 @@ class RealFile:
         while rest:
             written = os.pwrite(self._descriptor, rest, offset)
             offset, rest = offset + written, rest[written:]
+
+    def reserve(self, size_bytes: int) -> bool:
+        """`posix_fallocate`, which some systems and file systems lack."""
+        if not IS_LINUX:
+            return False
+        try:
+            os.posix_fallocate(self._descriptor, 0, size_bytes)
+        except OSError as error:
+            if error.errno in (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS):
+                return False
+            raise
+        return True
 
     def sync(self) -> None:
         """`fdatasync` writes the size of the file, but not its times."""

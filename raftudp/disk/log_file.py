@@ -26,7 +26,7 @@ from raftudp.disk.log_records import (
 )
 from raftudp.disk.sectors import ROOM, Sectors, sectors_of, to_sectors
 from raftudp.errors import DamageError, DecodeError
-from raftudp.limits import MIB, SECTOR_BYTES, SEGMENT_NUMBER_MAXIMUM
+from raftudp.limits import LARGE_BATCH_BYTES, MIB, SECTOR_BYTES, SEGMENT_NUMBER_MAXIMUM
 
 PREFIX: Final = "log-"
 _DIGITS: Final = len(str(SEGMENT_NUMBER_MAXIMUM))
@@ -58,6 +58,12 @@ class Segment:
         self.place = place
         self._file = file
         self._sector = sector
+        self._batches = 0
+
+    @property
+    def has_large_batches(self) -> bool:
+        """Whether the batches that were added are large on average."""
+        return 0 < self._batches * LARGE_BATCH_BYTES <= self._sector * SECTOR_BYTES
 
     def fits(self, batch_bytes: int) -> bool:
         """Whether a batch of this size still fits."""
@@ -76,6 +82,7 @@ class Segment:
             raise FileNotFoundError(2, "the log was deleted while it was in use")
         self.place = place
         self._sector += len(data) // SECTOR_BYTES
+        self._batches += 1
 
     def close(self) -> None:
         """Close the file."""
@@ -87,16 +94,17 @@ def size_for(batch_bytes: int, size_bytes: int) -> int:
     return max(size_bytes, (1 + sectors_of(batch_bytes)) * SECTOR_BYTES)
 
 
-def make_segment(files: Files, header: Header, name: str) -> Segment:
+def make_segment(files: Files, header: Header, name: str, *, for_large_batches: bool) -> Segment:
     """Create a segment with its header, and with zeros after that. Its content is durable, but not
     its name.
+
+    If the zeros are written, later syncs need not change the file system's own records. That pays
+    off only for many small batches, because the disk writes each byte twice.
     """
-    file = files.create(name)
-    offset, size = 0, header.size_bytes
-    while offset < size:
-        length = min(len(_ZEROS), size - offset)
-        file.write(offset, _ZEROS[:length])
-        offset += length
+    file, size = files.create(name), header.size_bytes
+    if not (for_large_batches and file.reserve(size)):
+        for offset in range(0, size, len(_ZEROS)):
+            file.write(offset, _ZEROS[: size - offset])
     batch, _ = frame([header_record(header)], _ORIGIN)
     data = to_sectors(batch)
     assert len(data) == SECTOR_BYTES, "a header fits one sector"

@@ -64,6 +64,11 @@ class SimulatedFile:
         """The size that readers see."""
         return len(self._data)
 
+    def reserve(self, size_bytes: int) -> bool:
+        """For readers, and in a crash, this is like writing zeros."""
+        self.write(0, bytes(size_bytes))
+        return True
+
     def is_linked(self) -> bool:
         """Whether the file has a name."""
         return self._disk.has(self)

@@ -32,6 +32,10 @@ class MemoryFile:
         first, last = offset // SECTOR, (offset + len(data) - 1) // SECTOR
         self.dirty += [each for each in range(first, last + 1) if each not in self.dirty]
 
+    def reserve(self, size_bytes: int) -> bool:
+        self.data = bytearray(size_bytes)
+        return True
+
     def sync(self) -> None:
         self.durable = bytes(self.data)
         self.dirty.clear()

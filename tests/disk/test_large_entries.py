@@ -1,14 +1,22 @@
-"""A log whose commands are cut into parts up to a level entry, and whole after it."""
+"""Large entries on disk, also in a log whose commands are cut into parts up to a level entry."""
 
 from __future__ import annotations
 
+import errno
+import os
+from pathlib import Path
+from unittest.mock import Mock
+
 import pytest
 
+from raftudp.common.system import IS_LINUX
 from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.vocabulary import Entry, EntryKind
 from raftudp.disk.disk_log import DiskLog
+from raftudp.disk.files import RealFiles
 from raftudp.disk.inspection import inspect, read_items
 from raftudp.disk.manifest import read_manifest
+from raftudp.disk.recovery import recover
 from raftudp.disk.snapshot_file import SnapshotWriter
 from raftudp.encoding.records import encode_command
 from raftudp.feature_level import ONE_REVISION
@@ -17,7 +25,18 @@ from raftudp.replica.snapshot_steps import SnapshotSource
 from raftudp.store.commands import Command, OpenSession, Put
 from tests.disk.memory_files import MemoryFiles, before_sync
 from tests.disk.test_recovery import begun
-from tests.disk.written_instance import ASIDE, command, head_at, kept_of, reopen, write
+from tests.disk.written_instance import (
+    ASIDE,
+    ME,
+    NAME,
+    command,
+    creation,
+    head_at,
+    kept_of,
+    reopen,
+    started,
+    write,
+)
 from tests.released.content import apply_entries
 from tests.store.applying import empty_machine
 
@@ -104,3 +123,34 @@ def test_the_format_stays_if_the_level_entry_is_truncated() -> None:
         kept = kept_of(reopen(files))
         assert kept is not None and list(kept.entries[1:]) == parts
         assert level_in_manifest(files) == ONE_REVISION
+
+
+@pytest.mark.skipif(not IS_LINUX, reason="only Linux reserves room")
+@pytest.mark.parametrize(
+    ("size_bytes", "failure", "is_written_twice"),
+    [(100, None, True), (100_000, None, False), (100_000, errno.EOPNOTSUPP, True)],
+)
+def test_zeros_are_written_only_for_small_batches(
+    size_bytes: int,
+    failure: int | None,
+    is_written_twice: bool,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """And if the file system can't reserve room. A start finds all entries in each case."""
+    files, segment_bytes = RealFiles(tmp_path), 4 * size_bytes // 512 * 512 + 2_048
+    log = recover(files, NAME, empty_machine, segment_bytes).log
+    log.begin(ME)
+    write(log, creation())
+    if failure:
+        monkeypatch.setattr(os, "posix_fallocate", Mock(side_effect=OSError(failure, "")))
+    monkeypatch.setattr(os, "pwrite", pwrite := Mock(wraps=os.pwrite))
+    entries = [command(1, bytes([index]) * size_bytes) for index in range(2, 20)]
+    for index, entry in enumerate(entries, 2):
+        write(log, Outputs(first_index=index, entries=[entry]))
+    log.close()
+    assert any(not any(call.args[1]) for call in pwrite.call_args_list) == is_written_twice
+    with started(tmp_path) as recovery:
+        assert (
+            recovery.instance is not None and list(recovery.instance.state.entries[1:]) == entries
+        )
