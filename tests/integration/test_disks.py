@@ -309,7 +309,7 @@ def test_snapshots_are_saved_and_installed_and_survive(tmp_path: Path) -> None:
         leader = run.leader(client)
         away = next(name for name in NAMES if name != leader)
         run.kill(away)
-        for number in range(150):
+        for number in range(180):
             client.put(f"large-{number % 9}", b"%d " % number * 200_000)
         assert run.leader(client) == leader, "no replica may have been blocked for long"
         wait_until(lambda: not (directories[leader] / "log-000000000001").exists())
@@ -324,7 +324,7 @@ def test_snapshots_are_saved_and_installed_and_survive(tmp_path: Path) -> None:
             assert inspect(directories[name]).returncode == 0
             run.start(name)
         assert has(client, 5)
-        for number in range(141, 150):
+        for number in range(171, 180):
             assert client.get(f"large-{number % 9}").value == b"%d " % number * 200_000
         assert instance_ids(run) == before
 
