@@ -15,7 +15,7 @@ from collections.abc import Collection, Hashable, Sequence
 from random import Random
 from typing import assert_never
 
-from raftudp.congestion.runs import Run, message_of, piece_of
+from raftudp.congestion.runs import message_of, piece_of
 from raftudp.consensus import (
     discovery,
     election,
@@ -132,7 +132,6 @@ ACCEPTED_WHILE_EMPTY = (
     AppendEntries,
     EntryPiece,
     InstallSnapshot,
-    Run,
     Challenge,
     FirstMembership,
     DiscoveryResponse,

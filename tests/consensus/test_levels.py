@@ -20,6 +20,7 @@ from raftudp.consensus.messages import (
     MayStop,
     RequestVote,
     Stopping,
+    rejection,
 )
 from raftudp.consensus.outputs import Outputs, Proposal, Refusal
 from raftudp.consensus.trace import Action
@@ -242,7 +243,7 @@ def test_a_member_that_has_only_refused_entries_prevents_the_machine() -> None:
     one.receive("b", AppendEntries(2, 1, 1, 1, 3, first))
     one.win()
     one.replicate("b", level=MACHINES, machine=mine)
-    one.receive("c", one.rejection(3, 1, 1)._replace(match_index_or_level=MACHINES))
+    one.receive("c", rejection(one.state.current_term, one.state.round, 3, (1, 1), MACHINES))
     assert_answer(one, MachineRequested("token", b""), Refusal.VERSION_UNKNOWN, member="c")
 
 

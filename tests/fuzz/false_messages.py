@@ -51,6 +51,8 @@ class FalseMessages:
         """A message of any kind."""
         if self._random.random() < 0.4:
             return self.append_entries(state)
+        if self._random.random() < 0.2:
+            return self.entry_piece(state)
         return self.anything_but_append_entries(state)
 
     def append_entries(self, state: State) -> m.AppendEntries:
@@ -69,6 +71,22 @@ class FalseMessages:
             entries,
         )
 
+    def entry_piece(self, state: State) -> m.EntryPiece:
+        """One of the two pieces of an AppendEntries, in one of two sizes."""
+        random = self._random
+        previous_term, entry_term, term = sorted(self._near(state.current_term) for _ in range(3))
+        previous = min(self._near(state.log.last_index), INTEGER_MAXIMUM - 1)
+        head = (
+            term,
+            self._near(state.round),
+            previous,
+            previous_term,
+            self._near(state.commit_index),
+        )
+        size, number = random.randint(2, 3), random.randint(0, 1)
+        data = bytes(4 - size if number else size)
+        return m.EntryPiece(*head, entry_term, 4, size, number, data)
+
     def anything_but_append_entries(self, state: State) -> m.Message:
         """A message of any other kind, with numbers close to those of this state."""
         random, near = self._random, self._near
@@ -81,6 +99,7 @@ class FalseMessages:
             [
                 response,
                 response,
+                m.EntryPiecesReceived(near(term), near(round_), near(last), 2, (0, 1)),
                 m.RequestVote(near(term), near(last), near(term)),
                 m.RequestVoteResponse(near(term), yes),
                 m.RequestPreVote(near(term), near(state.ballot), near(last), near(term)),

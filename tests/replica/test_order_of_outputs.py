@@ -7,10 +7,13 @@ from typing import cast
 
 import pytest
 
+from raftudp.congestion.runs import run_of
 from raftudp.consensus.inputs import EntriesPersisted, Input, MessageReceived, VoteSaving
 from raftudp.consensus.messages import (
     AddressedMessage,
     AppendEntries,
+    EntryPiece,
+    EntryPiecesReceived,
     Message,
     RequestVoteResponse,
     acceptance,
@@ -206,6 +209,17 @@ def test_a_single_leader_does_not_wait_for_answers() -> None:
     script.outputs = [Outputs(entries=[NOOP], first_index=4, messages=addressed(APPEND))]
     replica(script, Diary(at_once=True)).handle([], [], 1)
     assert script.inputs == [EntriesPersisted(4, 1)]
+
+
+def test_pieces_overtake_a_slow_write_and_their_reports_do_not() -> None:
+    """A report before an earlier acceptance would make the leader send that entry again."""
+    script, diary = Script(Role.FOLLOWER), Diary(at_once=False)
+    piece = EntryPiece(1, 1, 0, 0, 0, 1, 3, 1, 0, b"x")
+    run = run_of(piece._replace(data=b"xy"), 1)
+    messages = addressed(EntryPiecesReceived(1, 1, 0, 1, (0, 1)), piece, run)
+    script.outputs = [Outputs(entries=[NOOP], first_index=4, messages=messages)]
+    replica(script, diary).handle([], [], 1)
+    assert diary.lines == ["EntryPiece", "Run", "write"]
 
 
 def test_only_append_entries_overtake_a_slow_write() -> None:
