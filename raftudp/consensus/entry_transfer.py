@@ -102,7 +102,7 @@ class EntryTransfer:
         """The message to send before any new one: the first with a lost datagram, or else the one
         for `next_index` if only some of its pieces have left.
         """
-        if self.lost:
+        if self.lost.count:
             return self._messages[self.lost.first.start // KEYS_PER_MESSAGE]
         return self._messages.get(next_index - 1)
 
@@ -136,7 +136,7 @@ class EntryTransfer:
                 -self.flight.path.room_bytes(now_us) // (piece_bytes + ENVELOPE_BYTES_MAXIMUM)
             )
             count = min(count, RUN_PIECES_MAXIMUM, RUN_BYTES_MAXIMUM // piece_bytes)
-        is_repeated = bool(self.lost)
+        is_repeated = self.lost.count > 0
         if is_repeated:
             keys = self.lost.first[:count]
             self.lost.remove(keys)

@@ -78,6 +78,7 @@ class IncomingEntries:
         joiner = Joiner(piece.entry_bytes, piece.piece_bytes)
         entry = self._entries[previous] = _Incomplete(joiner, piece)
         self.size_bytes += size_bytes
+        assert size_bytes <= self.size_bytes <= REORDER_BYTES_MAXIMUM
         return entry
 
     def drop_before(self, last_index: Index) -> None:

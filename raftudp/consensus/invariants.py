@@ -51,7 +51,6 @@ def check_state(state: State) -> None:
     assert log.base.index <= state.delivered_index <= state.commit_index <= log.last_index
     assert log.last_term <= state.current_term, "an entry never comes from a later term"
     assert 0 <= state.reorder_buffer.size_bytes <= REORDER_BYTES_MAXIMUM
-    assert 0 <= state.incoming_entries.size_bytes <= REORDER_BYTES_MAXIMUM
     assert not state.votes_of_term or role is Role.PRE_CANDIDATE, "a term is won only once"
     if role is Role.LEADER:
         _check_leader(state)

@@ -334,6 +334,7 @@ def flush(
     """
     round_ = state.round + 1
     level, last_index = state.log.level, state.log.last_index
+    commit_index = _commit_index_to_send(state)
     built: _Built = {}
     sent: list[tuple[ServerId, ToFollower]] = []
     state.send_deadline_us = NEVER
@@ -363,9 +364,9 @@ def flush(
         elif progress.path.loss and _wants_copy(state, progress, messages):
             messages *= 2
             transfer.watch(round_, 2, now_us)
-        if messages:
-            sent += [(follower, message) for message in messages]
-            progress.sent_commit_index, progress.notice_us = _commit_index_to_send(state), None
+        for message in messages:
+            sent.append((follower, message))
+            progress.sent_commit_index, progress.notice_us = commit_index, None
     if sent or asked is not None:
         state.round = round_
         state.rounds_sent_us.append(now_us)
@@ -417,9 +418,12 @@ def _entries_for(state: State, progress: Progress, built: _Built, now_us: int) -
         return _probe_for(state, progress, built)
     transfer, path, round_ = progress.entries, progress.path, state.round + 1
     messages: list[ToFollower] = []
-    while message := transfer.unfinished(progress.next_index) or _next_new(state, progress):
+    while transfer.lost.count or progress.next_index <= state.log.last_index:
         if not path.may_send(now_us):
             state.send_deadline_us = min(state.send_deadline_us, path.next_send_us())
+            break
+        message = transfer.unfinished(progress.next_index) or _next_new(state, progress)
+        if message is None:
             break
         numbers = transfer.send(message, round_, now_us)
         if message.piece_bytes:

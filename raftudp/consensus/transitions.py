@@ -225,6 +225,8 @@ def become_candidate(state: State, now_us: int) -> None:
     state.voted_for = state.identity
     state.votes_of_term = set()
     state.candidate_since_us = now_us
+    state.reorder_buffer.clear()
+    state.incoming_entries.clear()
     _renew_stop_request(state, now_us)
     _begin_ballot(state, now_us)
     if state.has_wrong_address:

@@ -158,6 +158,14 @@ def test_pieces_are_dropped_when_their_entry_comes_whole() -> None:
     assert one.state.incoming_entries.size_bytes == 0
 
 
+def test_a_candidate_drops_what_it_has_buffered() -> None:
+    """Otherwise it would keep that memory for as long as it leads."""
+    one = follower_of("b")
+    one.receive("b", pieces_of()[0], *pieces_of(previous=2))
+    one.campaign()
+    assert one.state.incoming_entries.size_bytes == one.state.reorder_buffer.size_bytes == 0
+
+
 def test_a_piece_is_a_heartbeat() -> None:
     """So an entry may take longer than an election timeout."""
     one = follower_of("b")
