@@ -106,12 +106,12 @@ def datagram_count(message: object) -> tuple[type, int]:
 def split_segments(
     datagrams: Iterable[tuple[bytes | Segments, AddressT]],
 ) -> list[tuple[bytes, AddressT]]:
-    """Replace all segments by their datagrams."""
+    """Replace all segments by their datagrams. Empty ones are one empty datagram."""
     singles: list[tuple[bytes, AddressT]] = []
     for content, address in datagrams:
         if isinstance(content, Segments):
             data, size = content
-            singles += [(data[at : at + size], address) for at in range(0, len(data), size)]
+            singles += [(data[at : at + size], address) for at in range(0, len(data) or 1, size)]
         else:
             singles.append((content, address))
     return singles

@@ -13,7 +13,6 @@ from raftudp.congestion.runs import Run, datagram_count, split_segments
 from raftudp.consensus.messages import AddressedMessage, DiscoveryMessage, Message
 from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.diagnosis.path_figures import DATAGRAM_BYTES
-from raftudp.errors import DecodeError
 from raftudp.limits import (
     DATAGRAM_BYTES_LOOPBACK,
     FIGURES_MAXIMUM,
@@ -42,7 +41,6 @@ from raftudp.wire.client_messages import (
     Write,
 )
 from raftudp.wire.codec import (
-    decode_answer,
     encode_request,
 )
 from raftudp.wire.envelope import (
@@ -153,10 +151,7 @@ class DatagramTransport:
                 requests.append(new_tuple(ReceivedRequest, (origin, request, cluster)))
                 self.received[type(request)] += 1
                 continue
-            try:
-                self._open(opened, address, arrivals, now_us)
-            except DecodeError:
-                self.refused["malformed"] += 1
+            self._open(opened, address, arrivals, now_us)
         return arrivals
 
     def _open(
@@ -339,7 +334,9 @@ class DatagramTransport:
         return self._encryptor.encrypt(Kind.REQUEST, me, receiver, None, body), address
 
     def _take_acknowledgement(self, opened: DecryptedDatagram, now_us: int) -> None:
-        answer = decode_answer(opened.body)
-        if isinstance(answer, PartsArrived | PartsReceived):
+        answer = opened.message
+        if answer is None:
+            self.refused["malformed"] += 1
+        elif isinstance(answer, PartsArrived | PartsReceived):
             self._peer_paths.acknowledge(opened.sender.name, answer, now_us)
             self._has_path_news = True
