@@ -6,7 +6,7 @@ They may use IPv4 or IPv6, have small MTUs, and have names.
 from __future__ import annotations
 
 import shutil
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -53,6 +53,27 @@ class RoutedLab(Lab):
         names, values = [line.split() for line in lines if line.startswith("Ip:")]
         return int(values[names.index(name)])
 
+    def reassembled(self, host: str) -> int:
+        """How many fragments of IPv4 and IPv6 this host has received."""
+        words = run(*self.command(host, "cat", "/proc/net/snmp6")).split()
+        return self.counter(host, "ReasmReqds") + int(words[words.index("Ip6ReasmReqds") + 1])
+
+    def narrow(self, host: str, mtu: int) -> None:
+        """Give the path to a host this MTU. The path from it stays as it is."""
+        route = ("route", "replace", self.addresses[host].strip("[]"), "dev", f"to-{host}")
+        run("ip", "-n", namespace_of("router"), *route, "mtu", "lock", f"{mtu}")
+
+    def count_packets(self, sender: str, receiver: str, least: int, most: int) -> Callable[[], int]:
+        """A function that counts the packets of `least` to `most` bytes from now on."""
+        # Otherwise the router would get several datagrams as one packet.
+        run("ip", "-n", namespace_of(sender), "link", "set", "dev", "eth0", "gso_max_segs", "1")
+        tables = self.command("router", "iptables" if self._families[0] else "ip6tables", "-w")
+        source, target = (self.addresses[host].strip("[]") for host in (sender, receiver))
+        rule = ("-s", source, "-d", target, "-m", "length", "--length", f"{least}:{most}")
+        run(*tables, "-A", "FORWARD", *rule)
+        number = run(*tables, "-S", "FORWARD").count("-A FORWARD")
+        return lambda: int(run(*tables, "-nvxL", "FORWARD", f"{number}").split()[0])
+
     def _make(self, stack: ExitStack) -> None:
         stack.enter_context(made_namespace("router"))
         router = namespace_of("router")
@@ -87,3 +108,5 @@ class RoutedLab(Lab):
         if self._drops_icmp:
             rule = ["-w", "-A", "OUTPUT", "-p", "icmp", "-j", "DROP"]
             run(*self.command("router", "iptables", *rule))
+            too_big = ["-p", "icmpv6", "--icmpv6-type", "packet-too-big", "-j", "DROP"]
+            run(*self.command("router", "ip6tables", "-w", "-A", "OUTPUT", *too_big))

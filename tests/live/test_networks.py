@@ -1,4 +1,4 @@
-"""Clusters on networks with IPv6, several addresses for a host, or small MTUs."""
+"""Clusters on networks with IPv6, or with several addresses for a host."""
 
 from __future__ import annotations
 
@@ -8,15 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.replicas import ROOT, TIMEOUT_S, clean_environment, until_timeout
+from tests.integration.replicas import ROOT, TIMEOUT_S, clean_environment
 from tests.live.lab import run, why_not
 from tests.live.replicas import PORT, LiveCluster
 from tests.live.routed_lab import RoutedLab
 
 WHY_NOT = why_not()
 NAMES = ["a", "b", "c"]
-NARROW_MTU = 1_400
-HEADERS_BYTES = 28
 VALUE_BYTES = 20_000
 
 pytestmark = [
@@ -32,13 +30,6 @@ with Client(servers, key_file=key_file, timeout=60) as client:
     client.put(key, "v" * {bytes})
     assert len(client.get(key).value) == {bytes}
 """
-HOLDS = """
-import sys
-from raftudp import Client
-servers, key_file, key = sys.argv[1:]
-with Client(servers, key_file=key_file, timeout=60) as client:
-    sys.exit(client.get(key, stale=True) is None)
-"""
 FETCH = "import sys, urllib.request; urllib.request.urlopen(sys.argv[1], timeout=10)"
 
 
@@ -52,41 +43,6 @@ def use(cluster: LiveCluster, lab: RoutedLab, host: str, program: str, *words: s
         env=clean_environment(),
         timeout=5 * TIMEOUT_S,
     ).returncode
-
-
-@pytest.mark.parametrize("drops_icmp", [False, True])
-def test_a_cluster_works_over_a_narrow_path(tmp_path: Path, drops_icmp: bool) -> None:
-    """The path to one replica has a small MTU. It must still get all data, with or without ICMP.
-
-    The value of `--datagram-bytes` is larger than the MTU.
-    """
-    with (
-        RoutedLab(NAMES, mtus={"c": NARROW_MTU}, drops_icmp=drops_icmp) as lab,
-        LiveCluster(lab, NAMES, tmp_path, options=("--datagram-bytes", "8900")) as cluster,
-    ):
-        cluster.create_cluster("a")
-        assert use(cluster, lab, "a", WRITE, cluster.addresses["a"], "first") == 0
-        largest = NARROW_MTU - HEADERS_BYTES
-        for _ in until_timeout(timeout_s=4 * TIMEOUT_S):
-            leader = cluster.leader()
-            found = {
-                (line.get("peer"), line["datagram_bytes"])
-                for line in cluster.lines(leader)
-                if line["event"] == "path_measured"
-            }
-            if found:
-                break
-        assert found, "no path was measured"
-        narrow = {"a", "b"} if leader == "c" else {"c"}
-        assert {peer for peer, _ in found} <= narrow
-        assert all(largest - 100 < datagram_bytes <= largest for _, datagram_bytes in found)
-        assert use(cluster, lab, "a", WRITE, cluster.addresses["a"], "second") == 0
-        for _ in until_timeout():
-            if use(cluster, lab, "c", HOLDS, cluster.addresses["c"], "second") == 0:
-                break
-        else:
-            pytest.fail("the value did not reach c")
-        assert [lab.counter(name, "ReasmReqds") for name in NAMES] == [0, 0, 0]
 
 
 def test_a_cluster_works_where_there_is_ipv6_alone(tmp_path: Path) -> None:
