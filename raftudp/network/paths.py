@@ -99,8 +99,9 @@ class SizeSearch:
         if lost is None or lost > route_bytes:
             self._unanswered = [route_bytes]
         else:
+            # The lost size is one of them, so that a random loss costs only one round.
             steps = range(SIZES_PER_ROUND)
-            between = {passed + 1 + (lost - passed) * step // len(steps) for step in steps}
+            between = {lost - (lost - passed) * step // len(steps) for step in steps}
             self._unanswered = sorted(between, reverse=True)
         return self._unanswered.copy()
 

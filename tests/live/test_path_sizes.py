@@ -118,12 +118,8 @@ def test_each_path_gets_its_size_also_after_it_has_shrunk(
             with running_client(cluster, lab) as transfer:
                 expect_full_packets(cluster, lab, transfer, mtus)
                 assert [*map(lab.reassembled, HOSTS)] == [0, 0, 0, 0]
-                elections = count_elections(cluster)
+                elections = cluster.elections()
                 for host in HOSTS:
                     lab.narrow(host, narrowest)
                 expect_full_packets(cluster, lab, transfer, dict.fromkeys(HOSTS, narrowest))
-                assert count_elections(cluster) == elections
-
-
-def count_elections(cluster: LiveCluster) -> int:
-    return sum(line["event"] == "become_leader" for name in NAMES for line in cluster.lines(name))
+                assert cluster.elections() == elections

@@ -116,6 +116,15 @@ def test_a_smaller_mtu_of_the_own_interface_is_taken_at_the_next_check() -> None
     assert network.found == 1_472
 
 
+def test_a_lost_first_probe_costs_one_round() -> None:
+    """No smaller size is used on the way, because each change begins some transfers again."""
+    network = Network(512)
+    network.run(1)
+    network.carried_bytes = JUMBO
+    network.run(15_000)
+    assert network.used == [1_200, JUMBO]
+
+
 def test_losses_and_reordering_do_not_change_the_size() -> None:
     """A tenth of the probes is lost, and the small ones often overtake the large ones."""
     network = Network(1_372)
