@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Mapping
@@ -11,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.replicas import ROOT, clean_environment, until_timeout
-from tests.live.lab import why_not
+from tests.live.lab import run, why_not
 from tests.live.replicas import LiveCluster
 from tests.live.routed_lab import MTU, RoutedLab
 
@@ -123,3 +124,7 @@ def test_each_path_gets_its_size_also_after_it_has_shrunk(
                     lab.narrow(host, narrowest)
                 expect_full_packets(cluster, lab, transfer, dict.fromkeys(HOSTS, narrowest))
                 assert cluster.elections() == elections
+            where = ("--servers", cluster.servers, "--key-file", str(cluster.key_file))
+            status = (sys.executable, "-m", "raftudp", "status", cluster.leader(), "--json")
+            told = json.loads(run(*lab.command("client", *status, *where)))
+            assert told["datagram_bytes"] == narrowest - (48 if has_ipv6 else 28)

@@ -8,7 +8,13 @@ from typing import cast
 import pytest
 
 from raftudp.congestion.runs import run_of
-from raftudp.consensus.inputs import EntriesPersisted, Input, MessageReceived, VoteSaving
+from raftudp.consensus.inputs import (
+    EntriesPersisted,
+    Input,
+    MessageReceived,
+    PathMeasured,
+    VoteSaving,
+)
 from raftudp.consensus.messages import (
     AddressedMessage,
     AppendEntries,
@@ -346,6 +352,19 @@ def test_after_a_restart_ready_waits_for_the_log_that_the_disk_kept() -> None:
     script.last_log_index = 2
     resumed.handle([], [], 3)
     assert resumed.state(0) == "ready"
+
+
+def test_each_instance_is_told_the_size_of_a_path_once() -> None:
+    """The runtime repeats it, and does not know when an instance ends."""
+    script, diary = Script(Role.FOLLOWER), Diary(at_once=False)
+    script.outputs = [Outputs(), Outputs(instance_ended=True)]
+    reborn = replica(script, diary)
+    told = []
+    for now_us in (1, 2, 3):
+        reborn.note_path("b", 1_300)
+        reborn.handle([], [], now_us)
+        told.append(script.inputs.count(PathMeasured("b", 1_300)))
+    assert told == [1, 1, 2]
 
 
 def test_an_ended_instance_sends_nothing() -> None:
