@@ -55,6 +55,10 @@ def _range(keys: int) -> tuple[str, ...]:
     return "range", loads.key(0).decode(), loads.key(keys).decode()
 
 
+def _put(value_bytes: int) -> tuple[str, ...]:
+    return "put", "--key-size=16", f"--val-size={value_bytes}", "--key-space-size=10"
+
+
 RATES = (
     Row("writers-64", "64 writers", Generated(PUT, 64, 64), 1.3),
     Row("readers-64", "64 readers of one key", Generated(GET, 64, 64), 1.3),
@@ -66,6 +70,8 @@ RATES = (
     Row("one-reader", "one reader", Generated(GET, 1, 1), 0.8),
     Row("http-put", "HTTP gateway, 32 writers *", partial(http_load, "PUT", 32), 1),
     Row("http-get", "HTTP gateway, 32 readers of one key *", partial(http_load, "GET", 32), 1),
+    Row("values-4kB", "64 writers of 4 kB", Generated(_put(4_000), 64, 64), 1),
+    Row("values-1MB", "2 writers of 1 MB", Generated(_put(1_000_000), 2, 2), 1),
 )
 """The goal is the lowest ratio of the rates."""
 COSTS = (

@@ -32,7 +32,9 @@ TOGETHER = (Load("write", 1, 64), Load("write", 1, 1_000))
 """One client with many outstanding operations."""
 READS = (Load("read", 1, 1), Load("read", 64, 64))
 FROM_PYTHON = tuple(
-    Load(kind, 1, outstanding) for kind in ("write", "read") for outstanding in (1, 64)
+    Load(kind, 1, outstanding, value_bytes)
+    for kind in ("write", "read")
+    for outstanding, value_bytes in ((1, 64), (64, 64), (64, 4_000), (2, 1_000_000))
 )
 
 MEMORY, DISK = "raftudp, in memory", "raftudp, on disk"
@@ -109,7 +111,11 @@ def measure_systems(rounds: int, seconds: float) -> str:
 def measure_release(rounds: int, seconds: float) -> str:
     """Compare this checkout with the previous release and with etcd, each on disk."""
     small = (*ALONE[:2], TOGETHER[1], *READS)
-    large = (Load("write", 1, 64, 20_000), Load("write", 1, 2, 1_000_000))
+    large = (
+        Load("write", 1, 64, 4_000),
+        Load("write", 1, 64, 20_000),
+        Load("write", 1, 2, 1_000_000),
+    )
     loads = (*small, *large, Load("read", 1, 2, 1_000_000))
     released = f"raftudp {RELEASE}, on disk"
     ratios = of_rates(f"the release {RELEASE}", DISK, released, loads) + of_rates(

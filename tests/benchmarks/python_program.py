@@ -112,21 +112,30 @@ async def run_tasks(
 
 def with_raftudp(options: argparse.Namespace, measurement: Measurement) -> Figure:
     servers, is_read = options.servers.split(","), options.kind == "read"
+    value = "v" * options.value_bytes
     if options.style == "threads":
         with Client(servers, key_file=options.key_file) as client:
-            client.put(KEYS[0], VALUE)
+            client.put(KEYS[0], value)
 
             def call(number: int) -> object:
-                return client.get(KEYS[0]) if is_read else client.put(KEYS[number], VALUE)
+                return (
+                    client.get(KEYS[0])
+                    if is_read
+                    else client.put(KEYS[number % options.keys], value)
+                )
 
             return run_threads(call, options.outstanding, measurement)
 
     async def run() -> Figure:
         async with AsyncClient(servers, key_file=options.key_file) as client:
-            await client.put(KEYS[0], VALUE)
+            await client.put(KEYS[0], value)
 
             def call(number: int) -> Awaitable[object]:
-                return client.get(KEYS[0]) if is_read else client.put(KEYS[number], VALUE)
+                return (
+                    client.get(KEYS[0])
+                    if is_read
+                    else client.put(KEYS[number % options.keys], value)
+                )
 
             return await run_tasks(call, options.outstanding, measurement)
 
@@ -134,24 +143,28 @@ def with_raftudp(options: argparse.Namespace, measurement: Measurement) -> Figur
 
 
 def field(number: int, text: str) -> bytes:
-    """A short text in the encoding of protobuf."""
-    return bytes([number << 3 | 2, len(text)]) + text.encode()
+    """A text in the encoding of protobuf."""
+    head, length = [number << 3 | 2], len(text)
+    while length > 0x7F:
+        head.append(length & 0x7F | 0x80)
+        length >>= 7
+    return bytes([*head, length]) + text.encode()
 
 
 def with_etcd(options: argparse.Namespace, measurement: Measurement) -> Figure:
     import grpc  # only here, because it takes a tenth of a second
 
-    is_read = options.kind == "read"
+    is_read, value = options.kind == "read", field(2, "v" * options.value_bytes)
 
     def request(number: int) -> bytes:
-        return field(1, KEYS[0]) if is_read else field(1, KEYS[number]) + field(2, VALUE)
+        return field(1, KEYS[0]) if is_read else field(1, KEYS[number % options.keys]) + value
 
     def method(channel: Any) -> Any:
         return channel.unary_unary(RANGE if is_read else PUT)
 
     if options.style == "threads":
         with grpc.insecure_channel(options.servers) as channel:
-            channel.unary_unary(PUT)(field(1, KEYS[0]) + field(2, VALUE))
+            channel.unary_unary(PUT)(field(1, KEYS[0]) + value)
             ask = method(channel)
             return run_threads(
                 lambda number: ask(request(number)), options.outstanding, measurement
@@ -159,7 +172,7 @@ def with_etcd(options: argparse.Namespace, measurement: Measurement) -> Figure:
 
     async def run() -> Figure:
         async with grpc.aio.insecure_channel(options.servers) as channel:
-            await channel.unary_unary(PUT)(field(1, KEYS[0]) + field(2, VALUE))
+            await channel.unary_unary(PUT)(field(1, KEYS[0]) + value)
             ask = method(channel)
             return await run_tasks(
                 lambda number: ask(request(number)), options.outstanding, measurement
@@ -177,6 +190,8 @@ def main() -> None:
     parser.add_argument("--key-file", type=Path)
     parser.add_argument("--processes", required=True, help="the servers' process IDs")
     parser.add_argument("--outstanding", type=int, default=1)
+    parser.add_argument("--value-bytes", type=int, default=len(VALUE))
+    parser.add_argument("--keys", type=int, default=len(KEYS))
     parser.add_argument("--seconds", type=float, default=2)
     options = parser.parse_args()
     servers = [int(process) for process in options.processes.split(",")]

@@ -243,8 +243,8 @@ class Raftudp(Side):
             return self.cluster.process(self.cluster.leader(client)).pid
 
     def measure(self, load: Load, seconds: float) -> Figure:
-        words = [sys.executable, "-m", "tests.benchmarks.load_generator", f"--keys={load.keys}"]
-        words += [f"--clients={load.clients}", f"--value-bytes={load.value_bytes}"]
+        words = [sys.executable, "-m", "tests.benchmarks.load_generator"]
+        words += [f"--clients={load.clients}"]
         words += [*_generator_options(self, load, seconds), f"--leader={self.leader_process()}"]
         return Figure(**json.loads(output_of(words, self._source, **self._settings)))
 
@@ -357,7 +357,8 @@ class EtcdWithGenerator(Etcd):
 
 def _generator_options(side: Raftudp | Etcd, load: Load, seconds: float) -> list[str]:
     processes = ",".join(map(str, side.processes()))
-    return [*side.where, f"--processes={processes}", f"--kind={load.kind}", *load.options(seconds)]
+    what = [f"--kind={load.kind}", f"--keys={load.keys}", f"--value-bytes={load.value_bytes}"]
+    return [*side.where, f"--processes={processes}", *what, *load.options(seconds)]
 
 
 def _number(pattern: str, text: str, otherwise: float | None = None) -> float:
