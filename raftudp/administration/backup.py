@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import os
 import socket
-from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -105,8 +104,10 @@ class _ReadAhead:
         self._source = source
         self._token = token
         self._clock = clock
-        self._asked: deque[Callable[[], Fetched]] = deque()
-        """From the block that the caller wants next."""
+        self._asked: dict[int, Callable[[], Fetched]] = {}
+        """By the number of the block."""
+        self._arrived: dict[int, Fetched] = {}
+        """Blocks after one that was not ready."""
         self._backlog = Backlog(2, BACKUP_BLOCKS_AHEAD)
         self._blocks = 0
         """The number of blocks; 0 while it is not known."""
@@ -115,27 +116,34 @@ class _ReadAhead:
         """`number` is that of the previous call, plus one if its block had data."""
         if server is not None and number:
             self._ask_ahead(number, server, timeout_s)
-        fetched = None
-        if self._asked:
-            with suppress(NoAnswer):  # its time began before its turn
-                fetched = self._asked.popleft()()
+        fetched = self._arrived.pop(number, None) or self._wait_for(number)
         if fetched is None:
             fetched = self._source.fetch_backup(self._token, number, server, timeout=timeout_s)
         if fetched.block.data:
             self._backlog.note_finished(1, self._clock())
-            self._blocks = fetched.block.blocks
-        else:  # the replica has not produced it yet, and neither the later ones
-            self._asked.clear()
-            self._backlog = Backlog(2, BACKUP_BLOCKS_AHEAD)
+            self._blocks = self._blocks or fetched.block.blocks
+            return fetched
+        # The replica had not produced it yet. It may have got the later requests after that.
+        for later in list(self._asked):
+            if (early := self._wait_for(later)) is not None and early.block.data:
+                self._arrived[later] = early
+        self._backlog = Backlog(2, BACKUP_BLOCKS_AHEAD)
         return fetched
+
+    def _wait_for(self, number: int) -> Fetched | None:
+        if (wait := self._asked.pop(number, None)) is not None:
+            with suppress(NoAnswer):  # its time began before its turn
+                return wait()
+        return None
 
     def _ask_ahead(self, number: int, server: str, timeout_s: float) -> None:
         end = number + self._backlog.allowed(self._clock())
-        for later in range(number + len(self._asked), min(end, self._blocks or end)):
-            wait = self._source.ask_for_block(self._token, later, server, timeout=timeout_s)
-            if wait is None:
-                return
-            self._asked.append(wait)
+        for later in range(number, min(end, self._blocks or end)):
+            if later not in self._asked and later not in self._arrived:
+                wait = self._source.ask_for_block(self._token, later, server, timeout=timeout_s)
+                if wait is None:
+                    return
+                self._asked[later] = wait
 
 
 class _BackingUp:

@@ -354,3 +354,20 @@ def test_blocks_are_asked_for_ahead(tmp_path: Path, third: ClientError | bytes |
     assert (tmp_path / "backup").read_bytes().endswith(source.data)
     assert max(source.ahead) >= 3
     assert len({token for token, _, _ in source.asked}) == 1
+
+
+def test_blocks_behind_one_that_was_not_ready_are_kept(tmp_path: Path) -> None:
+    """They have crossed the link already, so only the missing one is asked for again."""
+
+    class AnsweringAtOnce(Source):
+        def ask_for_block(
+            self, token: bytes, number: int, server: str, *, timeout: float
+        ) -> Callable[[], Fetched]:
+            fetched = self.fetch_backup(token, number, server, timeout=timeout)
+            return lambda: fetched
+
+    source = AnsweringAtOnce(None, None, b"")
+    backed_up(source, tmp_path / "backup")
+    assert (tmp_path / "backup").read_bytes().endswith(source.data)
+    numbers = sorted(number for _, number, _ in source.asked[:-1])
+    assert numbers == sorted([2, *range(-(-len(source.data) // BLOCK_BYTES))]) and numbers[-1] > 2
