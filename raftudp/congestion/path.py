@@ -3,7 +3,8 @@
 It measures the *pipe*: the bytes that the path delivers in one round trip without a queue. The
 window is a little larger than the pipe. So the rate grows while the path has room, and a short
 queue remains when it is full. A lost datagram only counts as not delivered, so random loss does not
-halve the rate. README.md explains the rules.
+halve the rate. Only losses at a full queue set a *ceiling* for the window. README.md explains
+the rules.
 
 This module has no clock and no I/O. All times are microseconds.
 """
@@ -12,7 +13,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.limits import DATAGRAM_BYTES_MINIMUM, IN_FLIGHT_BYTES_MAXIMUM
+from raftudp.limits import DATAGRAM_BYTES_MINIMUM, GSO_BYTES_MAXIMUM, IN_FLIGHT_BYTES_MAXIMUM
 
 NEVER: Final = 2**62
 """A time that is never reached."""
@@ -21,6 +22,8 @@ FIRST_WINDOW_DATAGRAMS: Final = 32
 SMALLEST_WINDOW_DATAGRAMS: Final = 3
 BURST_DATAGRAMS: Final = 10
 """So many datagrams may leave at once after a pause (RFC 9002, section 7.7)."""
+BURST_DATAGRAMS_CONGESTED: Final = 2
+"""The same after a queue has overflowed."""
 TIMER_US: Final = 1_000
 """The precision of the event loops' timers."""
 QUEUE_US_MINIMUM: Final = 1_500
@@ -34,9 +37,20 @@ spoil all of its measurements.
 """
 DRAIN_ROUND_TRIPS: Final = 10
 """A full path is drained after at least so many round trips, and at most twice as many."""
-CYCLES_OF_HOLDING: Final = 4
-OVERFLOW_LOSS: Final = 0.04
-"""If a larger share is lost while the pipe does not grow, a queue probably overflows."""
+OVERFLOW_LOSS: Final = 0.15
+"""If a larger share is lost, a queue overflows, even if the round trip does not show it."""
+FULL_QUEUE_US_MINIMUM: Final = 300
+"""A loss is taken for congestion if the queue is at least this long, and 1/32 of the base."""
+CLEAN_CYCLES: Final = 3
+"""A loss at a queue after so many cycles without one is hardly random."""
+EXCUSED_CYCLES: Final = 8
+"""After a loss without a queue, so many cycles with losses count as random."""
+CEILING_FACTOR: Final = 0.7
+CEILING_DATAGRAMS_PER_CYCLE: Final = 0.3
+CEILING_DATAGRAMS_PER_CUBIC_S: Final = 0.4
+"""The ceiling falls and rises about as the window of CUBIC does (RFC 9438, section 4)."""
+SILENT_TIMEOUTS: Final = 3
+"""After a silence of so many timeouts, heavy loss is persistent congestion (RFC 9002, 7.6)."""
 LOSS_DATAGRAMS: Final = 512
 """`Path.loss` is an average over about so many datagrams."""
 LOSSY_FROM: Final = 0.004
@@ -91,20 +105,28 @@ class Path:
         "_base_rtt_us",
         "_batch_bytes",
         "_batch_us",
+        "_ceiling_bytes",
+        "_ceiling_cycles",
+        "_ceiling_us",
+        "_clean_cycles",
         "_counted",
         "_cycle",
-        "_cycles_to_hold",
         "_datagram_bytes",
         "_drain_us",
+        "_excused_cycles",
         "_is_draining",
         "_is_starting",
+        "_latest_rtt_us",
         "_lowest_rtt_us",
         "_measures_base",
         "_paced_us",
         "_pipe_bytes",
         "_previous",
-        "_queue_us_limit",
+        "_regained_bytes",
+        "_run_bytes",
+        "_silent_since_us",
         "_timeouts",
+        "_unanswered_bytes",
         "_variation_us",
         "delivered_bytes",
         "in_flight_bytes",
@@ -119,12 +141,10 @@ class Path:
         self._datagram_bytes = datagram_bytes
         self.rtt_us = 0
         """The smoothed round-trip time (RFC 9002, section 5.3); 0 until one was measured."""
-        self._variation_us = 0
+        self._variation_us = self._latest_rtt_us = 0
         self._base_rtt_us = 0
         """The round-trip time without a queue of this sender."""
         self._lowest_rtt_us = NEVER
-        self._queue_us_limit = QUEUE_US_MAXIMUM
-        """Lower after losses at a queue that cannot get as long as this sender wanted."""
         self.loss = 0.0
         """The share of the latest datagrams that counted as lost, from 0 to 1."""
         self._counted = 0
@@ -146,8 +166,19 @@ class Path:
         """The latest time at which something was acknowledged, and how much."""
         self._is_starting = True
         """The path seems to have much room, so the window doubles in each round trip."""
-        self._cycles_to_hold = 0
-        """For so many cycles the window leaves no room to grow, because a queue overflowed."""
+        self._ceiling_bytes = self._ceiling_us = self._ceiling_cycles = 0
+        """The window after the latest congestion, or 0; its time; and the full cycles since."""
+        self._clean_cycles = 0
+        """Full cycles in a row without a loss."""
+        self._excused_cycles = 0
+        self._run_bytes = 1
+        """The least room that a sender gets."""
+        self._silent_since_us = 0
+        """Since when an acknowledgement is expected."""
+        self._unanswered_bytes = 0
+        """What was in flight at the end of a long silence. 0 from the next cycle on."""
+        self._regained_bytes = 0
+        """In the cycle after persistent congestion, repetitions raise the pipe up to this."""
         self._drain_us = NEVER
         self._is_draining = False
         """The window is half of the pipe for one cycle, to measure the base round trip again."""
@@ -171,6 +202,9 @@ class Path:
     def room_bytes(self, now_us: int) -> int:
         """How much may leave now as one run; 0 if `may_send` is false. The last datagram of the run
         may go beyond it.
+
+        It is at least what the path delivers in a millisecond. Otherwise each small acknowledgement
+        would release a small run, which gets a small acknowledgement again.
         """
         if not self.may_send(now_us):
             return 0
@@ -178,7 +212,7 @@ class Path:
         if us_per_byte := self._us_per_byte:
             paced_us = max(self._paced_us, now_us - self._burst_us(us_per_byte))
             room_bytes = min(room_bytes, int((now_us + TIMER_US - paced_us) / us_per_byte) + 1)
-        return max(room_bytes, 1)
+        return 1 if self.may_probe else max(room_bytes, self._run_bytes)
 
     @property
     def _us_per_byte(self) -> float:
@@ -186,7 +220,8 @@ class Path:
         return 0.8 * self._base_rtt_us / self.window_bytes
 
     def _burst_us(self, us_per_byte: float) -> float:
-        return BURST_DATAGRAMS * self._datagram_bytes * us_per_byte
+        datagrams = BURST_DATAGRAMS_CONGESTED if self._ceiling_bytes else BURST_DATAGRAMS
+        return datagrams * self._datagram_bytes * us_per_byte
 
     def next_send_us(self) -> int:
         """When a sender that has more to send should ask `may_send` again. NEVER if the window is
@@ -201,11 +236,15 @@ class Path:
         """How long an acknowledgement may take (RFC 9002, section 6.2.1). It doubles with each
         timeout in a row.
         """
-        timeout_us = FIRST_TIMEOUT_US
-        if self.rtt_us:
-            margin_us = max(4 * self._variation_us, self.rtt_us // 4)
-            timeout_us = min(max(self.rtt_us + margin_us, TIMEOUT_US_MINIMUM), RTT_US_MAXIMUM)
+        timeout_us = self._first_timeout_us
         return max(timeout_us, min(timeout_us << min(self._timeouts, 8), BACKOFF_US_MAXIMUM))
+
+    @property
+    def _first_timeout_us(self) -> int:
+        if not self.rtt_us:
+            return FIRST_TIMEOUT_US
+        margin_us = max(4 * self._variation_us, self.rtt_us // 4)
+        return min(max(self.rtt_us + margin_us, TIMEOUT_US_MINIMUM), RTT_US_MAXIMUM)
 
     @property
     def idle_rtt_us(self) -> int:
@@ -241,6 +280,8 @@ class Path:
         """Record a datagram or a run. Later, pass the result to `arrived`, `lost` or `forget`."""
         # Such a datagram meets no queue of this sender.
         measures_base = not self.in_flight_bytes
+        if measures_base and not self.may_probe:
+            self._silent_since_us = now_us
         # A heartbeat does not wait for the window, so it may leave before the queue is drained.
         if self._measures_base and self.in_flight_bytes < self.window_bytes:
             measures_base, self._measures_base = True, False
@@ -259,6 +300,10 @@ class Path:
         `timed` is the one of them that was sent last. None if it was sent more than once, because
         then it is unknown which copy arrived.
         """
+        silent_us, self._silent_since_us = now_us - self._silent_since_us, now_us
+        was_silent = (
+            silent_us > TIMEOUT_US_MINIMUM and silent_us > SILENT_TIMEOUTS * self._first_timeout_us
+        )
         self.in_flight_bytes -= size_bytes
         self.delivered_bytes += size_bytes
         self._timeouts = 0
@@ -271,21 +316,40 @@ class Path:
         cycle.batch_bytes = max(cycle.batch_bytes, self._batch_bytes)
         if timed is not None:
             self._measure(timed, now_us)
+        elif self._pipe_bytes < self._regained_bytes:
+            # Repetitions measure nothing, and a whole old window of them may wait.
+            self._pipe_bytes += size_bytes // 2
+            self._set_window()
+        if was_silent:
+            self._unanswered_bytes = self.in_flight_bytes  # the receiver may only have paused
 
     def lost(self, sent: Sent, count: int = 1) -> None:
         """Record that a run of `count` datagrams counts as lost."""
         self.forget(sent)
         self.note_outcome(0, count)
         cycle = self._cycle
+        if self._regained_bytes and sent.sent_us < cycle.began_us:
+            return  # the window has shrunk for this already
         cycle.lost += count
+        cycle.loss_rtt_us = min(cycle.loss_rtt_us, self._latest_rtt_us)
         cycle.lost_bytes += sent.size_bytes
-        if cycle.lost_bytes > self.window_bytes:
+        if 0 < self._unanswered_bytes < 2 * cycle.lost_bytes:
+            self._start_again()
+        elif cycle.lost_bytes > self.window_bytes:
             # Repetitions measure nothing. Without this, a window that is far too large would be
             # filled with them forever.
             cycle.lost_bytes = 0
             self._pipe_bytes //= 2
             self._is_starting = False
             self._set_window()
+
+    def _start_again(self) -> None:
+        """After persistent congestion nothing is known about the rate."""
+        self._regained_bytes = max(self._unanswered_bytes // 2, 1)
+        self._unanswered_bytes = self._ceiling_bytes = 0
+        self._pipe_bytes, self._is_starting = self._datagram_bytes, True
+        self._previous = _Cycle(0, self._pipe_bytes)
+        self._begin_cycle(self._silent_since_us)
 
     def forget(self, sent: Sent) -> None:
         """Stop counting a datagram whose outcome no longer matters."""
@@ -307,13 +371,14 @@ class Path:
         A base that has risen counts less. It may be the queue of other senders with this rule, and
         they would drive each other up.
         """
-        wanted_us = min(self._lowest_rtt_us // 3, self._queue_us_limit)
+        wanted_us = self._lowest_rtt_us // 3
         return min(max(wanted_us, self._base_rtt_us // 10, QUEUE_US_MINIMUM), QUEUE_US_MAXIMUM)
 
     def _measure(self, timed: Sent, now_us: int) -> None:
         sent_us = timed.sent_us
         rtt_us = min(now_us - sent_us, RTT_US_MAXIMUM) or 1
         self.note_round_trip(rtt_us)
+        self._latest_rtt_us = rtt_us
         # The base also rises: after a change of the route, or beside a stream that keeps a queue.
         if timed.measures_base or rtt_us < self._base_rtt_us or not self._base_rtt_us:
             self._base_rtt_us = rtt_us
@@ -342,18 +407,18 @@ class Path:
     def _end_cycle(self, now_us: int) -> None:
         """Draw the conclusions. What a cycle measures was sent in the previous one."""
         cycle, previous = self._cycle, self._previous
-        if self._is_draining or self._cycles_to_hold:
+        if self._is_draining:
             # A window that was reduced on purpose says nothing about the path.
             self._is_draining = cycle.was_full = False
-            self._cycles_to_hold = max(0, self._cycles_to_hold - 1)
         if previous.was_full:
             self._adapt(cycle, previous, now_us)
         else:
             # The path may be able to deliver more than it did.
             cycle.pipe_bytes = self._pipe_bytes
-            if not (cycle.was_full or self._cycles_to_hold):
+            if not cycle.was_full:
                 self._drain_us = NEVER
         self._previous = cycle
+        self._unanswered_bytes = self._regained_bytes = 0
         self._begin_cycle(now_us)
 
     def _begin_cycle(self, now_us: int) -> None:
@@ -366,38 +431,63 @@ class Path:
         has_grown = 20 * cycle.pipe_bytes > 21 * cycle.first_pipe_bytes
         queue_us, wanted_us = cycle.rtt_us - self._base_rtt_us, self._queue_us
         self._is_starting = has_grown and queue_us < wanted_us // 4
-        if has_grown:
-            return
-        if not cycle.lost:
-            self._queue_us_limit = min(self._queue_us_limit * 65 // 64, QUEUE_US_MAXIMUM)
-        elif QUEUE_US_MINIMUM < queue_us < wanted_us:
-            # The link has less room than we aim for. A TCP stream beside us would get nothing.
-            self._queue_us_limit = max(queue_us // 2, QUEUE_US_MINIMUM)
-        if cycle.lost > 2 + OVERFLOW_LOSS * cycle.arrived and not self._cycles_to_hold:
-            self._cycles_to_hold = CYCLES_OF_HOLDING
-        if self._drain_us == NEVER:
+        self._ceiling_cycles += 1
+        if cycle.lost and not has_grown:
+            self._judge_losses(cycle, previous, now_us)
+        self._clean_cycles = 0 if cycle.lost else self._clean_cycles + 1
+        if self._drain_us == NEVER and not has_grown:
             # At multiples of a power of two, so that the paths of one process drain together.
             # Otherwise each would take the queue of the others for its base.
             bits = (DRAIN_ROUND_TRIPS * max(self._base_rtt_us, CYCLE_US_MINIMUM)).bit_length()
             self._drain_us = ((now_us >> bits) + 1) << bits
 
+    def _judge_losses(self, cycle: _Cycle, previous: _Cycle, now_us: int) -> None:
+        """Move the ceiling. Random loss also comes without a queue, and does not pause after a
+        reduction. So it never brings the ceiling below what the path delivers.
+        """
+        base_us = self._base_rtt_us
+        queue_us = cycle.loss_rtt_us - base_us
+        least_bytes = self._pipe_bytes * base_us // (base_us + QUEUE_US_MINIMUM)
+        if not (cycle.overflows and previous.overflows):
+            if queue_us < max(base_us // 32, FULL_QUEUE_US_MINIMUM):
+                self._ceiling_bytes += self._ceiling_bytes // 8
+                if not previous.lost:
+                    self._excused_cycles = EXCUSED_CYCLES
+                return
+            is_long = queue_us > max(base_us // 16, QUEUE_US_MINIMUM)
+            if is_long and self._clean_cycles >= CLEAN_CYCLES and not self._excused_cycles:
+                least_bytes = 0  # another stream has filled the queue, and needs room
+            else:
+                least_bytes += cycle.batch_bytes
+            self._excused_cycles = max(0, self._excused_cycles - 1)
+        if self._ceiling_cycles > 1 or not self._ceiling_bytes:  # else the old window caused them
+            self._ceiling_bytes = max(int(CEILING_FACTOR * self.window_bytes), least_bytes)
+            self._ceiling_us, self._ceiling_cycles = now_us, 0
+
     def _set_window(self) -> None:
+        pipe_us = self._base_rtt_us + QUEUE_US_MINIMUM
+        self._run_bytes = 1
         if self._is_draining:
             self.window_bytes = max(self._pipe_bytes // 2, self._datagram_bytes)
             return
         span_us = base_us = self._base_rtt_us
-        if self._cycles_to_hold:
-            span_us += QUEUE_US_MINIMUM
-        elif self._is_starting:
+        if self._is_starting:
             span_us += base_us + 2 * QUEUE_US_MINIMUM
         else:
             span_us += self._queue_us
-        window_bytes = self._pipe_bytes * span_us // (base_us + QUEUE_US_MINIMUM)
+        window_bytes = self._pipe_bytes * span_us // pipe_us
         # A receiver that syncs a disk answers in batches, and the next batch must be on its way
         # meanwhile. The one datagram lets a small window grow, and equalises the shares of senders.
         window_bytes += max(self._previous.batch_bytes, self._datagram_bytes)
+        if self._ceiling_bytes:
+            since_s = (self._cycle.began_us - self._ceiling_us) / 1e6
+            rise = CEILING_DATAGRAMS_PER_CYCLE * self._ceiling_cycles
+            rise += CEILING_DATAGRAMS_PER_CUBIC_S * since_s**3
+            window_bytes = min(window_bytes, self._ceiling_bytes + int(rise * self._datagram_bytes))
         smallest_bytes = SMALLEST_WINDOW_DATAGRAMS * self._datagram_bytes
         self.window_bytes = min(max(window_bytes, smallest_bytes), IN_FLIGHT_BYTES_MAXIMUM)
+        run_bytes = min(self._pipe_bytes * TIMER_US // pipe_us, self.window_bytes // 4)
+        self._run_bytes = max(1, min(run_bytes, GSO_BYTES_MAXIMUM) - self._datagram_bytes)
 
 
 class _Cycle:
@@ -412,6 +502,8 @@ class _Cycle:
     """The largest pipe that was measured."""
     rtt_us: int = NEVER
     """The shortest round trip. Unlike the average, it is not raised by pauses of a process."""
+    loss_rtt_us: int = NEVER
+    """The shortest round trip of the datagrams that showed a loss."""
     batch_bytes: int = 0
     """The most that was acknowledged at one time."""
     was_full: bool = False
@@ -419,3 +511,8 @@ class _Cycle:
     arrived: int = 0
     lost: int = 0
     lost_bytes: int = 0
+
+    @property
+    def overflows(self) -> bool:
+        """Whether more was lost than chance explains."""
+        return self.lost > 2 + OVERFLOW_LOSS * self.arrived

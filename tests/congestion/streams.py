@@ -7,6 +7,8 @@ from typing import Final
 
 from raftudp.congestion.flight import Flight, single
 from raftudp.congestion.path import NEVER, Path
+from raftudp.congestion.pieces import Progress
+from raftudp.congestion.ranges import Ranges
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.simulation.links import Link, Links
 
@@ -19,7 +21,7 @@ class Bottleneck:
 
     def __init__(self, link: Link, seed: int = 0) -> None:
         self.schedule = EventQueue()
-        self._random = Random(seed)
+        self.random = Random(seed)
         self.queues_us: list[int] = []
         """How long each datagram waited for the link."""
         self.change(link)
@@ -27,7 +29,7 @@ class Bottleneck:
     def change(self, link: Link) -> None:
         """Another route from now on."""
         self.link = link
-        self._links = Links(link, self._random, lambda _: DATAGRAM_BYTES)
+        self._links = Links(link, self.random, lambda _: DATAGRAM_BYTES)
 
     def answer_us(self) -> int | None:
         """Send a datagram now. Returns when it is acknowledged; None if it is lost."""
@@ -44,40 +46,59 @@ class Bottleneck:
 
 
 class Stream:
-    """A sender with a `Path`. It sends again what was lost."""
+    """A sender with a `Path`. It sends runs, and sends again what was lost.
 
-    def __init__(self, bottleneck: Bottleneck, total_bytes: int = 2**60) -> None:
+    An acknowledgement names one datagram, and all before the first gap.
+    """
+
+    def __init__(
+        self, bottleneck: Bottleneck, total_bytes: int = 2**60, answer_loss: float = 0.0
+    ) -> None:
         self._bottleneck, self._schedule = bottleneck, bottleneck.schedule
+        self._answer_loss = answer_loss
         self.path = Path(DATAGRAM_BYTES)
         self._flight = Flight(self.path)
-        self._count = total_bytes // DATAGRAM_BYTES
-        self._next = 0
-        self._lost: list[int] = []
-        self._arrived: set[int] = set()
+        self._pieces = Progress(total_bytes // DATAGRAM_BYTES)
+        self._received = Ranges()
         self._timer_us = NEVER
-        self.sent_bytes = 0
+        self._paused_until_us = 0
+        self._waiting: list[range] = []
+        self.runs: list[int] = []
+        """The datagrams of each run that was sent."""
         self.done_us = NEVER
         self._send()
 
     @property
+    def sent_bytes(self) -> int:
+        """With repetitions."""
+        return sum(self.runs) * DATAGRAM_BYTES
+
+    @property
     def arrived_bytes(self) -> int:
         """Without repetitions."""
-        return len(self._arrived) * DATAGRAM_BYTES
+        return self._received.count * DATAGRAM_BYTES
+
+    def pause(self, duration_us: int) -> None:
+        """The receiver stands still for this time, and then answers all at once."""
+        self._paused_until_us = self._schedule.now_us + duration_us
+        self._schedule.after(duration_us, self._answer)
 
     def _send(self) -> None:
-        now_us = self._schedule.now_us
-        self._lost += [number for lost in self._flight.take_lost(now_us) for number in lost]
-        while (self._lost or self._next < self._count) and self.path.may_send(now_us):
-            is_repeated = bool(self._lost)
-            number = self._lost.pop() if is_repeated else self._next
-            self._next += not is_repeated
-            self._flight.sent(single(number), DATAGRAM_BYTES, now_us, is_repeated)
-            self.sent_bytes += DATAGRAM_BYTES
-            if (answer_us := self._bottleneck.answer_us()) is not None:
-                self._schedule.at(answer_us, self._acknowledge, number)
-        has_more = self._lost or self._next < self._count
+        now_us, pieces = self._schedule.now_us, self._pieces
+        for lost in self._flight.take_lost(now_us):
+            pieces.lost.add(lost)
+        while (pieces.lost or pieces.has_new) and (room_bytes := self.path.room_bytes(now_us)):
+            is_repeated, count = bool(pieces.lost), -(-room_bytes // DATAGRAM_BYTES)
+            numbers = pieces.take_lost(count) if is_repeated else pieces.take_new(count)
+            self._flight.sent(numbers, len(numbers) * DATAGRAM_BYTES, now_us, is_repeated)
+            self.runs.append(len(numbers))
+            for number in numbers:
+                if (answer_us := self._bottleneck.answer_us()) is not None:
+                    self._schedule.at(answer_us, self._receive, single(number))
+        has_more = pieces.lost or pieces.has_new
         due_us = min(self._flight.deadline_us(), self.path.next_send_us() if has_more else NEVER)
         if due_us < self._timer_us:
+            assert due_us > now_us, "a sender would wake up without end"
             self._timer_us = due_us
             self._schedule.at(due_us, self._ring, due_us)
 
@@ -86,11 +107,25 @@ class Stream:
             self._timer_us = NEVER
             self._send()
 
-    def _acknowledge(self, number: int) -> None:
-        self._arrived.add(number)
-        if len(self._arrived) == self._count:
-            self.done_us = min(self.done_us, self._schedule.now_us)
-        self._flight.arrived([single(number)], self._schedule.now_us)
+    def _receive(self, numbers: range) -> None:
+        self._waiting.append(numbers)
+        self._answer()
+
+    def _answer(self) -> None:
+        now_us = self._schedule.now_us
+        if now_us < self._paused_until_us:
+            return
+        waiting, self._waiting = self._waiting, []
+        for numbers in waiting:
+            self._received.add(numbers)
+            if self._answer_loss and self._bottleneck.random.random() < self._answer_loss:
+                continue
+            reported = [numbers, *([self._received.first] if 0 in self._received else [])]
+            self._flight.arrived(
+                [new for each in reported for new in self._pieces.acknowledge(each)], now_us
+            )
+        if self._pieces.is_complete:
+            self.done_us = min(self.done_us, now_us)
         self._send()
 
 

@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
-from statistics import median
+from statistics import mean, median
 
 import pytest
 
-from raftudp.congestion.path import BURST_DATAGRAMS, FIRST_WINDOW_DATAGRAMS, NEVER, Path
+from raftudp.congestion.path import (
+    BURST_DATAGRAMS,
+    FIRST_WINDOW_DATAGRAMS,
+    NEVER,
+    SMALLEST_WINDOW_DATAGRAMS,
+    Path,
+)
 from raftudp.limits import IN_FLIGHT_BYTES_MAXIMUM
 from raftudp.simulation.links import Link
 from tests.congestion.streams import DATAGRAM_BYTES, MBIT, Bottleneck, RenoStream, Stream
@@ -65,6 +71,55 @@ def test_a_tcp_stream_gets_a_third_of_the_link_and_leaves_some(rtt_ms: int) -> N
     ours, theirs = shares(bottleneck, [stream, RenoStream(bottleneck)], 10)
     assert theirs > 1 / 3
     assert ours > 0.05
+
+
+@pytest.mark.parametrize(("rtt_ms", "queue_ms"), [(10, 5), (30, 5), (30, 10)])
+def test_a_tcp_stream_gets_a_fair_share_of_a_short_queue(rtt_ms: int, queue_ms: int) -> None:
+    """The queue is too short to slow down a sender that only looks at the delay."""
+    bottleneck = Bottleneck(Link(rtt_ms * 1_000, 10 * MBIT, queue_ms * 1_000))
+    stream = Stream(bottleneck)
+    bottleneck.run(1)
+    reno = RenoStream(bottleneck)
+    bottleneck.run(2 + rtt_ms / 30)
+    assert min(shares(bottleneck, [stream, reno], 5 + rtt_ms // 10)) > 1 / 3
+
+
+def test_a_fast_path_gets_runs_and_its_socket_buffer_does_not_overflow() -> None:
+    """A buffer of 212,992 bytes holds 135 kB of datagrams. Here the receiver is the limit, and it
+    acknowledges each datagram alone.
+    """
+    rate = 1_600 * MBIT
+    bottleneck = Bottleneck(Link(200, rate, 135_000 * 1_000_000 // rate))
+    stream = Stream(bottleneck)
+    bottleneck.run(0.06)
+    stream.runs.clear()
+    before_bytes = stream.arrived_bytes
+    bottleneck.run(0.02)
+    arrived_bytes = stream.arrived_bytes - before_bytes
+    assert arrived_bytes > 0.95 * 0.02 * rate
+    assert stream.sent_bytes < 1.1 * arrived_bytes
+    assert mean(stream.runs) > 4
+
+
+@pytest.mark.parametrize("is_cut", [False, True])
+def test_the_window_shrinks_after_timeouts_unless_the_receiver_only_paused(is_cut: bool) -> None:
+    """RFC 9002, section 7.6. Then it grows as at the start."""
+    link = Link(30_000, 20 * MBIT)
+    bottleneck = Bottleneck(link)
+    stream = Stream(bottleneck)
+    bottleneck.run(1)
+    if is_cut:
+        bottleneck.change(link._replace(loss=1))
+    else:
+        stream.pause(500_000)
+    bottleneck.run(0.499)
+    bottleneck.change(link)
+    delivered_bytes = stream.path.delivered_bytes
+    while stream.path.delivered_bytes == delivered_bytes:
+        bottleneck.run(0.001)
+    assert (stream.path.window_bytes == SMALLEST_WINDOW_DATAGRAMS * DATAGRAM_BYTES) == is_cut
+    bottleneck.run(0.5)
+    assert shares(bottleneck, [stream], 1)[0] > 0.85
 
 
 @pytest.mark.parametrize(("before_ms", "after_ms"), [(1, 100), (30, 45), (100, 10)])

@@ -155,12 +155,14 @@ def large_value(hosts: Hosts, sources: Sources, link: Link) -> Iterator[Line]:
     yield _against_tcp("`get` of 1 MiB", hosts.result_of(task), tcp_s, 1.2)
 
 
-def backup(hosts: Hosts, sources: Sources, link: Link, size_mb: int) -> Iterator[Line]:
+def backup(
+    hosts: Hosts, sources: Sources, link: Link, size_mb: int, factor: float = 1.3
+) -> Iterator[Line]:
     cluster = Cluster(hosts, sources)
     cluster.fill(size_mb * MB, link)
     tcp_s = _tcp_s(hosts, size_mb * MB)
     time_s = cluster.run("backup", file=str(hosts.directory / "backup"))
-    yield _against_tcp(f"`backup` of {size_mb} MB", time_s, tcp_s, 1.3)
+    yield _against_tcp(f"`backup` of {size_mb} MB", time_s, tcp_s, factor)
 
 
 def long_list(hosts: Hosts, sources: Sources, link: Link, size_mb: int) -> Iterator[Line]:
@@ -171,7 +173,9 @@ def long_list(hosts: Hosts, sources: Sources, link: Link, size_mb: int) -> Itera
     yield _against_tcp(task, cluster.run("list_all"), tcp_s, 1.5)
 
 
-def catch_up(hosts: Hosts, sources: Sources, link: Link, size_mb: int) -> Iterator[Line]:
+def catch_up(
+    hosts: Hosts, sources: Sources, link: Link, size_mb: int, factor: float = 1.3
+) -> Iterator[Line]:
     """The start is the time that the same replica needs if the cluster has no data."""
     cluster = Cluster(hosts, sources)
     hosts.set_links(link)
@@ -181,11 +185,11 @@ def catch_up(hosts: Hosts, sources: Sources, link: Link, size_mb: int) -> Iterat
     before = hosts.set_links(link)[cluster.leader]
     time_s = cluster.restart_follower()
     share = (hosts.set_links(link)[cluster.leader] - before) / (size_mb * MB)
-    factor, share_maximum = (2, 1.3) if link.loss_percent else (1.3, 1.2)
+    factor, share_maximum = (2, 1.3) if link.loss_percent else (factor, 1.2)
     yield Line(
         f"an empty replica gets {size_mb} MB",
-        f"{time_s:.1f} s, {share:.0%} of the bytes",
-        f"TCP {tcp_s:.1f} s; start {start_s:.1f} s",
+        f"{time_s:.2f} s, {share:.0%} of the bytes",
+        f"TCP {tcp_s:.2f} s; start {start_s:.2f} s",
         f"{factor:g} times TCP and the start; {share_maximum:.0%}",
         time_s <= factor * tcp_s + start_s and share <= share_maximum,
     )
