@@ -450,7 +450,7 @@ class Path:
         least_bytes = self._pipe_bytes * base_us // (base_us + QUEUE_US_MINIMUM)
         if not (cycle.overflows and previous.overflows):
             if queue_us < max(base_us // 32, FULL_QUEUE_US_MINIMUM):
-                self._ceiling_bytes += self._ceiling_bytes // 8
+                self._ceiling_bytes = min(self._ceiling_bytes * 9 // 8, IN_FLIGHT_BYTES_MAXIMUM)
                 if not previous.lost:
                     self._excused_cycles = EXCUSED_CYCLES
                 return
@@ -483,7 +483,10 @@ class Path:
             since_s = (self._cycle.began_us - self._ceiling_us) / 1e6
             rise = CEILING_DATAGRAMS_PER_CYCLE * self._ceiling_cycles
             rise += CEILING_DATAGRAMS_PER_CUBIC_S * since_s**3
-            window_bytes = min(window_bytes, self._ceiling_bytes + int(rise * self._datagram_bytes))
+            ceiling_bytes = self._ceiling_bytes + int(rise * self._datagram_bytes)
+            if ceiling_bytes > 4 * window_bytes:
+                self._ceiling_bytes = 0  # it says nothing about the path any more
+            window_bytes = min(window_bytes, ceiling_bytes)
         smallest_bytes = SMALLEST_WINDOW_DATAGRAMS * self._datagram_bytes
         self.window_bytes = min(max(window_bytes, smallest_bytes), IN_FLIGHT_BYTES_MAXIMUM)
         run_bytes = min(self._pipe_bytes * TIMER_US // pipe_us, self.window_bytes // 4)

@@ -5,9 +5,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from pathlib import Path
+from unittest import mock
 
 import pytest
+
+from raftudp.simulation import clients, process
+from raftudp.simulation.transport import ENVELOPE_BYTES
 
 WITH_EVERY_INTERPRETER = {"test_determinism.py", "test_command.py"}
 SLOW = {
@@ -29,3 +34,13 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.thorough)
         if item.path.name in SLOW:
             item.add_marker(pytest.mark.slow)
+
+
+@pytest.fixture(scope="module")
+def ethernet() -> Iterator[None]:
+    """All paths have datagrams of 1,472 bytes, as TCP has in the comparison."""
+    with (
+        mock.patch.object(process, "BODY_BYTES", 1_472 - ENVELOPE_BYTES),
+        mock.patch.object(clients, "BODY_BYTES", 1_472 - ENVELOPE_BYTES),
+    ):
+        yield

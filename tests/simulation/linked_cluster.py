@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from random import Random
 from typing import Final
 
 from raftudp.client.requests import Get
@@ -113,6 +114,20 @@ class LinkedCluster(World):
             )
         )
         return follower.name
+
+    def pause_often(self, pause_us: int, between_us: int, random: Random) -> None:
+        """From now on each replica stands still again and again. The times are maxima."""
+
+        def pause(process: Process) -> None:
+            process.is_paused = True
+            self.schedule.after(random.randrange(pause_us), resume, process)
+
+        def resume(process: Process) -> None:
+            process.resume()
+            self.schedule.after(random.randrange(between_us), pause, process)
+
+        for process in self.pods.running():
+            pause(process)
 
     def has_applied(self, name: str, index: int) -> bool:
         """Whether the store of this replica has the log up to `index`."""

@@ -14,24 +14,28 @@ from raftudp.consensus.messages import AddressedMessage
 from raftudp.diagnosis.path_figures import ROUND_TRIP, follower_losses, path_figures
 from raftudp.replica.compaction import Compaction
 from raftudp.simulation.links import Link
-from raftudp.simulation.process import Process
 from raftudp.simulation.transport import PlainTransport
 from raftudp.store.commands import Put
 from raftudp.wire.client_messages import DiagnosisAnswer, Figure
 from tests.simulation.linked_cluster import MBIT, LinkedCluster
 
+pytestmark = pytest.mark.usefixtures("ethernet")
 SHORT_LOG = Compaction(entries=400, bytes=300_000)
 """An empty replica needs a snapshot."""
 SMALL = Put(b"key", bytes(100))
 
 
-def catch_up(link: Link, megabytes: int, compaction: Compaction) -> tuple[float, float]:
+def catch_up(
+    link: Link, megabytes: int, compaction: Compaction, pause_us: int = 0
+) -> tuple[float, float]:
     """The seconds until an empty replica has the data, and the bytes sent for each byte of it."""
     cluster = LinkedCluster(compaction)
     cluster.fill(megabytes)
     links = cluster.use(link)
     leader = cluster.leader
     name, index = cluster.wipe_follower(), leader.state.commit_index
+    if pause_us:
+        cluster.pause_often(pause_us, 10 * pause_us, Random(1))
     before_bytes = links.sent_bytes[leader.name]
     seconds = cluster.wait_until(lambda: cluster.has_applied(name, index))
     assert cluster.checks.leaders == 1
@@ -51,7 +55,7 @@ def catch_up(link: Link, megabytes: int, compaction: Compaction) -> tuple[float,
 def test_a_snapshot_fills_the_link_and_is_sent_once(
     link: Link, megabytes: int, limit_s: float, sent_limit: float
 ) -> None:
-    """Headers take 18%, and on a slow link the heartbeats 2%."""
+    """Headers take 14%, and on a slow link the heartbeats 2%."""
     seconds, sent = catch_up(link, megabytes, SHORT_LOG)
     assert seconds < limit_s
     assert sent < sent_limit
@@ -63,6 +67,14 @@ def test_entries_fill_the_link_and_only_lost_ones_are_sent_again(loss: float) ->
     seconds, sent = catch_up(Link(30_000, 20 * MBIT, loss=loss), 2, Compaction())
     assert seconds < 1.3 * (1 + 6 * loss)
     assert sent < 1.27 * (1 + 2.5 * loss)
+
+
+@pytest.mark.parametrize("compaction", [SHORT_LOG, Compaction()])
+def test_a_catch_up_with_loss_and_pauses_sends_little_twice(compaction: Compaction) -> None:
+    """A pause must neither let the window overflow the queue, nor make datagrams seem lost."""
+    seconds, sent = catch_up(Link(12_000, 20 * MBIT, loss=0.02), 2, compaction, pause_us=60_000)
+    assert seconds < 2 * 0.9
+    assert sent < 1.3
 
 
 @pytest.mark.parametrize(
@@ -115,19 +127,9 @@ def test_a_datagram_lost_between_replicas_hardly_delays_small_writes(
 @pytest.mark.parametrize("rtt_ms", [1, 20])
 def test_pauses_of_the_processes_are_not_taken_for_a_queue(rtt_ms: int) -> None:
     """On a busy machine each replica stands still for up to 20 ms, again and again."""
-    cluster, random = LinkedCluster(), Random(1)
+    cluster = LinkedCluster()
     cluster.use(Link(rtt_ms * 1_000, 20 * MBIT))
-
-    def pause(process: Process) -> None:
-        process.is_paused = True
-        cluster.schedule.after(random.randrange(20_000), resume, process)
-
-    def resume(process: Process) -> None:
-        process.resume()
-        cluster.schedule.after(random.randrange(10_000), pause, process)
-
-    for process in cluster.pods.running():
-        pause(process)
+    cluster.pause_often(20_000, 10_000, Random(1))
     caller = cluster.caller()
     caller.repeat(Put(b"key", bytes(20_000)), at_a_time=16)
     cluster.wait(2)

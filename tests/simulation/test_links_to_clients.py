@@ -22,6 +22,7 @@ from raftudp.store.commands import Put
 from raftudp.wire.client_messages import Backup
 from tests.simulation.linked_cluster import MBIT, TIMEOUT_US, Caller, LinkedCluster
 
+pytestmark = pytest.mark.usefixtures("ethernet")
 FAST = Link(200, 10_000 * MBIT)
 MB = 1_000_000
 
