@@ -37,7 +37,7 @@ from raftudp.simulation.schedules.scenes import BUG_SCENES, SCENES, Scene
 from raftudp.simulation.settings import FAULTS, Settings
 from raftudp.simulation.tested_machine import find_tested_machine
 from raftudp.simulation.trace_lines import line
-from raftudp.simulation.world import World
+from raftudp.simulation.world import Counts, World
 from raftudp.timeline.scene_text import scene_lines
 
 SEEDS_DEFAULT = 100
@@ -326,7 +326,14 @@ def _print_report(report: Report, settings: Settings, real_s: float, as_json: bo
         ("additions", f"{total.additions:,}, and {total.removals:,} removals"),
         ("snapshots installed", f"{total.snapshots:,}"),
         ("recoveries", f"{total.recoveries:,}, which lost {total.commits_lost:,} writes"),
+        (
+            "large entries",
+            f"{total.large_entries:,}, and {total.command_parts:,} parts of commands",
+        ),
+        ("incomplete entries", f"met {_interruptions(total)}"),
+        ("runs of pieces", f"{total.piece_runs:,}"),
         ("messages", f"{total.messages:,}, of them {total.messages_lost:,} lost"),
+        ("too large for path", f"{total.too_large:,} of the lost messages"),
         ("histories searched", f"{total.searched:,}, of them {total.undecided:,} undecided"),
         ("time", f"{simulated_s:,.0f} s simulated in {real_s:,.1f} s"),
         ("digest", report.digest),
@@ -334,6 +341,17 @@ def _print_report(report: Report, settings: Settings, real_s: float, as_json: bo
     )
     for name, value in rows:
         click.echo(f"{name:20}{value}")
+
+
+def _interruptions(total: Counts) -> str:
+    counts = {
+        "crashes": total.crashes_with_pieces,
+        "elections": total.terms_with_pieces,
+        "snapshots": total.snapshots_with_pieces,
+        "pieces of other terms": total.pieces_of_other_terms,
+        "of other sizes": total.pieces_of_other_sizes,
+    }
+    return ", ".join(f"{count:,} {name}" for name, count in counts.items())
 
 
 def _print_failure(failed: Failed, settings: Settings) -> None:

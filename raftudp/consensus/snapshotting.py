@@ -248,6 +248,7 @@ def install(
     state.commit_index = state.delivered_index = head.index
     state.is_open = head.opened is not None and head.opened == state.cluster
     state.reorder_buffer.clear()
+    state.incoming_entries.clear()
     state.note(Action.SNAPSHOT_INSTALLED, arrived.leader, index=head.index)
     return head, _accepted(state, incoming.round, head.index)
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass
+from hashlib import shake_128
 from random import Random
 from typing import Final, NamedTuple, TypeAlias, cast
 
@@ -37,6 +38,7 @@ from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.simulation.network import EncryptedPacket
+from raftudp.simulation.path_sizes import PathSizes
 from raftudp.simulation.settings import BODY_BYTES
 from raftudp.simulation.tested_machine import TestedMachine
 from raftudp.simulation.transport import AnswerPacket, RequestPacket, Send, address_of, name_at
@@ -55,7 +57,9 @@ LEASED_PREFIX: Final = b"t"
 KNOWN_MAXIMUM: Final = 4
 """Keys whose values a client remembers for its transactions."""
 LARGE_VALUE_BYTES: Final = 2_500
-"""A value for which more than one entry and more than one datagram are needed."""
+"""Most large values have this size, so that the pieces of one fit into another."""
+LARGE_VALUE_BYTES_RANGE: Final = (700, 12_000)
+"""The sizes of the other large values. Small sizes are more frequent."""
 SMALL_BYTES: Final = 256
 """A command of this size always fits into one datagram."""
 DONE: Final = (Written, Deleted, Swapped, Transacted, Renewed, Found, Replied)
@@ -103,6 +107,7 @@ class CallerEnvironment:
     send: Send
     keys: KeyRing | None
     """They encrypt messages. With None, messages are sent as objects."""
+    path_sizes: PathSizes | None = None
 
 
 class SimulatedCaller(ABC):
@@ -118,6 +123,7 @@ class SimulatedCaller(ABC):
         self._random = environment.random
         self._network_send = environment.send
         self._keys = environment.keys
+        self._path_sizes = environment.path_sizes
         self._servers = environment.servers
         self._timer_us = -1
         self._sent = 0
@@ -134,13 +140,18 @@ class SimulatedCaller(ABC):
         self._session = self._new_session()
 
     def _new_session(self) -> Session:
+        needs_bytes = self._encryptor is not None or self._path_sizes is not None
         return FastPathSession(
             self._servers,
             client_id=self._random.randbytes(16),
             random=Random(self._random.getrandbits(64)),
-            body_bytes=lambda _: BODY_BYTES,
-            encode=_encode_large if self._encryptor is None else encode_request,
+            body_bytes=self._body_bytes,
+            encode=encode_request if needs_bytes else _encode_large,
         )
+
+    def _body_bytes(self, server: str) -> int:
+        sizes = self._path_sizes
+        return BODY_BYTES if sizes is None else sizes.known_bytes(self.name, name_at(server))
 
     @abstractmethod
     def _complete(self, handle: int, value: Value | ClientError, cluster: Cluster | None) -> None:
@@ -228,14 +239,18 @@ class SimulatedClient(SimulatedCaller):
         *,
         checks: Checks,
         interval_us: int,
+        large_share: float,
         machine: TestedMachine | None = None,
     ) -> None:
-        """`checks` tell the current state of the run. `machine` gets half of the operations."""
+        """`checks` tell the current state of the run. `large_share` is the fraction of large
+        values. `machine` gets half of the operations.
+        """
         super().__init__(name, environment)
         self._name = name.encode()
         self._checks = checks
         self._machine = machine
         self._interval_us = interval_us
+        self._large_share = large_share
         self._cluster_id = b""
         self._open: dict[int, Invocation] = {}
         self._is_asking = True
@@ -321,8 +336,8 @@ class SimulatedClient(SimulatedCaller):
         value = self._new_value()
         if draw > 0.96:
             return self._choose_leased(value)
-        if draw < 0.65:
-            value = value.ljust(LARGE_VALUE_BYTES, b".")
+        if random.random() < self._large_share:
+            value = enlarged(value, self._large_value_bytes())
         if draw < 0.74:
             return CompareAndSet(key, self._guess(), value)
         return Put(key, value)
@@ -363,6 +378,13 @@ class SimulatedClient(SimulatedCaller):
         """A value that no other operation writes."""
         self._written += 1
         return b"%s-%d" % (self._name, self._written)
+
+    def _large_value_bytes(self) -> int:
+        if self._random.random() < 0.7:
+            return LARGE_VALUE_BYTES
+        least, most = LARGE_VALUE_BYTES_RANGE
+        luck = self._random.random()
+        return least + int(luck * luck * (most - least))
 
     def _guess(self) -> bytes | None:
         """A value that the key may have."""
@@ -427,6 +449,14 @@ class SimulatedClient(SimulatedCaller):
                 self._known[operation.key] = (value.item.value, value.item.revision)
         if len(self._known) > KNOWN_MAXIMUM:
             del self._known[next(iter(self._known))]
+
+
+def enlarged(value: bytes, size_bytes: int) -> bytes:
+    """The value, filled up with text that differs at each place and from that of other values.
+
+    So a piece that is in the wrong place or in the wrong message changes the result.
+    """
+    return (value + b" " + shake_128(value).hexdigest(size_bytes // 2).encode())[:size_bytes]
 
 
 def _may_add_data(operation: Operation) -> bool:

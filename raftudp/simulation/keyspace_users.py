@@ -24,7 +24,7 @@ from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.checks.rising_revisions import Told
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
+from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller, enlarged
 from raftudp.simulation.keyspace_model import Execution, Items, KeyspaceModel, select
 from raftudp.store.keys.commands import AdvanceRevision, DeletePrefix, KeepLease, Range, Step
 
@@ -147,8 +147,15 @@ class KeyspaceUser(SimulatedCaller):
         if self._seen.may_advance and self._random.random() < 0.02:
             self._seen.may_advance = False
             await self._result_of(AdvanceRevision(2**30), self._timeout_s)
-        actions = (self._put, self._transact, self._read, self._use_lease, self._delete_prefix)
-        await self._random.choices(actions, (6, 8, 4, 4, 1))[0]()
+        weights = {
+            self._put: 6,
+            self._transact: 8,
+            self._read_range: 4,
+            self._read_key: 4,
+            self._use_lease: 4,
+            self._delete_prefix: 1,
+        }
+        await self._random.choices([*weights], [*weights.values()])[0]()
 
     async def _observe(
         self, call: Awaitable[T], check: Callable[[KeyspaceModel, T, int, int], None]
@@ -181,8 +188,8 @@ class KeyspaceUser(SimulatedCaller):
 
     def _new_value(self) -> bytes:
         self._count += 1
-        padding = 1_000 if self._random.random() < 0.05 else 0
-        return b"%b-%d" % (self.name.encode(), self._count) + bytes(padding)
+        value = b"%b-%d" % (self.name.encode(), self._count)
+        return enlarged(value, 1_000) if self._random.random() < 0.05 else value
 
     async def _put(self) -> None:
         wanted = api.PutKey(self._random.choice(KEYS), self._new_value())
@@ -197,15 +204,20 @@ class KeyspaceUser(SimulatedCaller):
     async def _delete_prefix(self) -> None:
         await self._result_of(DeletePrefix(b"e"), self._timeout_s)
 
-    async def _read(self) -> None:
+    async def _read_key(self) -> None:
+        """From feature level 6 on, the client sends a get for it."""
+        await self._read(api.Range(self._random.choice((*KEYS, b"g%d" % self._lease, b"k0"))))
+
+    async def _read_range(self) -> None:
         latest = self._seen.highest.get(self._session.cluster_id or b"", 0)
         revision = self._random.choice((0, max(0, latest - self._random.randrange(30))))
-        wanted = api.Range(*self._random.choice(RANGES), revision=revision)
+        await self._read(api.Range(*self._random.choice(RANGES), revision=revision))
 
+    async def _read(self, wanted: Range) -> None:
         def check(model: KeyspaceModel, result: api.RangeResult, before: int, after: int) -> None:
             current = [moment.revision for moment in model.between(before, after)]
             _require(result.revision in current, wanted, "was read at", result.revision, current)
-            items = select(model.at_revision(revision or result.revision).keys, *wanted[:2])
+            items = select(model.at_revision(wanted.revision or result.revision).keys, *wanted[:2])
             _require((result.items, result.total) == (items, len(items)), wanted, result, items)
 
         await self._observe(self._space.range(wanted), check)

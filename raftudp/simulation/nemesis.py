@@ -12,6 +12,7 @@ from typing import Final
 from raftudp.simulation.administrators import Administrators
 from raftudp.simulation.crowds import Crowd, Rush
 from raftudp.simulation.disk import IO_ERROR, NO_SPACE
+from raftudp.simulation.entry_interrupter import EntryInterrupter
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.simulation.network import Network
 from raftudp.simulation.pods import MEMBERS_WANTED_MAXIMUM, Pods
@@ -62,10 +63,12 @@ class Nemesis:
             "clocks": self._jump,
             "clogs": self._clog,
             "crowds": self._send_crowd,
+            "datagram-sizes": self._resize_paths,
             "disaster": self._disaster,
             "disk-errors": self._fail_disk,
             "disk-rot": self._rot,
             "disks": self._cut_power,
+            "interrupted-entries": self._interrupt_entry,
             "long-round-trips": self._slow_down_links,
             "partitions": self._partition,
             "pauses": self._pause,
@@ -230,6 +233,37 @@ class Nemesis:
         else:
             self._pods.outdated.discard(victim.name)
         victim.stop(leaves=False)
+
+    def _resize_paths(self, processes: list[Process]) -> None:
+        """Change the path between two servers, or all paths from and to one server."""
+        sizes, one = self._network.path_sizes, self._choose_process(processes).name
+        assert sizes is not None
+        if self._random.random() < 0.5:
+            sizes.change(one, self._random.choice(processes).name)
+        else:
+            sizes.change_all_of(one)
+
+    def _interrupt_entry(self, _: list[Process]) -> None:
+        if self._network.intercept is None:
+            EntryInterrupter(self._schedule, self._random, self._network, self._interrupt)
+
+    def _interrupt(self, leader: str, follower: str) -> None:
+        """The follower has some pieces of an entry of this leader."""
+        if not self._is_active:
+            return
+        random, sizes = self._random, self._network.path_sizes
+        victim = self._pods.latest[random.choice((leader, follower))]
+        draw = random.random()
+        if sizes is not None and draw < 0.3:
+            sizes.change(leader, follower)
+        elif draw < 0.6:
+            victim.crash_after = random.randrange(BOUNDARIES_MAXIMUM)
+        elif draw < 0.7:
+            self._transfer(self._pods.running())
+        else:  # The others elect a leader, or compact their logs.
+            self._network.mend()
+            self._cut([victim.name], [name for name in NAMES if name != victim.name], both=True)
+            self._schedule.after(random.randrange(PARTITION_US_MAXIMUM), self._network.mend)
 
     def _clog(self, processes: list[Process]) -> None:
         source, destination = (self._random.choice(processes).name for _ in range(2))

@@ -10,8 +10,10 @@ from operator import itemgetter
 from random import Random
 from typing import Any, Final, NamedTuple
 
+from raftudp.consensus.messages import AddressedMessage
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.simulation.links import Links
+from raftudp.simulation.path_sizes import PathSizes
 from raftudp.simulation.settings import DrawnFaults
 
 DELAY_US_MINIMUM: Final = 100
@@ -38,6 +40,12 @@ class EncryptedPacket(NamedTuple):
     content: object = None
 
 
+def message_in(packet: object) -> AddressedMessage | None:
+    """The message between servers that a packet has, or None."""
+    content = packet.content if isinstance(packet, EncryptedPacket) else packet
+    return content if isinstance(content, AddressedMessage) else None
+
+
 class Network:
     """Carries packets between names. Calls `deliver(destination, packets)` when packets arrive."""
 
@@ -54,6 +62,9 @@ class Network:
         self._loss = drawn_faults.loss
         self._doubling = drawn_faults.doubling
         self._holding = drawn_faults.holding
+        self._burst = drawn_faults.burst
+        self._latest: dict[bool, tuple[tuple[str, str, int], float]] = {}
+        """For originals and for copies: the way and time of the latest packet, and its luck."""
         self._spread_us = drawn_faults.delay_us
         self._deliver = deliver
         self._cut: set[tuple[str, str]] = set()
@@ -69,6 +80,10 @@ class Network:
         self.is_faulty = True
         self.links: Links | None = None
         """Without them, packets arrive within milliseconds, however many there are."""
+        self.path_sizes: PathSizes | None = None
+        """Without them, packets of any size arrive. They stay when the faults end."""
+        self.intercept: Callable[[str, str, object], bool] | None = None
+        """Called with the source, the destination and the packet. Returns whether it takes it."""
         self.extra_delay_us: dict[str, int] = {}
         """By name: how much longer packets to and from it take. The larger of both ends counts."""
         self.sent = 0
@@ -78,7 +93,9 @@ class Network:
         """Accept a packet. It may be lost, repeated, delayed or held back."""
         self.sent += 1
         due_us: int | None = self._schedule.now_us
-        if self.links is not None:
+        if self.path_sizes is not None and not self.path_sizes.carries(source, destination, packet):
+            due_us = None
+        elif self.links is not None:
             due_us = self.links.carry(source, packet, self._schedule.now_us)
         if due_us is not None and not self.is_faulty:
             spread_us = SPREAD_US if self.links is None else 0
@@ -94,24 +111,40 @@ class Network:
             if self.handle_loss is not None:
                 self.handle_loss(source, destination, packet)
             return
+        if self.intercept is not None and self.intercept(source, destination, packet):
+            return
         if self._holding and draw() < self._holding:
             self._hold(HeldPacket(source, destination, packet))
             return
         self._schedule_arrival(source, destination, packet, due_us, self._spread_us)
         if self._doubling and draw() < self._doubling:
-            self._schedule_arrival(source, destination, packet, due_us, self._spread_us)
+            self._schedule_arrival(
+                source, destination, packet, due_us, self._spread_us, is_copy=True
+            )
 
     def _schedule_arrival(
-        self, source: str, destination: str, packet: object, due_us: int, spread_us: int
+        self,
+        source: str,
+        destination: str,
+        packet: object,
+        due_us: int,
+        spread_us: int,
+        *,
+        is_copy: bool = False,
     ) -> None:
         """Schedule its arrival. Most packets arrive soon after `due_us`."""
         luck = self._draw()
+        if self._burst:
+            way, latest = (source, destination, self._schedule.now_us), self._latest.get(is_copy)
+            if latest is not None and latest[0] == way and self._draw() < self._burst:
+                luck = latest[1]
+            self._latest[is_copy] = (way, luck)
         when_us = due_us + DELAY_US_MINIMUM + int(luck * luck * luck * spread_us)
         if extra := self.extra_delay_us:
             when_us += max(extra.get(source, 0), extra.get(destination, 0))
         if self._clogged:
             when_us = max(when_us, self._clogged.get((source, destination), 0))
-        if self._batch_interval_us == 1:
+        if self._batch_interval_us == 1 and not self._burst:
             self._schedule.at(when_us, self._deliver, destination, (packet,))
         else:
             self._add_to_batch(when_us, destination, packet)
@@ -154,6 +187,11 @@ class Network:
                 kept.append(held)
         self._held_packets = kept
 
+    def deliver_soon(self, packets: Sequence[HeldPacket]) -> None:
+        """Deliver packets that `intercept` took, also over links that are cut."""
+        for source, destination, packet in packets:
+            self._schedule_arrival(source, destination, packet, self._schedule.now_us, SPREAD_US)
+
     def _release_packet(self, held: HeldPacket) -> None:
         luck = self._random.random()
         when_us = self._schedule.now_us + int(luck * luck * HELD_US_MAXIMUM)
@@ -182,6 +220,6 @@ class Network:
         """End all faults."""
         self.mend()
         self.release()
-        self.links = None
+        self.links = self.intercept = None
         self.extra_delay_us.clear()
         self.is_faulty = False

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from raftudp.congestion.runs import cut_runs, message_of
-from raftudp.consensus.messages import AddressedMessage, AppendEntries, InstallSnapshot
+from raftudp.consensus.messages import AddressedMessage, AppendEntries, EntryPiece, InstallSnapshot
 from raftudp.consensus.vocabulary import EntryKind
 from raftudp.disk.files import Files
 from raftudp.disk.manifest import read_manifest
@@ -50,6 +50,8 @@ def _is_readable(addressed: AddressedMessage, level: int) -> bool:
             return all(isinstance(data, int) and data <= level for data in levels)
         case InstallSnapshot(number=0, data=data):
             return data[_VERSION_OFFSET] <= FORMAT_VERSION + level
+        case EntryPiece():
+            return False
         case _:
             return True
 

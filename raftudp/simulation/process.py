@@ -34,6 +34,7 @@ from raftudp.simulation import old_version
 from raftudp.simulation.checks import iteration_work
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Crash
+from raftudp.simulation.path_sizes import PathSizes
 from raftudp.simulation.settings import BODY_BYTES, DrawnFaults
 from raftudp.simulation.simulated_clock import SimulatedClock
 from raftudp.simulation.simulated_storage import (
@@ -112,6 +113,7 @@ class Environment(DiskEnvironment):
     """Whether a process that starts now under this name runs the old version."""
     newest_level: Callable[[], int]
     """The feature level that all other processes support at present."""
+    path_sizes: PathSizes | None
 
 
 class WatchedStateMachine(ReplicatedState):
@@ -209,6 +211,7 @@ class Process:
         self._disk_storage: SimulatedDiskStorage | None = None
         self._kept: StoredInstance | None = None
         self.replica = self._new_replica()
+        self._note_paths()
 
     def upgrade(self) -> None:
         """Version 0.5.0 becomes the present one. Restarts are left to the other faults."""
@@ -216,6 +219,23 @@ class Process:
             self._level = LEVEL_SUPPORTED
             self.state.configuration = self.state.configuration._replace(level=self._level)
             self.environment.checks.note_upgrade(self.identity, self._level)
+            self._note_paths()
+
+    def _note_paths(self) -> None:
+        sizes = self.environment.path_sizes
+        for name in () if sizes is None else sizes.destinations_of(self.name):
+            self.note_path(name)
+
+    def note_path(self, name: str) -> None:
+        """It learns the size of datagrams to this name."""
+        self.replica.note_path(name, self._body_bytes_to(name))
+
+    def _body_bytes_to(self, name: str) -> int:
+        """Older versions don't measure paths."""
+        sizes = self.environment.path_sizes
+        if sizes is None or self._level < LEVEL_SUPPORTED:
+            return BODY_BYTES
+        return sizes.known_bytes(self.name, name)
 
     def _new_replica(self) -> Replica:
         environment = self.environment
@@ -237,6 +257,7 @@ class Process:
             random_bytes=self._random.randbytes,
             time_of_day_us=lambda: TIME_OF_DAY_US + environment.schedule.now_us,
             body_bytes=BODY_BYTES,
+            client_body_bytes=lambda origin: self._body_bytes_to(str(origin.address[0])),
             compaction=self._drawn.compaction,
             snapshot_files=self._disk_storage,
             data_bytes_maximum=self._data_bytes_maximum(),
@@ -342,6 +363,7 @@ class Process:
                 self._disk_storage.writer.stop(with_power=self.environment.random.random() < 0.5)
             if self.disk is not None and self.must_lose_data:
                 self.disk.empty()
+            self.environment.checks.incomplete_entries.note_end(self.state)
             self.environment.checks.membership_checks.died(self.identity)
             self.environment.crashed(self)
 

@@ -13,10 +13,12 @@ from raftudp.store.keys.history import HistoryLimits
 
 FAULTS: Final = (
     "amnesia",
+    "bursts",
     "clocks",
     "clogs",
     "compaction",
     "crowds",
+    "datagram-sizes",
     "delay",
     "disaster",
     "disk-errors",
@@ -26,6 +28,8 @@ FAULTS: Final = (
     "doubling",
     "full-stores",
     "holding",
+    "interrupted-entries",
+    "large-commands",
     "late-upgrade",
     "long-round-trips",
     "loss",
@@ -44,12 +48,16 @@ FAULTS: Final = (
 
 - amnesia: a process crashes between any two lines of a step's outputs, and restarts empty. Every
   active membership keeps a running quorum.
+- bursts: datagrams that leave together often arrive together. So pieces are joined into runs,
+  which begin and end anywhere.
 - clocks: each clock has its own rate and jumps ahead.
 - clogs: a link delivers nothing for a while, then everything at once.
 - compaction: logs are so short that replicas that are behind need snapshots. The changes that are
   kept for watches are few as well.
 - crowds: several clients send many watches, reads, renewals and long commands at once. Processors
   are slow too.
+- datagram-sizes: each path carries another size, which changes at any time. Larger datagrams are
+  dropped, and their sender learns the size some seconds later.
 - delay: messages take long and are reordered.
 - disaster: so many members lose their data at once that no quorum is left. Administrators recover
   the cluster, or create a new one after a total loss. They may be stopped at any step, and two may
@@ -62,6 +70,9 @@ FAULTS: Final = (
 - doubling: messages arrive twice.
 - full-stores: the data limit is so low that leaders refuse writes. Not all servers have the same.
 - holding: messages are held back and delivered much later, even after their sender has ended.
+- interrupted-entries: while a follower has only some pieces of an entry, it or the leader crashes
+  or is cut off, or their path changes. The other pieces arrive much later. Commands are large too.
+- large-commands: many values need several datagrams. Most of them have the same size.
 - late-upgrade: the cluster begins with version 0.5.0. At some time all its processes have the
   present one, and later an administrator may raise the feature level.
 - long-round-trips: for some seconds, round trips to some servers or to all take up to 1 s.
@@ -82,15 +93,19 @@ FAULTS: Final = (
 
 HARMLESS: Final = ("crowds", "long-round-trips", "slow-syncs")
 """Faults that must not cause an election. A run that drew one begins with only these."""
+OF_PIECES: Final = ("bursts", "datagram-sizes", "interrupted-entries", "large-commands")
 RARE: Final = {"disaster": 0.3, "disks": 0.3, "distance": 0.2, "full-stores": 0.2}
 RARE["slow-processors"] = 0.3
 RARE["late-upgrade"] = 0.4
+RARE.update(dict.fromkeys(("datagram-sizes", "interrupted-entries", "large-commands"), 0.3))
 RARE.update(dict.fromkeys(HARMLESS, 0.15))
 """The probability that a seed draws a fault, if all faults are allowed. The default is one half."""
 BODY_BYTES: Final = 944
-"""The largest body of a datagram."""
+"""The largest body of a datagram that every path carries."""
 SHORT_HISTORY: Final = HistoryLimits(size_bytes=16_000, block_changes=4, single_deletions=1)
 BATCH_INTERVALS_US: Final = (1, 1_000)
+LARGE_SHARE: Final = 0.06
+"""The fraction of large values without the fault `large-commands`."""
 
 
 class Processor(NamedTuple):
@@ -162,6 +177,10 @@ class DrawnFaults(NamedTuple):
     wants_keyspace: bool
     link: Link | None = None
     processor: Processor = Processor()
+    large_share: float = LARGE_SHARE
+    """The fraction of the clients' values that need several datagrams."""
+    burst: float = 0.0
+    """The probability that a datagram takes as long as the one that left just before it."""
 
 
 def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
@@ -170,7 +189,7 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
     # Some faults have a generator of their own, so that a seed has the same other faults with them.
     of_links = Random(f"links {seed}")
     own = {fault: Random(f"{fault} {seed}") for fault in (*HARMLESS, "slow-processors")}
-    own["late-upgrade"] = Random(f"late-upgrade {seed}")
+    own |= {fault: Random(f"{fault} {seed}") for fault in ("late-upgrade", *OF_PIECES)}
     own["distance"] = of_links
     faults = tuple(
         fault for fault in settings.faults if own.get(fault, random).random() < rare.get(fault, 0.5)
@@ -190,6 +209,7 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
     if "full-stores" in faults:
         faults = tuple(fault for fault in faults if fault != "crowds")
     is_slow = "slow-processors" in faults or "crowds" in faults
+    is_large = "large-commands" in faults or "interrupted-entries" in faults
     is_keyspace_drawn = seed % 4 == 3 and "full-stores" not in faults
     short = Compaction(random.choice((4, 16, 64)), random.choice((2_000, 20_000)))
     return DrawnFaults(
@@ -215,6 +235,8 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
         else settings.uses_keyspace,
         link=_draw_link(of_links) if "distance" in faults else None,
         processor=own["slow-processors"].choice(SLOW_PROCESSORS) if is_slow else Processor(),
+        large_share=own["large-commands"].choice((0.3, 0.8)) if is_large else LARGE_SHARE,
+        burst=own["bursts"].choice((0.6, 0.9)) if "bursts" in faults else 0.0,
     )
 
 

@@ -76,6 +76,11 @@ def packet_bytes(packet: object) -> int:
     return IP_HEADER_BYTES + ENVELOPE_BYTES + len(body)
 
 
+def body_bytes(packet: object) -> int:
+    """The size of its body. For an encrypted packet it may be a few bytes off."""
+    return packet_bytes(packet) - IP_HEADER_BYTES - ENVELOPE_BYTES
+
+
 class PlainTransport:
     """Sends messages as objects."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from random import Random
 
-from raftudp.consensus.inputs import Input, ReadRequested
+from raftudp.consensus.inputs import Input, MessageReceived, ReadRequested
 from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.recovered import RecoveredState
 from raftudp.consensus.server import Server, ServerConfiguration
@@ -34,12 +34,18 @@ class WatchedServer(Server):
 
     def step(self, inputs: Sequence[Input], now_us: int) -> Outputs:
         """Run the step, and check it before its outputs are processed."""
+        state, incomplete = self._state, self.checks.incomplete_entries
+        had_pieces = bool(state.incoming_entries.size_bytes)
         for happened in inputs:
-            if type(happened) is ReadRequested:
+            if type(happened) is MessageReceived:
+                incomplete.before_message(state, happened.addressed.message)
+            elif type(happened) is ReadRequested:
                 self.checks.before_step(self._state.identity, happened)
         outputs = super().step(inputs, now_us)
         try:
             self.checks.after_step(self._state, outputs)
+            if had_pieces or state.incoming_entries.size_bytes:
+                incomplete.after_step(state, outputs, had_pieces)
         except Violation as violation:
             violation.server, violation.trace = self._state.identity.name, outputs.trace
             raise

@@ -27,7 +27,7 @@ from raftudp.limits import VOTERS_MAXIMUM
 from raftudp.marker.content import MarkerState
 from raftudp.simulation import old_version
 from raftudp.simulation.administrators import Administrators
-from raftudp.simulation.checks.between_servers import Checks
+from raftudp.simulation.checks.between_servers import Checks, is_large
 from raftudp.simulation.checks.linearizability import SearchResult, check
 from raftudp.simulation.checks.rising_revisions import Told, check_rising
 from raftudp.simulation.checks.steady_leader import SteadyLeader
@@ -49,6 +49,7 @@ from raftudp.simulation.machine_replay import MachineReplay
 from raftudp.simulation.nemesis import NAMES, Nemesis
 from raftudp.simulation.network import Network
 from raftudp.simulation.operators import Interruptions, Operator, SimulatedMarker, Work
+from raftudp.simulation.path_sizes import PathSizes
 from raftudp.simulation.pictures.run_recorder import RunRecorder
 from raftudp.simulation.pictures.timeline_events import timeline_events
 from raftudp.simulation.pods import Pods
@@ -70,6 +71,7 @@ from raftudp.simulation.transport import (
     EncryptedTransport,
     PlainTransport,
     address_of,
+    body_bytes,
     packet_bytes,
 )
 from raftudp.simulation.watchers import Watcher
@@ -128,6 +130,24 @@ class Counts(NamedTuple):
     """Histories that the full linearizability search checked."""
     undecided: int = 0
     """Those for which it reached its limit."""
+    large_entries: int = 0
+    """Committed commands that are one entry, and would be several below `WHOLE_COMMANDS`."""
+    command_parts: int = 0
+    """Committed entries of the kind `COMMAND_PART`."""
+    piece_runs: int = 0
+    """Runs of an entry's pieces that followers got."""
+    crashes_with_pieces: int = 0
+    """Processes that ended with an incomplete entry."""
+    terms_with_pieces: int = 0
+    """New terms or votes of servers with an incomplete entry."""
+    snapshots_with_pieces: int = 0
+    """Snapshots that servers with an incomplete entry installed."""
+    pieces_of_other_terms: int = 0
+    """Pieces for the index of an incomplete entry that came from the leader of another term."""
+    pieces_of_other_sizes: int = 0
+    """The same from the same leader, which has cut the entry again."""
+    too_large: int = 0
+    """Datagrams that their path did not carry."""
 
 
 class RunResult(NamedTuple):
@@ -153,6 +173,11 @@ class World:
         self.network = Network(
             self.schedule, Random(random.getrandbits(64)), self.drawn_faults, self._deliver
         )
+        if "datagram-sizes" in self.drawn_faults.faults:
+            of_sizes = Random(f"path sizes {seed}")
+            self.network.path_sizes = PathSizes(
+                self.schedule, of_sizes, body_bytes, self._tell_path
+            )
         self.recent_events: deque[Event] = deque(maxlen=None if keep_all_events else LAST_EVENTS)
         self._commit_indexes: dict[str, int] = {}
         """The latest commit index of each server, if all events are kept."""
@@ -215,6 +240,7 @@ class World:
             disk_of=self._disk_of,
             runs_old_version=self._runs_old_version,
             newest_level=lambda: self._upgrade.level,
+            path_sizes=self.network.path_sizes,
             is_superseded=self._is_superseded,
         )
 
@@ -317,6 +343,12 @@ class World:
         self.network.links = Links(link, Random(self._random.getrandbits(64)), packet_bytes)
         return self.network.links
 
+    def _tell_path(self, source: str, destination: str) -> None:
+        """Callers need not be told: they ask before they send."""
+        for process in self.pods.all_running():
+            if process.name == source and destination not in self._callers:
+                process.note_path(destination)
+
     def start_clients(self) -> None:
         """Start all kinds of clients."""
         names = NAMES if "scaling" in self.drawn_faults.faults else tuple(self.pods.wanted)
@@ -327,6 +359,7 @@ class World:
                 self._new_environment(names),
                 checks=self.checks,
                 interval_us=interval_us,
+                large_share=self.drawn_faults.large_share,
                 machine=self._machine,
             )
             for i in range(CLIENTS)
@@ -373,6 +406,7 @@ class World:
             random=Random(self._random.getrandbits(64)),
             send=self.network.send,
             keys=self._keys,
+            path_sizes=self.network.path_sizes,
         )
 
     def _heal(self) -> None:
@@ -544,9 +578,10 @@ class World:
         changes = self.checks.membership_checks.counts
         disks = [disk for disk in self._disks.values() if disk is not None]
         commands = (EntryKind.COMMAND, EntryKind.COMMAND_PART)
+        committed, sizes = self.checks.committed, self.network.path_sizes
         counts = Counts(
             leaders=self.checks.leaders,
-            commits=sum(entry.kind in commands for entry in self.checks.committed),
+            commits=sum(entry.kind in commands for entry in committed),
             crashes=self.pods.crashes,
             stops=self.pods.stops,
             returns=changes["FILL"],
@@ -564,6 +599,10 @@ class World:
             set_aside=sum(disk.damages for disk in disks),
             searched=int(searched is not None),
             undecided=int(searched is SearchResult.UNDECIDED),
+            large_entries=sum(map(is_large, committed)),
+            command_parts=sum(entry.kind is EntryKind.COMMAND_PART for entry in committed),
+            too_large=0 if sizes is None else sizes.too_large,
+            **self.checks.incomplete_entries.counts,
         )
         return RunResult(digest.hexdigest(), counts)
 

@@ -52,6 +52,21 @@ def test_a_lost_datagram_is_repaired() -> None:
     assert marked[2].text.endswith("It was answered.")
 
 
+def test_only_the_lost_piece_is_sent_again() -> None:
+    """Each piece has its own arrow, and the report of the first one is its answer."""
+    arrows = [a for a in played("large-entry").details.arrows if "B" in (a.sender, a.receiver)]
+    assert [arrow.label for arrow in arrows if "of entry 5" in arrow.label] == [
+        "piece 1/2 of entry 5",
+        "piece 2/2 of entry 5",
+        "I have piece 1 of entry 5",
+        "again: piece 2/2 of entry 5",
+    ]
+    assert [arrow.text.rpartition(". ")[2] for arrow in arrows[:2]] == [
+        "It was answered.",
+        "It was lost.",
+    ]
+
+
 def test_only_the_timer_of_the_candidate_runs_out() -> None:
     """It does so when the pre-vote begins. The leader has no such timer."""
     scene = played("election")

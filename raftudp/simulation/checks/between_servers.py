@@ -29,7 +29,10 @@ from raftudp.consensus.vocabulary import (
     ServerId,
     Term,
 )
+from raftudp.feature_level import WHOLE_COMMANDS
+from raftudp.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.simulation.checks.epoch_record import EpochRecord, is_before
+from raftudp.simulation.checks.incomplete_entries import IncompleteEntries
 from raftudp.simulation.checks.instance_state import InstanceState, Moment
 from raftudp.simulation.checks.membership_rules import MembershipChecks
 from raftudp.simulation.checks.violations import Violation, first_difference
@@ -60,6 +63,7 @@ class Checks:
         self.clock_jumped_us = -1
         """When the clock of a server last jumped ahead. A leader may then let keys expire early."""
         self.membership_checks = MembershipChecks(self._durable_index, now_us, rules=rules)
+        self.incomplete_entries = IncompleteEntries()
         self.leaders = 0
         self.installed = 0
         """Installed snapshots, each of which replaced a log."""
@@ -390,7 +394,8 @@ class Checks:
             ):
                 raise Violation(
                     "log matching",
-                    f"{state.identity} has another entry at {index}, term {entry.term}: {entry}",
+                    f"{state.identity} has another entry at {index}, term {entry.term}:"
+                    f" {entry!r:.200}",
                 )
             if previous_term is not None and previous_term > entry.term:
                 raise Violation(
@@ -446,9 +451,16 @@ class Checks:
     def _check_level(self, state: State, outputs: Outputs) -> None:
         """A leader raises the feature level only if every member has supported it. A member that
         does not support it gets no data. A recovery does not wait for members that are not heard.
+
+        Below `WHOLE_COMMANDS`, no entry is larger than older versions can read.
         """
         is_recovering = not state.is_open and state.cluster is not None and state.cluster.epoch > 1
         for entry in outputs.entries:
+            if is_large(entry) and state.log.level < WHOLE_COMMANDS:
+                raise Violation(
+                    "feature level",
+                    f"{state.identity} appends a large entry at level {state.log.level}",
+                )
             if entry.kind is not EntryKind.LEVEL:
                 continue
             assert isinstance(entry.data, int)
@@ -551,6 +563,11 @@ class Checks:
         digest = machine.digest()
         if epoch_record.digests.setdefault(machine.last_applied, digest) != digest:
             raise Violation("equal states", f"{identity} differs at {machine.last_applied}")
+
+
+def is_large(entry: Entry) -> bool:
+    """Whether version 0.5.0 would have cut its command into several entries."""
+    return type(entry.data) is bytes and len(entry.data) > ENTRY_DATA_BYTES_MAXIMUM
 
 
 def _check_campaign(state: State) -> None:

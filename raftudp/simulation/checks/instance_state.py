@@ -10,6 +10,7 @@ from raftudp.consensus.messages import (
     AddressedMessage,
     AppendEntries,
     AppendEntriesResponse,
+    EntryPiece,
     RequestVote,
     RequestVoteResponse,
 )
@@ -141,7 +142,7 @@ class InstanceState:
         term, not even itself after a crash.
         """
         message = addressed.message
-        if isinstance(message, AppendEntries):
+        if isinstance(message, (AppendEntries, EntryPiece)):
             if self.hard_state is None or self.hard_state.current_term < message.term:
                 raise Violation(
                     "durability",

@@ -38,7 +38,7 @@ def entry_text(entry: Entry) -> str:
     try:
         operation = decode_command(entry.data).operation
     except DecodeError:  # a script proposes plain text, and the last part of a command is none
-        text = entry.data.decode("ascii", "replace").strip()
+        text = entry.data.decode("ascii", "replace").partition(" ")[0]
         return _shortened(text) if text.isascii() and text.isprintable() else "part"
     if isinstance(operation, Put | PutLeased | CompareAndSet):
         return _shortened(f"{_text(operation.key)}={_text(operation.value)}")
@@ -70,10 +70,25 @@ def message_label(message: Message) -> tuple[MessageKind, str]:
             return "election", "vote" if is_granted else "no vote"
         case messages.AppendEntries() | messages.AppendEntriesResponse():
             return _replication_label(message)
+        case messages.EntryPiece() | messages.EntryPiecesReceived():
+            return "entries", piece_text(message)
         case messages.InstallSnapshot():
             return "entries", "snapshot"
         case _:
             return "membership", _WORDS.get(type(message), type(message).__name__)
+
+
+def piece_text(message: messages.EntryPiece | messages.EntryPiecesReceived) -> str:
+    """Such as `piece 1/3 of entry 5`, or `I have pieces 1, 3-4 of entry 5`. People count from 1."""
+    entry = f"of entry {message.previous_log_index + 1}"
+    if isinstance(message, messages.EntryPiece):
+        count = -(-message.entry_bytes // message.piece_bytes)
+        return f"piece {message.number + 1}/{count} {entry}"
+    runs = zip(message.runs[::2], message.runs[1::2], strict=True)
+    numbers = ", ".join(f"{end}" if at + 1 == end else f"{at + 1}-{end}" for at, end in runs)
+    if not numbers:
+        return f"I have no piece {entry}"
+    return f"I have {'piece' if numbers.isdigit() else 'pieces'} {numbers} {entry}"
 
 
 def _replication_label(

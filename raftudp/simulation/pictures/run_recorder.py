@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.vocabulary import Role
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.event_queue import EventQueue
-from raftudp.simulation.network import EncryptedPacket, Network
+from raftudp.simulation.network import Network, message_in
 from raftudp.simulation.pictures.links import Links
 from raftudp.simulation.pictures.server_samples import ServerSamples
 from raftudp.simulation.pictures.timeline_events import violation_events
@@ -55,20 +54,20 @@ class RunRecorder:
 
     def send(self, source: str, destination: str, packet: object) -> None:
         """Give a server's packet to the network."""
-        if addressed := _message_in(packet):
+        if addressed := message_in(packet):
             self._traffic.sent(self._schedule.now_us, addressed)
             self._observe_faults()
         self._network.send(source, destination, packet)
 
     def lost(self, packet: object) -> None:
         """The network drops a packet."""
-        if addressed := _message_in(packet):
+        if addressed := message_in(packet):
             self._traffic.lost(self._schedule.now_us + LOST_AFTER_US, addressed)
 
     def arrived(self, process: Process, packets: Sequence[object]) -> None:
         """Packets reach the address of a server, which may not be running."""
         record = self._traffic.arrived if process.is_alive else self._traffic.lost
-        for addressed in filter(None, map(_message_in, packets)):
+        for addressed in filter(None, map(message_in, packets)):
             record(self._schedule.now_us, addressed)
 
     def observe(self, name: str) -> None:
@@ -101,8 +100,3 @@ class RunRecorder:
                 # Just before the events of the step with which it continues.
                 self._faults.append(Event(now_us - 1, name, "resumed", "The process continues."))
                 self._faults.append(self._paused.pop(name)._replace(at_us=now_us - 1))
-
-
-def _message_in(packet: object) -> AddressedMessage | None:
-    content = packet.content if isinstance(packet, EncryptedPacket) else packet
-    return content if isinstance(content, AddressedMessage) else None

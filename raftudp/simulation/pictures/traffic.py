@@ -13,6 +13,11 @@ from raftudp.simulation.pictures.labels import is_refusal, message_label, messag
 from raftudp.timeline.details import Arrow, Mark, MessageKind
 
 _ANSWER_SUFFIX = "Response"
+_NAMES: dict[type, str] = {
+    messages.EntryPiece: "AppendEntries",
+    messages.EntryPiecesReceived: "AppendEntriesResponse",
+}
+"""A piece is a request like the whole message, and has either kind of answer."""
 
 
 @dataclass(slots=True)
@@ -43,7 +48,7 @@ class Traffic:
         """A message leaves its sender."""
         journey = _Journey(addressed, at_us, *message_label(addressed.message), [])
         self._journeys[id(addressed)] = journey
-        if type(addressed.message).__name__.endswith(_ANSWER_SUFFIX):
+        if _name_of(addressed.message).endswith(_ANSWER_SUFFIX):
             self._handle_answer(journey)
         contents = {(addressed.sender, addressed.receiver, each) for each in _contents(addressed)}
         if not contents.isdisjoint(self._sent_before):
@@ -69,7 +74,7 @@ class Traffic:
             journey.marks.remove("lost")
             journey.fate, journey.ends_us = "It arrived.", []
         journey.ends_us.append(at_us)
-        name = type(addressed.message).__name__.removesuffix("Message")
+        name = _name_of(addressed.message).removesuffix("Message")
         if "answer" not in journey.marks:
             self._unanswered[addressed.sender.name, addressed.receiver.name, name].append(journey)
 
@@ -82,7 +87,7 @@ class Traffic:
 
     def _handle_answer(self, answer: _Journey) -> None:
         sender, receiver, _, message = answer.addressed
-        name = type(message).__name__.removesuffix(_ANSWER_SUFFIX)
+        name = _name_of(message).removesuffix(_ANSWER_SUFFIX)
         answer.marks += ("answer", "refusal") if is_refusal(message) else ("answer",)
         waiting = self._unanswered[receiver.name, sender.name, name]
         # With a slow disk, a later request can arrive before an earlier one is answered.
@@ -116,11 +121,17 @@ class Traffic:
         return sorted(found, key=attrgetter("sent_us"))
 
 
+def _name_of(message: object) -> str:
+    return _NAMES.get(type(message), type(message).__name__)
+
+
 def _contents(addressed: AddressedMessage) -> list[Hashable]:
     """What a request has that its sender would need to send only once, without losses."""
     match addressed.message:
         case messages.AppendEntries(term=term, previous_log_index=previous, entries=entries):
             return [(term, previous + place) for place in range(len(entries))]
+        case messages.EntryPiece() as piece:
+            return [(piece.term, piece.previous_log_index, piece.piece_bytes, piece.number)]
         case messages.InstallSnapshot() as piece:
             return [(piece.term, piece.snapshot, piece.number)]
         case messages.RequestVote() | messages.RequestPreVote() as request:

@@ -5,15 +5,18 @@ from __future__ import annotations
 from typing import Final
 
 from raftudp.congestion.flight import Flight
-from raftudp.consensus import replication
+from raftudp.consensus import replication, snapshotting
 from raftudp.consensus.entry_transfer import EntryTransfer
 from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse, acceptance
-from raftudp.consensus.snapshot_transfer import SnapshotTransfer
-from raftudp.consensus.state import State
+from raftudp.consensus.progress import Progress
+from raftudp.consensus.snapshot_transfer import Cut, IncomingSnapshot, SnapshotTransfer
+from raftudp.consensus.state import OwnSnapshot, State
 from raftudp.consensus.vocabulary import Index
 from raftudp.simulation.planted_bugs.planting import ASSERTION, SHORT, STUCK, bug, replaces
 
 _handle_append_entries = replication.handle_append_entries
+_cut_for = snapshotting._cut_for
+_receive = IncomingSnapshot.receive
 _LOSSY: Final = SHORT._replace(faults=("distance", "loss"))
 
 
@@ -47,6 +50,39 @@ def _trust_the_buffer(transfer: EntryTransfer, index: Index) -> bool:
 def _forget_lost_pieces(transfer: SnapshotTransfer, now_us: int) -> None:
     """A leader waits forever for the acknowledgement of a lost piece."""
     transfer.flight._arrived_serial, transfer.flight._quiet_since_us = 0, now_us
+
+
+@bug("snapshot-not-cut-again", [STUCK], script="path_shrinks_within_a_snapshot")
+@replaces(snapshotting, "_cut_for")
+def _keep_the_cut(state: State, progress: Progress, own: OwnSnapshot) -> Cut:
+    """A leader keeps the size of a snapshot's pieces, although the path has shrunk."""
+    cut = progress.snapshot_cut
+    return cut if cut is not None and cut.source == own.snapshot else _cut_for(state, progress, own)
+
+
+@bug("two-cuts-with-one-number", ["snapshot"], script="path_shrinks_within_a_snapshot")
+@replaces(snapshotting, "_cut_for")
+def _keep_the_number(state: State, progress: Progress, own: OwnSnapshot) -> Cut:
+    """Smaller pieces have the snapshot's first number, so the follower mixes both sizes."""
+    return _cut_for(state, progress, own)._replace(snapshot=own.snapshot)
+
+
+@bug("snapshot-follows-every-size", [STUCK], script="path_keeps_changing")
+@replaces(snapshotting, "_cut_for")
+def _grow_at_any_time(state: State, progress: Progress, own: OwnSnapshot) -> Cut:
+    """A transfer begins again with each new size, so it never ends while the size changes."""
+    cut, progress.snapshot_cut = progress.snapshot_cut, None
+    new = _cut_for(state, progress, own)
+    return cut if cut is not None and cut.piece_bytes == new.piece_bytes else new
+
+
+@bug("run-handed-over-whole", [ASSERTION], script="overlapping_runs_of_a_snapshot")
+@replaces(IncomingSnapshot, "receive")
+def _take_known_pieces(
+    incoming: IncomingSnapshot, numbers: range, round_: int, ahead: int
+) -> list[range]:
+    """A follower hands a whole run to its runtime if any of its pieces is new."""
+    return [numbers] if _receive(incoming, numbers, round_, ahead) else []
 
 
 @bug("window-not-freed", [ASSERTION], script="lost_reports_of_pieces")

@@ -140,9 +140,10 @@ def bug(
 
 
 def replaces(owner: object, name: str) -> Callable[[Callable[..., object]], Patches]:
-    """The decorated function takes the place of this function or method."""
-    is_static = isinstance(vars(owner)[name], staticmethod)
-    return lambda function: (Patch(owner, name, staticmethod(function) if is_static else function),)
+    """The decorated function takes the place of this function, method or property."""
+    kind = type(vars(owner)[name])
+    is_wrapped = kind in (staticmethod, property)
+    return lambda function: (Patch(owner, name, kind(function) if is_wrapped else function),)
 
 
 def also(*others: Patch) -> Callable[[Patches], Patches]:

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from raftudp.client.session.range_reads import PendingList
 from raftudp.client.session.roster import Source
 from raftudp.client.session.writes import PendingWrite, Writes
 from raftudp.replica import range_requests
-from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
+from raftudp.simulation.planted_bugs.planting import SHORT, STUCK, bug, replaces
 from raftudp.simulation.schedules import transfer_schedules
 from raftudp.store.keys.visibility import View
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps
 from raftudp.wire.client_messages import ListPage, RangePage, RangePages
-from raftudp.wire.part_sender import OutgoingParts
+from raftudp.wire.part_sender import OutgoingParts, PartSender
 
 _read = range_requests._read
+_resize = PartSender.resize
 
 
 @bug(
@@ -40,6 +43,29 @@ def _keep_sending(self: Writes, write: PendingWrite) -> None:
 def _forget_earlier_copy(self: OutgoingParts, transfer: int, part_bytes: int) -> None:
     """A client assumes that parts which are too large for the path now have never arrived."""
     self._cut(transfer, part_bytes)
+
+
+@bug("parts-not-cut-again", [STUCK], script=transfer_schedules.path_shrinks_within_a_write)
+@replaces(PartSender, "resize")
+def _resize_only_new_messages(
+    self: PartSender, body_bytes: int, next_transfer: Callable[[], int], now_us: int
+) -> dict[int, int]:
+    """A sender repeats lost parts in their first size, although the path has shrunk."""
+    self.body_bytes = body_bytes
+    return {}
+
+
+@bug(
+    "parts-of-two-sizes-in-one-transfer",
+    [STUCK],
+    script=transfer_schedules.path_shrinks_within_a_write,
+)
+@replaces(PartSender, "resize")
+def _keep_the_transfer(
+    self: PartSender, body_bytes: int, next_transfer: Callable[[], int], now_us: int
+) -> dict[int, int]:
+    """A message that is cut again keeps its number, so its parts contradict the earlier ones."""
+    return _resize(self, body_bytes, iter([*self._messages]).__next__, now_us)
 
 
 @bug("pages-in-order-of-arrival", ["list"], script=transfer_schedules.pages_of_two_series)

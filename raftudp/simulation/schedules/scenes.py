@@ -33,6 +33,7 @@ SCENES: Final = {
     "election": Scene("An election", "election"),
     "split-vote": Scene("A split vote", "split_vote"),
     "lost-datagram": Scene("A datagram is lost, and Raft repairs it", "lost_datagram"),
+    "large-entry": Scene("An entry is larger than a datagram", "large_entry"),
     "figure-8": Scene("Figure 8 of the Raft paper", "figure_8"),
     "figure-8e": Scene("Figure 8 (e): how the old entry is committed", "figure_8e"),
     "lost-data": Scene("A replica loses its data and recovers", "lost_data"),

@@ -10,13 +10,16 @@ from itertools import groupby
 from pathlib import Path
 from typing import Final
 
+from raftudp.congestion.runs import cut_runs
 from raftudp.consensus import inputs, messages
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.recovered import RecoveredState
+from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import EntryKind, Role
 from raftudp.encoding.records import encode_command
 from raftudp.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.simulation.checks.violations import Stuck, Violation
+from raftudp.simulation.clients import enlarged
 from raftudp.simulation.schedules import transcript
 from raftudp.simulation.schedules.scripted_cluster import (
     CLUSTER,
@@ -51,6 +54,7 @@ _CLUSTER_COMMANDS: Final[dict[str, Callable[..., object]]] = {
     "members": transcript.render_members,
     "near-timeout": ScriptedCluster.approach_timeout,
     "open": lambda cluster, name: cluster.step(name, inputs.OpenRequested("open")),
+    "path": lambda cluster, sender, receiver, size: cluster.resize(sender, receiver, int(size)),
     "pre-vote": ScriptedCluster.ask,
     "read": lambda cluster, name, *tokens: cluster.step(name, *map(inputs.ReadRequested, tokens)),
     "recover": ScriptedCluster.recover,
@@ -66,9 +70,11 @@ _CLUSTER_COMMANDS: Final[dict[str, Callable[..., object]]] = {
 """Commands that are one call. Each of the others is a method `Script._do_...`."""
 
 _FACTS: Final[dict[str, Callable[[Machine], object]]] = {
+    "asked-for-votes": lambda m: any(event.action is Action.PRE_CAMPAIGN for event in m.trace),
     "commit": lambda m: m.state.commit_index,
+    "damaged-snapshots": lambda m: m.damaged_snapshots,
     "holds": lambda m: [
-        e.data.decode().strip()
+        e.data.decode().partition(" ")[0]
         for e in m.log
         if e.kind is EntryKind.COMMAND and isinstance(e.data, bytes)
     ],
@@ -79,6 +85,8 @@ _FACTS: Final[dict[str, Callable[[Machine], object]]] = {
     "members": lambda m: transcript.render_membership(m.state.membership).split(),
     "reads": lambda m: [r.read_index if r.refusal is None else "refused" for r in m.reads.values()],
     "refusals": lambda m: [p.refusal.name for p in m.proposals.values() if p.refusal is not None],
+    "receives-snapshot": lambda m: m.state.incoming is not None,
+    "role": lambda m: m.state.role.name,
     "round": lambda m: m.state.round,
     "term": lambda m: m.state.current_term,
     "terms": lambda m: [entry.term for entry in m.log],
@@ -166,7 +174,8 @@ class Script:
                 lines.append(f"{name} ignores a message to another instance")
             lines += transcript.render_step(name, outputs)
             if verb not in ("advance", "pre-vote", "settle", "elect"):
-                lines += [f"  {transcript.render_addressed(sent)}" for sent in outputs.messages]
+                sent = cut_runs(outputs.messages)
+                lines += [f"  {transcript.render_addressed(each)}" for each in sent]
         return lines
 
     def _difference(self, names: str, *facts: str) -> str:
@@ -238,9 +247,18 @@ class Script:
         self.cluster.deliver(receiver, sender, kind)
 
     def _do_deliver_first(self, *which: str) -> None:
+        self.cluster.deliver_messages([self._take_first(*which)])
+
+    def _do_duplicate_first(self, *which: str) -> None:
+        self.cluster.deliver_messages(self.cluster.find_messages(*selection(*which))[:1])
+
+    def _do_drop_first(self, *which: str) -> Iterator[str]:
+        yield f"lost: {transcript.render_addressed(self._take_first(*which))}"
+
+    def _take_first(self, *which: str) -> AddressedMessage:
         first = self.cluster.find_messages(*selection(*which))[0]
         self.cluster.in_flight = [sent for sent in self.cluster.in_flight if sent is not first]
-        self.cluster.deliver_messages([first])
+        return first
 
     def _do_drop(self, *which: str) -> Iterator[str]:
         for sent in self.cluster.take(*selection(*which)):
@@ -265,8 +283,11 @@ class Script:
         pairs = [text.partition("*") for text in texts]
         self.cluster.propose(name, *(text * int(times or 1) for text, _, times in pairs))
 
-    def _do_propose_large(self, name: str, text: str) -> None:
-        self.cluster.propose(name, text.ljust(ENTRY_DATA_BYTES_MAXIMUM))
+    def _do_propose_large(self, name: str, text: str, size_bytes: str = "") -> None:
+        if size_bytes:
+            self.cluster.propose(name, enlarged(text.encode(), int(size_bytes)))
+        else:
+            self.cluster.propose(name, text.ljust(ENTRY_DATA_BYTES_MAXIMUM))
 
     def _do_open_session(self, name: str) -> None:
         self._session = len(self.cluster.machines[name].log) + 1

@@ -24,12 +24,15 @@ from raftudp.consensus.inputs import (
     LogCompacted,
     MessageReceived,
     OpenRequested,
+    PathMeasured,
     RecoverRequested,
+    SnapshotDamaged,
 )
 from raftudp.consensus.log import entry_bytes
 from raftudp.consensus.messages import (
     AddressedMessage,
     AppendEntries,
+    EntryPiece,
     RequestPreVote,
     RequestPreVoteResponse,
     RequestVote,
@@ -62,12 +65,14 @@ from raftudp.simulation.watched_server import WatchedServer
 from raftudp.simulation.witness import Model
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.batches import join_runs
+from raftudp.wire.codec import encode_message
 
 CLUSTER = Cluster(b"the-one-cluster!", 1, b"the-first-epoch!")
 BODY_BYTES = 944
 SNAPSHOT_PIECE_BYTES = 64
 """So small that even the snapshot of an empty store has several pieces."""
 HEARTBEAT_US = 50_000
+Entries = AppendEntries | EntryPiece
 PreVotes = RequestPreVote | RequestPreVoteResponse
 Election = PreVotes | RequestVote | RequestVoteResponse
 Kind = type[object] | UnionType
@@ -76,7 +81,8 @@ Kind = type[object] | UnionType
 class Machine:
     """One instance, with what a replica would keep for it."""
 
-    def __init__(self, server: WatchedServer) -> None:
+    def __init__(self, server: WatchedServer, piece_bytes: int = SNAPSHOT_PIECE_BYTES) -> None:
+        """`piece_bytes`: the largest piece of its snapshots."""
         self.server = server
         self.state = server.state
         self.identity = server.state.identity
@@ -90,9 +96,10 @@ class Machine:
         self.proposals: dict[Hashable, Proposal] = {}
         self.reads: dict[Hashable, ReadGrant] = {}
         self.trace: list[TraceEvent] = []
+        self.damaged_snapshots = 0
         self.is_leaving = False
         """Its process ends together with the instance."""
-        self._outgoing = OutgoingSnapshots(self.store, 0, SNAPSHOT_PIECE_BYTES)
+        self._outgoing = OutgoingSnapshots(self.store, 0, piece_bytes)
         self._budget = WorkBudget(0)
         self._incoming = IncomingSnapshots(lambda: ReplicatedState(decode_command), self._budget)
         self._pieces: list[tuple[ServerId, int, int]] = []
@@ -136,6 +143,11 @@ class Machine:
             if message := self._outgoing.fill(piece):
                 yield AddressedMessage(self.identity, piece.receiver, self.state.cluster, message)
 
+    def note_damage(self) -> None:
+        """The pieces that it has received are no snapshot. It will get them again."""
+        self.damaged_snapshots += 1
+        self._pieces.clear()
+
     def handle_snapshots(self, outputs: Outputs) -> Iterator[Input | None]:
         """Load and produce snapshots, all at once. Yields what the server must be told."""
         for piece in outputs.pieces_received:
@@ -171,11 +183,14 @@ class ScriptedCluster:
         self.in_flight: list[AddressedMessage] = []
         self.cut_links: set[tuple[str, str]] = set()
         """Pairs of sender and receiver between which every message is lost."""
+        self._path_bytes: dict[tuple[str, str], int] = {}
+        """By sender and receiver, after `resize`. Larger messages are lost."""
         self.history: list[tuple[str, Outputs]] = []
         """The outputs of each step, with the name of the server."""
         self._seed = seed
         # Feature levels have tests of their own.
         self._settings: dict[str, Any] = {"body_bytes": BODY_BYTES, "level": 0, **settings}
+        self._piece_bytes = self._settings.pop("snapshot_piece_bytes", SNAPSHOT_PIECE_BYTES)
         self._instance_ids: dict[str, int] = {}
         self.checks = Checks(lambda: self.now_us, rules=bool(self._settings.pop("rules", 1)))
         for name in self.names:
@@ -199,7 +214,8 @@ class ScriptedCluster:
         configuration = ServerConfiguration(identity, peers, commit_notice_us=0, **self._settings)
         random = Random(f"{self._seed} {name} {life}")
         self._keys[identity] = key
-        self.machines[key] = Machine(WatchedServer(self.checks, configuration, random, self.now_us))
+        server = WatchedServer(self.checks, configuration, random, self.now_us)
+        self.machines[key] = Machine(server, self._piece_bytes)
         return self.machines[key]
 
     def disk(self, name: str) -> RecoveredState:
@@ -213,7 +229,7 @@ class ScriptedCluster:
         """The instance continues in a new process, with this disk."""
         before = self.machines[name].state
         server = WatchedServer(self.checks, before.configuration, before.random, self.now_us, disk)
-        self.machines[name] = Machine(server)
+        self.machines[name] = Machine(server, self._piece_bytes)
         self.machines[name].log = [*disk.entries]
 
     def crash(self, name: str, with_messages: bool = False) -> None:
@@ -268,10 +284,12 @@ class ScriptedCluster:
         machine.apply(outputs)
         waiting = cut_runs(machine.messages(outputs))
         if not machine.persists_at_once and machine.state.role is Role.LEADER:
-            self._send([sent for sent in waiting if isinstance(sent.message, AppendEntries)])
-            waiting = [sent for sent in waiting if not isinstance(sent.message, AppendEntries)]
+            self._send([sent for sent in waiting if isinstance(sent.message, Entries)])
+            waiting = [sent for sent in waiting if not isinstance(sent.message, Entries)]
         machine.unwritten.append((outputs, waiting))
         news = [one for one in machine.handle_snapshots(outputs) if one is not None]
+        if any(isinstance(one, SnapshotDamaged) for one in news):
+            machine.note_damage()
         if machine.persists_at_once:
             self.persist(name, *news)
         elif news:
@@ -295,7 +313,11 @@ class ScriptedCluster:
     def _send(self, messages: Sequence[AddressedMessage]) -> None:
         for sent in messages:
             self.checks.before_send(sent)
-            if isinstance(sent.message, AppendEntries) and len(sent.message.entries) > 1:
+            path_bytes = self._path_bytes.get((sent.sender.name, sent.receiver.name))
+            if path_bytes is not None:
+                if len(encode_message(sent.message)) > path_bytes:
+                    continue
+            elif isinstance(sent.message, AppendEntries) and len(sent.message.entries) > 1:
                 size = APPEND_ENTRIES_OVERHEAD_BYTES + sum(map(entry_bytes, sent.message.entries))
                 assert size <= self._settings["body_bytes"], "the entries don't fit a datagram"
             self.in_flight.append(sent)
@@ -380,6 +402,11 @@ class ScriptedCluster:
             for other in {*self.names, *self._keys.values()}:
                 if other not in names:
                     self.cut_links |= {(name, other), (other, name)}
+
+    def resize(self, sender: str, receiver: str, body_bytes: int) -> None:
+        """The path carries messages of this size from now on, and its sender is told so."""
+        self._path_bytes[sender, receiver] = body_bytes
+        self.step(sender, PathMeasured(receiver, body_bytes))
 
     def heal(self) -> None:
         """Restore all links."""

@@ -126,6 +126,11 @@ class _RecordedCluster(ScriptedCluster):
         finally:
             self._record_steps()
 
+    def deliver_messages(self, messages: Sequence[AddressedMessage]) -> None:
+        """Pieces are not joined, so that each has its arrow."""
+        for addressed in messages:
+            super().deliver_messages([addressed])
+
     def _send(self, messages: Sequence[AddressedMessage]) -> None:
         if not self._has_upkeep:
             messages = [addressed for addressed in messages if not _is_upkeep(addressed)]

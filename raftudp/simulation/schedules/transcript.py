@@ -15,6 +15,7 @@ from raftudp.consensus.vocabulary import (
     MembershipPosition,
     ServerId,
 )
+from raftudp.simulation.pictures.labels import piece_text
 from raftudp.simulation.schedules.scripted_cluster import ScriptedCluster
 
 
@@ -75,8 +76,10 @@ def render_message(message: Message) -> str:
 
 
 def render_other(message: Message) -> str:
-    """One line about a message on membership or snapshots."""
+    """One line about a message on pieces, membership or snapshots."""
     match message:
+        case messages.EntryPiece() | messages.EntryPiecesReceived():
+            return f"{piece_text(message)} (term {message.term})"
         case messages.DiscoveryResponse(leader=leader):
             lost = ", the quorum is lost" if message.is_quorum_lost else ""
             dismissed = ", you were removed" if message.is_dismissed else ""

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from random import Random
 
 from raftudp.client.requests import ListKeys
 from raftudp.client.results import Listing
 from raftudp.client.session.client_session import Session
+from raftudp.client.session.request_transport import Outgoing
 from raftudp.client.session.roster import Source
-from raftudp.congestion.runs import Run
+from raftudp.congestion.runs import Run, cut_runs
 from raftudp.consensus.vocabulary import ServerId
-from raftudp.errors import NotDone
-from raftudp.simulation.checks.violations import Violation
+from raftudp.errors import DecodeError, NotDone
+from raftudp.simulation.checks.violations import Stuck, Violation
+from raftudp.simulation.clients import enlarged
 from raftudp.simulation.schedules.scripted_cluster import BODY_BYTES, CLUSTER
 from raftudp.store.commands import Outcome, Put
 from raftudp.store.keys.items import Item
@@ -94,6 +97,32 @@ def write_sent_again_in_smaller_parts(seed: int) -> None:
     ((_, outcome),) = session.take_completions()
     if receiver.receive(b"", large, 3) and isinstance(outcome, NotDone):
         raise Violation("not done", "the leader got a write whose caller was told `not done`")
+
+
+def path_shrinks_within_a_write(seed: int) -> None:
+    """A write must arrive soon, although its path shrinks after its first part."""
+    sizes = {_LEADER.server: 2 * BODY_BYTES}
+    session = _session(seed, sizes.__getitem__)
+    value = enlarged(b"value", 5_000)
+    session.submit(Put(b"key", value), 0, _LATE_US)
+    _open(session)
+    receiver, parts = PartReceiver(), _parts_of(session.take_outgoing(0))[:1]
+    sizes[_LEADER.server] = BODY_BYTES
+    for now_us in range(10_000, 1_000_000, 10_000):
+        for part in parts:
+            with suppress(DecodeError):
+                if value in (receiver.receive(b"", part, now_us) or b""):
+                    return
+        for answer in receiver.acknowledgements(b"", {part.transfer: None for part in parts}):
+            session.receive_answer(_LEADER, answer, now_us)
+        session.handle_timer(now_us)
+        parts = _parts_of(session.take_outgoing(now_us))
+        parts = [part for part in parts if len(part.data) < BODY_BYTES]
+    raise Stuck("the write has not arrived within a second")
+
+
+def _parts_of(outgoing: list[Outgoing]) -> list[wire.Part]:
+    return [one.request for one in cut_runs(outgoing) if isinstance(one.request, wire.Part)]
 
 
 def pages_of_two_series(seed: int) -> None:

@@ -1,0 +1,66 @@
+"""The memory of followers for the pieces of entries, and counts of what interrupts an entry.
+
+What the joined entries contain is checked like any entry, in `between_servers`.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from raftudp.congestion.runs import Run, message_of
+from raftudp.consensus.messages import AppendEntriesResponse, EntryPiece
+from raftudp.consensus.outputs import Outputs
+from raftudp.consensus.state import State
+from raftudp.limits import REORDER_BYTES_MAXIMUM
+from raftudp.simulation.checks.violations import Violation
+
+
+class IncompleteEntries:
+    """Sees the pieces that servers get, and the steps after which a server has some."""
+
+    def __init__(self) -> None:
+        self.counts: Counter[str] = Counter()
+        """By the names of the fields of `Counts`."""
+
+    def before_message(self, state: State, received: object) -> None:
+        """A server is about to get this message or run."""
+        piece = message_of(received)
+        if type(piece) is not EntryPiece:
+            return
+        self.counts["piece_runs"] += type(received) is Run
+        entry = state.incoming_entries._entries.get(piece.previous_log_index)
+        if entry is None:
+            return
+        if piece.term != entry.latest.term:
+            self.counts["pieces_of_other_terms"] += 1
+        elif piece.piece_bytes != entry.latest.piece_bytes:
+            self.counts["pieces_of_other_sizes"] += 1
+
+    def note_end(self, state: State) -> None:
+        """The process of this server ends."""
+        self.counts["crashes_with_pieces"] += bool(state.incoming_entries._entries)
+
+    def after_step(self, state: State, outputs: Outputs, had_pieces: bool) -> None:
+        """The pieces are within the limit, and none is of an entry that the server has accepted."""
+        if had_pieces:
+            self.counts["terms_with_pieces"] += outputs.hard_state is not None
+            self.counts["snapshots_with_pieces"] += outputs.installed is not None
+        incoming = state.incoming_entries
+        joiners = [entry.joiner for entry in incoming._entries.values()]
+        held_bytes = sum(len(data) for joiner in joiners for data in joiner._data.values())
+        whole_bytes = sum(joiner.total_bytes for joiner in joiners)
+        if not held_bytes <= whole_bytes <= incoming.size_bytes <= REORDER_BYTES_MAXIMUM or (
+            incoming.size_bytes and not joiners
+        ):
+            raise Violation(
+                "memory",
+                f"{state.identity} holds {held_bytes} bytes of entries with {whole_bytes} bytes,"
+                f" and counts {incoming.size_bytes}",
+            )
+        for *_, answer in outputs.messages if joiners else ():
+            if type(answer) is AppendEntriesResponse and answer.success:
+                index = min(incoming._entries) + 1
+                if answer.term == state.current_term and index <= answer.match_index:
+                    raise Violation(
+                        "memory", f"{state.identity} has entry {index}, and still keeps its pieces"
+                    )

@@ -1,0 +1,82 @@
+"""Causes a fault at the moment at which a follower has some pieces of an entry, but not all.
+
+Faults at random times rarely meet this moment, because it usually lasts a millisecond.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from random import Random
+from typing import Final
+
+from raftudp.consensus.messages import AddressedMessage, EntryPiece, EntryPiecesReceived
+from raftudp.simulation.event_queue import EventQueue
+from raftudp.simulation.network import HELD_MAXIMUM, HeldPacket, Network, message_in
+
+FAULT_US_MAXIMUM: Final = 300_000
+"""The fault comes at most so long after the follower's report. The leader appends more meanwhile,
+so that a later leader has commands at the same indexes.
+"""
+LASTS_US: Final = 4_000_000
+
+
+class EntryInterrupter:
+    """Holds back some pieces of a leader's entries, and causes one fault when a follower reports
+    the others. The pieces arrive in the middle of a later entry, or at the end.
+    """
+
+    def __init__(
+        self,
+        schedule: EventQueue,
+        random: Random,
+        network: Network,
+        cause_fault: Callable[[str, str], None],
+    ) -> None:
+        """`cause_fault` is called with the names of the leader and the follower."""
+        self._schedule = schedule
+        self._random = random
+        self._network = network
+        self._cause_fault = cause_fault
+        self._parity = random.randrange(2)
+        """Whether the even or the odd pieces are held back."""
+        self._is_for_all = random.random() < 0.6
+        """Whether all followers lack pieces. Otherwise the entry can be committed."""
+        self._first: AddressedMessage | None = None
+        self._held: list[HeldPacket] = []
+        self._is_fault_planned = self._is_fault_over = False
+        network.intercept = self._intercept
+        schedule.after(LASTS_US, self._end)
+
+    def _intercept(self, source: str, destination: str, packet: object) -> bool:
+        addressed = message_in(packet)
+        if addressed is None:
+            return False
+        message = addressed.message
+        if isinstance(message, EntryPiecesReceived) and self._held and not self._is_fault_planned:
+            self._is_fault_planned = True
+            luck = self._random.random()
+            wait_us = int(luck * luck * FAULT_US_MAXIMUM)
+            self._schedule.after(wait_us, self._fault, destination, source)
+        if not isinstance(message, EntryPiece):
+            return False
+        if self._is_fault_over:
+            if self._random.random() < 0.2:
+                self._end()
+            return False
+        first = self._first = self._first or addressed
+        is_affected = self._is_for_all or addressed.receiver == first.receiver
+        if not is_affected or message.number % 2 != self._parity:
+            return False
+        if len(self._held) < HELD_MAXIMUM:
+            self._held.append(HeldPacket(source, destination, packet))
+        return True
+
+    def _fault(self, leader: str, follower: str) -> None:
+        self._is_fault_over = True
+        self._cause_fault(leader, follower)
+
+    def _end(self) -> None:
+        if self._network.intercept == self._intercept:
+            self._network.intercept = None
+        held, self._held = self._held, []
+        self._network.deliver_soon(held)

@@ -1,0 +1,79 @@
+"""The size of datagrams that each path carries, and what its sender knows about that.
+
+The probes that find a size are not simulated. A sender is told the size some time after a change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from random import Random
+from typing import Final
+
+from raftudp.simulation.event_queue import EventQueue
+from raftudp.simulation.settings import BODY_BYTES
+
+SIZES_BYTES: Final = (BODY_BYTES, BODY_BYTES, 1_100, 1_340, 2_700, 8_840)
+"""Bodies of datagrams. The usual large value needs from one to four of them."""
+NOTICE_US_MAXIMUM: Final = 4_000_000
+
+
+class PathSizes:
+    """Each direction between two names is a path. It gets a size with its first packet."""
+
+    def __init__(
+        self,
+        schedule: EventQueue,
+        random: Random,
+        body_bytes_of: Callable[[object], int],
+        tell: Callable[[str, str], None],
+    ) -> None:
+        """`body_bytes_of` measures a packet. `tell` is called with the source and the destination
+        when `known_bytes` has changed.
+        """
+        self._schedule = schedule
+        self._random = random
+        self._body_bytes_of = body_bytes_of
+        self._tell = tell
+        self._carried: dict[tuple[str, str], int] = {}
+        self._known: dict[tuple[str, str], int] = {}
+        self.too_large = 0
+        """Datagrams that were dropped."""
+
+    def known_bytes(self, source: str, destination: str) -> int:
+        """The size with which the source sends."""
+        return self._known.get((source, destination), BODY_BYTES)
+
+    def destinations_of(self, source: str) -> list[str]:
+        """The names for which the source knows a size."""
+        return [destination for one, destination in self._known if one == source]
+
+    def carries(self, source: str, destination: str, packet: object) -> bool:
+        """Whether the packet is small enough. Nobody is told of one that is not."""
+        if (source, destination) not in self._carried:
+            self.change(source, destination)
+        if self._body_bytes_of(packet) <= self._carried[source, destination]:
+            return True
+        self.too_large += 1
+        return False
+
+    def change(self, source: str, destination: str) -> None:
+        """Give a path a random size."""
+        luck = self._random.random()
+        notice_us = int(luck * luck * luck * NOTICE_US_MAXIMUM)
+        self.resize(source, destination, self._random.choice(SIZES_BYTES), notice_us)
+
+    def change_all_of(self, name: str) -> None:
+        """Change each path from or to this name that has carried a packet."""
+        for path in [*self._carried]:
+            if name in path:
+                self.change(*path)
+
+    def resize(self, source: str, destination: str, body_bytes: int, notice_us: int) -> None:
+        """Give a path this size. Its source learns it after `notice_us`."""
+        self._carried[source, destination] = body_bytes
+        self._schedule.after(notice_us, self._notice, source, destination)
+
+    def _notice(self, source: str, destination: str) -> None:
+        if self.known_bytes(source, destination) != self._carried[source, destination]:
+            self._known[source, destination] = self._carried[source, destination]
+            self._tell(source, destination)

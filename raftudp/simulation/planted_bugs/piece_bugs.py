@@ -1,0 +1,177 @@
+"""Planted bugs in entries that travel in pieces, and in the joining of any pieces."""
+
+from __future__ import annotations
+
+from raftudp.congestion.pieces import Joiner
+from raftudp.consensus import incoming_entries, replication
+from raftudp.consensus.entry_transfer import EntryTransfer
+from raftudp.consensus.incoming_entries import IncomingEntries
+from raftudp.consensus.messages import (
+    AddressedMessage,
+    AppendEntries,
+    EntryPiece,
+    EntryPiecesReceived,
+    Message,
+)
+from raftudp.consensus.progress import Progress
+from raftudp.consensus.server import Server
+from raftudp.consensus.state import State
+from raftudp.consensus.vocabulary import Entry, Index, ServerId
+from raftudp.feature_level import WHOLE_COMMANDS
+from raftudp.simulation.planted_bugs.planting import ASSERTION, STUCK, bug, replaces
+
+_entries_of = replication.entries_of
+_handle_pieces_received = replication.handle_pieces_received
+_join_pieces = replication.join_pieces
+_joined = incoming_entries._joined
+_pieces_arrived = EntryTransfer.pieces_arrived
+_on_append_entries = Server._on_append_entries
+
+
+# ---- joining
+
+
+@bug("pieces-of-two-leaders-joined", ["log matching"], script="pieces_of_two_leaders")
+@replaces(IncomingEntries, "clear")
+def _keep_pieces(self: IncomingEntries) -> None:
+    """A follower keeps the pieces of an earlier leader, and joins them with those of the next."""
+
+
+@bug("pieces-joined-in-order-of-arrival", ["log matching"], script="pieces_out_of_order")
+@replaces(Joiner, "body")
+def _join_as_arrived(self: Joiner) -> bytes:
+    """Pieces are joined in the order in which they arrived."""
+    return b"".join(self._data.values())
+
+
+@bug("last-piece-completes", ["log matching"], script="pieces_out_of_order")
+@replaces(Joiner, "is_complete")
+def _has_last_piece(self: Joiner) -> bool:
+    """An entry counts as complete when its last piece has arrived."""
+    return any(run.stop == self.count for run in self.arrived)
+
+
+@bug("overlapping-runs-kept-whole", ["memory"], script="overlapping_runs")
+@replaces(Joiner, "add")
+def _keep_whole_run(self: Joiner, numbers: range, data: bytes) -> list[range]:
+    """A run is kept whole, also if some of its pieces have arrived before."""
+    self._data[numbers.start] = data
+    return self.arrived.add(numbers)
+
+
+@bug("pieces-kept-after-their-entry", ["memory"], script="entry_arrives_whole_after_a_piece")
+@replaces(IncomingEntries, "drop_before")
+def _drop_nothing(self: IncomingEntries, last_index: Index) -> None:
+    """A follower keeps the pieces of an entry that its log has got in another way."""
+
+
+# ---- the rules of Raft hold for pieces too
+
+
+@bug("pieces-count-as-an-acceptance", ["commitment"], script="pieces_out_of_order")
+@replaces(replication, "handle_pieces_received")
+def _match_at_any_report(
+    state: State, follower: ServerId, report: EntryPiecesReceived, now_us: int
+) -> None:
+    """A leader counts a follower that has reported pieces of an entry as having that entry."""
+    _handle_pieces_received(state, follower, report, now_us)
+    index = report.previous_log_index + 1
+    state.may_commit |= state.progress[follower].matched(index, state.round, now_us)
+
+
+@bug("pieces-of-an-old-term-accepted", [ASSERTION], script="pieces_of_a_deposed_leader")
+@replaces(Server, "_on_append_entries")
+def _skip_the_term_of_pieces(
+    self: Server, addressed: AddressedMessage, message: AppendEntries | EntryPiece, now_us: int
+) -> None:
+    """A follower does not compare the term of a piece with its own."""
+    if isinstance(message, EntryPiece):
+        message = message._replace(term=max(message.term, self._state.current_term))
+    _on_append_entries(self, addressed, message, now_us)
+
+
+@bug("pieces-skip-the-consistency-check", ["log matching"], script="large_entry_over_a_conflict")
+@replaces(replication, "join_pieces")
+def _join_behind_anything(state: State, piece: EntryPiece, numbers: range) -> Message:
+    """A follower appends a joined entry, whatever entry its log has before it."""
+    if state.log.holds(piece.previous_log_index):
+        piece = piece._replace(previous_log_term=state.log.term_at(piece.previous_log_index))
+    return _join_pieces(state, piece, numbers)
+
+
+@bug(
+    "pieces-of-a-known-index-accepted",
+    ["commitment", "state machine safety"],
+    script="large_entry_of_an_earlier_term",
+)
+@replaces(replication, "join_pieces")
+def _know_any_entry(state: State, piece: EntryPiece, numbers: range) -> Message:
+    """A follower takes any entry at that index for the one whose pieces arrive."""
+    if state.log.holds(piece.previous_log_index + 1):
+        piece = piece._replace(entry_term=state.log.term_at(piece.previous_log_index + 1))
+    return _join_pieces(state, piece, numbers)
+
+
+@bug(
+    "joined-entry-gets-the-leaders-term",
+    ["leader append", "log matching"],
+    script="large_entry_of_an_earlier_term",
+)
+@replaces(incoming_entries, "_joined")
+def _join_in_the_current_term(piece: EntryPiece, command: bytes) -> AppendEntries:
+    """A joined entry gets the term of its pieces, and not the one in which it was created."""
+    return _joined(piece._replace(entry_term=piece.term), command)
+
+
+@bug("large-entry-below-its-level", ["feature level"], script="large_command_below_its_level")
+@replaces(replication, "entries_of")
+def _never_cut(term: int, commands: list[bytes], level: int) -> list[Entry]:
+    """A leader appends whole commands to a log that an older version must be able to read."""
+    return _entries_of(term, commands, WHOLE_COMMANDS)
+
+
+# ---- progress
+
+
+@bug("dropped-pieces-not-noticed", [STUCK], script="dropped_pieces")
+@replaces(EntryTransfer, "pieces_arrived")
+def _trust_reports(self: EntryTransfer, report: EntryPiecesReceived, now_us: int) -> None:
+    """A leader takes a report for a promise, and never sends these pieces again."""
+    _pieces_arrived(self, report, now_us)
+    for message in self._messages.values():
+        message.missing = max(1, message.missing)
+
+
+@bug("entry-not-cut-again", [STUCK], script="large_piece_after_the_path_shrank")
+@replaces(Progress, "resize")
+def _resize_only_new_messages(self: Progress, body_bytes: int, next_round: int) -> None:
+    """A leader repeats lost pieces in their first size, although the path has shrunk."""
+    self.body_bytes = body_bytes
+
+
+@bug("pieces-of-two-sizes-joined", ["log matching"], script="path_shrinks_within_an_entry")
+@replaces(incoming_entries, "is_cut_alike")
+def _ignore_sizes(piece: EntryPiece, other: EntryPiece) -> bool:
+    """A follower adds pieces to those that it has, although the leader has cut the entry again."""
+    return True
+
+
+@bug("piece-is-no-heartbeat", ["steady leader"], script="slow_pieces")
+@replaces(Server, "_on_append_entries")
+def _keep_the_timer(
+    self: Server, addressed: AddressedMessage, message: AppendEntries | EntryPiece, now_us: int
+) -> None:
+    """A piece does not postpone the follower's election."""
+    deadline_us = self._state.election_deadline_us
+    _on_append_entries(self, addressed, message, now_us)
+    if isinstance(message, EntryPiece):
+        self._state.election_deadline_us = deadline_us
+
+
+@bug("report-is-no-sign-of-life", ["steady leader"], script="slow_pieces")
+@replaces(replication, "handle_pieces_received")
+def _only_count_pieces(
+    state: State, follower: ServerId, report: EntryPiecesReceived, now_us: int
+) -> None:
+    """A leader that gets only reports of pieces believes that it has lost its quorum."""
+    state.progress[follower].entries.pieces_arrived(report, now_us)
