@@ -213,7 +213,7 @@ class KeyspaceUser(SimulatedCaller):
         revision = self._random.choice((0, max(0, latest - self._random.randrange(30))))
         await self._read(api.Range(*self._random.choice(RANGES), revision=revision))
 
-    async def _read(self, wanted: Range) -> None:
+    async def _read(self, wanted: api.Range) -> None:
         def check(model: KeyspaceModel, result: api.RangeResult, before: int, after: int) -> None:
             current = [moment.revision for moment in model.between(before, after)]
             _require(result.revision in current, wanted, "was read at", result.revision, current)

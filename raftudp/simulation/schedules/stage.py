@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import Final
 
+from raftudp.congestion.runs import Run, cut_runs
 from raftudp.consensus.inputs import EntriesPersisted, Input, MessageReceived
 from raftudp.consensus.messages import AddressedMessage, DiscoveryMessage, FirstMembership
 from raftudp.consensus.outputs import Outputs
@@ -107,9 +108,10 @@ class _RecordedCluster(ScriptedCluster):
         recording = self._recording
         match inputs:
             case [MessageReceived(addressed)]:
-                sent_us = recording.traffic.sent_us(addressed) or 0
-                recording.now_us = max(recording.now_us + ARRIVAL_US, sent_us + FLIGHT_US)
-                recording.traffic.arrived(recording.now_us, addressed)
+                for sent in self._datagrams_of(addressed):
+                    sent_us = recording.traffic.sent_us(sent) or 0
+                    recording.now_us = max(recording.now_us + ARRIVAL_US, sent_us + FLIGHT_US)
+                    recording.traffic.arrived(recording.now_us, sent)
                 self.arrivals_us[name] = recording.now_us
             case [EntriesPersisted(), *_]:
                 pass  # a part of the step that wrote them
@@ -126,10 +128,12 @@ class _RecordedCluster(ScriptedCluster):
         finally:
             self._record_steps()
 
-    def deliver_messages(self, messages: Sequence[AddressedMessage]) -> None:
-        """Pieces are not joined, so that each has its arrow."""
-        for addressed in messages:
-            super().deliver_messages([addressed])
+    def _datagrams_of(self, addressed: AddressedMessage) -> list[AddressedMessage]:
+        """The objects that were sent. Each piece of a run has its own arrow."""
+        if not isinstance(addressed.message, Run):
+            return [addressed]
+        pieces = cut_runs([addressed])
+        return [sent for sent in self.travelling if sent in pieces]
 
     def _send(self, messages: Sequence[AddressedMessage]) -> None:
         if not self._has_upkeep:
