@@ -23,13 +23,16 @@ def crowds_read_from_the_leader(seed: int) -> None:
 
 
 def watches_resume_late(seed: int) -> None:
-    """Crowds resume watches from before the history."""
+    """Crowds resume watches from before the history. They do so several times, because a watched
+    key is rarely deleted at that moment.
+    """
     with CrowdedWorld(3, seed) as world:
         world.create_cluster()
         world.start_clients()
         world.start_bystander(world.schedule.now_us + SERVED_US)  # only its first write
-        for _ in range(2):
-            world.run_s(2)
+        world.run_s(1)
+        for _ in range(5):
+            world.run_s(1)
             world.rush_at_once(Rush.WATCHES)
         world.finish()
 
