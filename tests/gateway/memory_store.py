@@ -12,6 +12,7 @@ from raftudp.client.results import Listing
 from raftudp.client.session.request_transport import Outgoing
 from raftudp.client.session.roster import Source
 from raftudp.common.clock import monotonic_us
+from raftudp.congestion.runs import Run
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
 from raftudp.limits import DATAGRAM_BYTES_LOOPBACK, KIB
@@ -116,8 +117,9 @@ class MemoryLink(Link):
         self._store.receive(ReceivedRequest(self._origin, request, cluster))
 
     def _send(self, outgoing: list[Outgoing], time_us: int) -> set[str]:
-        for _, body, cluster, _ in outgoing:
-            self._store.receive(ReceivedRequest(self._origin, decode_request(body), cluster))
+        for _, body, cluster, request in outgoing:
+            received = request if isinstance(request, Run) else decode_request(body)
+            self._store.receive(ReceivedRequest(self._origin, received, cluster))
         return set()
 
 
