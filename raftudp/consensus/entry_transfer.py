@@ -19,7 +19,13 @@ from raftudp.congestion.ranges import Ranges
 from raftudp.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM
 from raftudp.consensus.messages import EntryPiecesReceived
 from raftudp.consensus.vocabulary import Index
-from raftudp.limits import DATAGRAM_BYTES_MINIMUM, ENTRY_PIECES_MAXIMUM, ENVELOPE_BYTES_MAXIMUM
+from raftudp.limits import (
+    APPEND_ENTRIES_OVERHEAD_BYTES,
+    DATAGRAM_BYTES_MINIMUM,
+    ENTRY_PIECE_OVERHEAD_BYTES,
+    ENTRY_PIECES_MAXIMUM,
+    ENVELOPE_BYTES_MAXIMUM,
+)
 
 WATCHED_ROUNDS_MAXIMUM: Final = 64
 KEYS_PER_MESSAGE: Final = ENTRY_PIECES_MAXIMUM + 1
@@ -57,6 +63,13 @@ class SentMessage:
         """How many of them are not known to have arrived."""
         self.round = NEVER
         """The round in which its last datagram was first sent."""
+
+    @property
+    def body_bytes(self) -> int:
+        """The room that it needs in a datagram."""
+        if self.piece_bytes:
+            return self.piece_bytes + ENTRY_PIECE_OVERHEAD_BYTES
+        return self.size_bytes + APPEND_ENTRIES_OVERHEAD_BYTES
 
 
 class EntryTransfer:
@@ -111,6 +124,11 @@ class EntryTransfer:
         """The first entry of the messages that are not acknowledged, if there are any."""
         first = self._lone or next(iter(self._messages.values()), None)
         return None if first is None else first.previous + 1
+
+    def fits(self, body_bytes: int) -> bool:
+        """Whether datagrams with this room carry all messages that are not acknowledged."""
+        messages = self._messages.values() if self._lone is None else [self._lone]
+        return all(message.body_bytes <= body_bytes for message in messages)
 
     def send(self, message: SentMessage, round_: int, now_us: int) -> range:
         """Record the next run of a new or `unfinished` message, and return the numbers of its

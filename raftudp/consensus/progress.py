@@ -144,11 +144,12 @@ class Progress:
         return True
 
     def resize(self, body_bytes: int, next_round: int) -> None:
-        """Use datagrams of another size. If it is smaller, what was sent may never arrive, so all
-        that is not acknowledged is cut and sent again.
+        """Use datagrams of another size. A message that is too large for them may never arrive.
+        Then all that is not acknowledged is cut and sent again.
         """
         first_index = self.entries.first_index
-        if body_bytes < self.body_bytes and first_index is not None:
+        has_shrunk = body_bytes < self.body_bytes
+        if has_shrunk and first_index is not None and not self.entries.fits(body_bytes):
             self._continue_at(Mode.REPLICATE, max(first_index, self.match_index + 1))
             self.rewound_at_round = next_round
         self.body_bytes = body_bytes

@@ -368,6 +368,27 @@ def test_after_a_path_has_shrunk_the_entry_is_cut_again() -> None:
     assert one.b.path.in_flight_bytes == in_flight_bytes
 
 
+def test_pieces_that_still_fit_are_not_sent_again_after_a_path_has_shrunk() -> None:
+    """Otherwise a size that keeps changing would send a long entry again and again."""
+    one = Sending()
+    one.propose(COMMAND * 100)
+    assert 0 in one.numbers()
+    for body_bytes in (1_400, BODY_BYTES_MINIMUM):
+        one.give(PathMeasured("b", body_bytes))
+        assert 0 not in one.numbers()
+
+
+def test_after_a_path_has_shrunk_a_whole_message_is_cut() -> None:
+    """Also if it is the only one under way, or if the one before it still fits."""
+    for commands in ([bytes(1_000)], [bytes(800), bytes(1_000)]):
+        one = Sending()
+        one.give(PathMeasured("b", 1_400))
+        one.propose(*commands)
+        assert not one.pieces()
+        one.give(PathMeasured("b", BODY_BYTES_MINIMUM))
+        assert b"".join(piece.data for piece in one.pieces()) == commands[-1]
+
+
 def test_after_a_path_has_grown_only_the_next_entry_has_larger_pieces() -> None:
     """What has arrived is not sent again."""
     one = Sending()
