@@ -106,7 +106,13 @@ def main() -> None:
         help="time limit for growing the log to 10,000,000",
     )
     known = list(parts(parser.parse_args([])))
-    parser.add_argument("--only", action="append", choices=known, help="this part; repeatable")
+    parser.add_argument(
+        "--only",
+        action="append",
+        type=lambda name: "etcd-api" if name == "gateway" else name,  # it was a part of its own
+        choices=known,
+        help="this part; repeatable",
+    )
     options = parser.parse_args()
     if options.quick:
         vars(options).update(QUICK)
