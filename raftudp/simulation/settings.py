@@ -94,6 +94,7 @@ FAULTS: Final = (
 HARMLESS: Final = ("crowds", "long-round-trips", "slow-syncs")
 """Faults that must not cause an election. A run that drew one begins with only these."""
 OF_PIECES: Final = ("bursts", "datagram-sizes", "interrupted-entries", "large-commands")
+WITHOUT_PIECES: Final = tuple(fault for fault in FAULTS if fault not in OF_PIECES)
 RARE: Final = {"disaster": 0.3, "disks": 0.3, "distance": 0.2, "full-stores": 0.2}
 RARE["slow-processors"] = 0.3
 RARE["late-upgrade"] = 0.4
@@ -185,7 +186,7 @@ class DrawnFaults(NamedTuple):
 
 def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
     """Choose at random which of the allowed faults this run has."""
-    rare = RARE if settings.faults == FAULTS else {}
+    rare = RARE if settings.faults in (FAULTS, WITHOUT_PIECES) else {}
     # Some faults have a generator of their own, so that a seed has the same other faults with them.
     of_links = Random(f"links {seed}")
     own = {fault: Random(f"{fault} {seed}") for fault in (*HARMLESS, "slow-processors")}
