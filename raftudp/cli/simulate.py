@@ -37,7 +37,7 @@ from raftudp.simulation.schedules.scenes import BUG_SCENES, SCENES, Scene
 from raftudp.simulation.settings import FAULTS, Settings
 from raftudp.simulation.tested_machine import find_tested_machine
 from raftudp.simulation.trace_lines import line
-from raftudp.simulation.world import Counts, World
+from raftudp.simulation.world import World
 from raftudp.timeline.scene_text import scene_lines
 
 SEEDS_DEFAULT = 100
@@ -315,6 +315,9 @@ def _print_report(report: Report, settings: Settings, real_s: float, as_json: bo
     if len(report.failed) == report.seeds:
         return  # there are figures only of runs without a failure
     simulated_s = total.simulated_us / 1e6
+    crashes, terms = total.crashes_with_pieces, total.terms_with_pieces
+    snapshots = total.snapshots_with_pieces
+    other_terms, other_sizes = total.pieces_of_other_terms, total.pieces_of_other_sizes
     rows = (
         ("seeds", f"{report.seeds:,} of {settings.servers} servers"),
         ("leaders elected", f"{total.leaders:,}"),
@@ -330,7 +333,11 @@ def _print_report(report: Report, settings: Settings, real_s: float, as_json: bo
             "large entries",
             f"{total.large_entries:,}, and {total.command_parts:,} parts of commands",
         ),
-        ("incomplete entries", f"met {_interruptions(total)}"),
+        (
+            "incomplete entries",
+            f"met {crashes:,} crashes, {terms:,} elections, {snapshots:,} snapshots",
+        ),
+        ("unmatched pieces", f"{other_terms:,} of another term, {other_sizes:,} of another size"),
         ("runs of pieces", f"{total.piece_runs:,}"),
         ("messages", f"{total.messages:,}, of them {total.messages_lost:,} lost"),
         ("too large for path", f"{total.too_large:,} of the lost messages"),
@@ -341,17 +348,6 @@ def _print_report(report: Report, settings: Settings, real_s: float, as_json: bo
     )
     for name, value in rows:
         click.echo(f"{name:20}{value}")
-
-
-def _interruptions(total: Counts) -> str:
-    counts = {
-        "crashes": total.crashes_with_pieces,
-        "elections": total.terms_with_pieces,
-        "snapshots": total.snapshots_with_pieces,
-        "pieces of other terms": total.pieces_of_other_terms,
-        "of other sizes": total.pieces_of_other_sizes,
-    }
-    return ", ".join(f"{count:,} {name}" for name, count in counts.items())
 
 
 def _print_failure(failed: Failed, settings: Settings) -> None:
