@@ -10,8 +10,8 @@ from raftudp import native
 from tests.benchmarks.figures import ROOT
 from tests.benchmarks.measuring import AbsentError
 
-RELEASE = "0.4.0"
-COMMIT = "085c376"
+RELEASE = "0.5.0"
+COMMIT = "52df5067"
 COMPILER = ("cc", "-std=c11", "-O2", "-fPIC", "-shared", "-fvisibility=hidden")
 
 
