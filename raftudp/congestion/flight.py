@@ -42,7 +42,16 @@ class Flight:
     datagrams with consecutive keys is one record, until only some of them arrive.
     """
 
-    __slots__ = ("_arrived_serial", "_by_key", "_in_order", "_quiet_since_us", "_serial", "path")
+    __slots__ = (
+        "_arrived_serial",
+        "_by_key",
+        "_in_order",
+        "_probe_key",
+        "_probe_serial",
+        "_quiet_since_us",
+        "_serial",
+        "path",
+    )
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -54,6 +63,8 @@ class Flight:
         """The highest serial number that is known to have arrived."""
         self._quiet_since_us = 0
         """The latest time when a datagram was sent or acknowledged, or a timeout passed."""
+        self._probe_key, self._probe_serial = -1, 0
+        """The datagram that the latest timeout took, and its serial number before that."""
 
     def __bool__(self) -> bool:
         return bool(self._by_key)
@@ -93,6 +104,9 @@ class Flight:
             sent, last_serial = run.sent, run.serial + run.end - run.first - 1
             count += run.end - run.first
             size_bytes += sent.size_bytes
+            if run.first <= self._probe_key < run.end:
+                # Whichever copy it was, it has overtaken all that left before the first one.
+                self._arrived_serial = max(self._arrived_serial, self._probe_serial)
             if not run.is_repeated:
                 measures_base |= sent.measures_base
                 if last_serial > latest_serial:
@@ -123,8 +137,10 @@ class Flight:
         """
         lost = self.take_overtaken(now_us)
         if self._by_key and not lost and now_us >= self._quiet_since_us + self.path.timeout_us:
-            end = self._in_order[-1].end
-            lost.append(single(end - 1))
+            run = self._in_order[-1]
+            if (key := run.end - 1) != self._probe_key:
+                self._probe_key, self._probe_serial = key, run.serial + key - run.first
+            lost.append(single(key))
             self.forget(lost[0])
             self.path.timed_out()
             self._quiet_since_us = now_us

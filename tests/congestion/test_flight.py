@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import chain
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -56,6 +57,20 @@ def test_after_a_timeout_one_probe_leaves_and_its_answer_shows_the_rest() -> Non
     flight.arrived([single(39)], now_us + RTT_US + 5)
     assert flight.take_lost(now_us + RTT_US + 5) == [range(39)]
     assert flight.path.rtt_us == RTT_US, "a repetition measures no round trip"
+
+
+@pytest.mark.parametrize("timeouts", [1, 3])
+def test_a_quick_answer_to_a_probe_shows_the_rest_too(timeouts: int) -> None:
+    """After a pause of the receiver the smoothed round trip is far too long, and repetitions don't
+    correct it. The rest must not be sent at one datagram for each timeout.
+    """
+    flight, now_us = flight_of(40), 0
+    for _ in range(timeouts):
+        now_us = flight.deadline_us()
+        assert flight.take_lost(now_us) == [single(39)]
+        flight.sent(single(39), 1_000, now_us, is_repeated=True)
+    flight.arrived([single(39)], now_us + 1_000)
+    assert flight.take_lost(now_us + 1_000) == [range(39)]
 
 
 def test_a_late_first_copy_does_not_make_others_count_as_lost() -> None:
