@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 from ipaddress import IPv6Address, ip_address
+from itertools import groupby
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp import native
@@ -377,11 +378,27 @@ class UdpSocket:
         """Send all datagrams in order. Consecutive datagrams of one size to one peer are sent in
         one call (GSO).
         """
-        position = self._send_natively(batch, 0)
+        if not self._gso_refused:
+            self._send_all(batch, self.has_gso)
+            return
+        for is_refused, some in groupby(batch, self._is_gso_refused):
+            self._send_all(list(some), self.has_gso and not is_refused)
+
+    def _is_gso_refused(self, datagrams: Datagrams) -> bool:
+        """Whether the kernel has refused GSO for this peer and size."""
+        data, address = datagrams
+        size_bytes = data.segment_bytes if isinstance(data, Segments) else len(data)
+        return size_bytes >= self._gso_refused.get(address, DATAGRAM_BYTES_RECEIVED_MAXIMUM)
+
+    def _send_all(self, batch: Sequence[Datagrams], use_gso: bool) -> None:
+        position = self._send_natively(batch, 0, use_gso)
         if position == len(batch):
             return
         datagrams, position = split_segments(batch[position:]), 0
-        while (position := self._send_natively(datagrams, position)) < len(datagrams):
+        while True:
+            use_gso = use_gso and not self._gso_refused  # the kernel may just have refused it
+            if (position := self._send_natively(datagrams, position, use_gso)) == len(datagrams):
+                return
             length = self._segments_length(datagrams, position) if self.has_gso else 1
             if length == 1:
                 self._send(*datagrams[position])
@@ -389,11 +406,11 @@ class UdpSocket:
                 self._send_segments(datagrams[position : position + length])
             position += length
 
-    def _send_natively(self, batch: Sequence[Datagrams], position: int) -> int:
+    def _send_natively(self, batch: Sequence[Datagrams], position: int, use_gso: bool) -> int:
         """Send from `position` on. Returns the first position that the Python code must send."""
         if self._native is None:
             return position
-        return self._native.send(batch, position, self.has_gso and not self._gso_refused)
+        return self._native.send(batch, position, use_gso)
 
     def route_bytes(self, address: SocketAddress) -> int:
         """The largest datagram that this machine's route to the address carries. This sends
@@ -439,10 +456,8 @@ class UdpSocket:
         self._gso_refused.clear()
 
     def _segments_length(self, datagrams: Sequence[Datagram], start: int) -> int:
-        if self._gso_refused:
-            data, address = datagrams[start]
-            if len(data) >= self._gso_refused.get(address, DATAGRAM_BYTES_RECEIVED_MAXIMUM):
-                return 1
+        if self._gso_refused and self._is_gso_refused(datagrams[start]):
+            return 1
         return segments_length(datagrams, start)
 
     def _send(self, data: bytes, address: SocketAddress) -> None:

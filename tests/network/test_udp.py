@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import selectors
 import socket
 from collections.abc import Iterator, Sequence
@@ -202,6 +203,26 @@ def test_a_refused_train_is_sent_one_by_one(
         sender.send_batch([(bytes(100), receiver.local_address)] * 6)
         assert calls == [4, 5, 6]
         assert receive(receiver, 13) == [bytes(100)] * 3 + [bytes(99)] * 4 + [bytes(100)] * 6
+
+
+@pytest.mark.parametrize("implementation", ["native"], indirect=True)
+def test_a_refusal_leaves_offload_on_for_other_peers_and_smaller_datagrams(
+    pair: tuple[UdpSocket, UdpSocket],
+) -> None:
+    """One client's path may shrink at any time. That must not slow down the replication."""
+    sender, narrow = pair
+    with closing(UdpSocket(sender.local_address[0], 0)) as other:
+        narrow.use_gro()
+        other.use_gro()
+        if not (sender.has_gso and other.has_gro):
+            pytest.skip("the kernel has no segmentation offload")
+        sender._note_refusal(narrow.local_address, 100, OSError(errno.EMSGSIZE, "too long"))
+        large, small = Segments(bytes(300), 100), Segments(bytes(297), 99)
+        to_narrow, to_other = narrow.local_address, other.local_address
+        sender.send_batch([(large, to_narrow), (large, to_other), (small, to_narrow)])
+        for receiver, expected in ((other, [large]), (narrow, [*[bytes(100)] * 3, small])):
+            batches = take_batches(receiver, 3 if receiver is other else 6)
+            assert [data for some in batches for data, _ in some] == expected
 
 
 def test_an_empty_socket_gives_an_empty_batch(pair: tuple[UdpSocket, UdpSocket]) -> None:
