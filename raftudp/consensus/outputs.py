@@ -178,6 +178,8 @@ class FollowerStatus(NamedTuple):
     """An average of the latest round trips; 0 until it has answered."""
     loss: float = 0.0
     """The share of the latest messages that were lost, or whose answers were; from 0 to 1."""
+    lag_bytes: int = 0
+    """The size of the committed entries that it lacks, as far as the log still has them."""
 
 
 class ServerStatus(NamedTuple):

@@ -465,6 +465,12 @@ def _next_new(state: State, progress: Progress) -> SentMessage | None:
     return SentMessage(first - 1, last, size_bytes)
 
 
+def lag_bytes(state: State, progress: Progress) -> int:
+    """The size of the committed entries in the log that a follower lacks."""
+    first = max(progress.match_index, state.log.base.index) + 1
+    return state.log.bytes_between(first, state.commit_index) if first <= state.commit_index else 0
+
+
 def heard_from_quorum_us(state: State, now_us: int) -> int:
     """The time since which a quorum was heard from. The leader itself counts.
 

@@ -242,6 +242,7 @@ class Server:
                 None if progress.last_heard_us is None else now_us - progress.last_heard_us,
                 progress.path.rtt_us,
                 progress.path.loss,
+                replication.lag_bytes(state, progress),
             )
             for identity, progress in state.progress.items()
         )

@@ -20,7 +20,7 @@ from raftudp.diagnosis.evidence import (
 )
 from raftudp.diagnosis.failed_request import NO_KEY, Condition, Contact, FailedRequest
 from raftudp.diagnosis.finding import Case, Finding
-from raftudp.diagnosis.path_figures import ELECTION_TIMEOUT, ROUND_TRIP
+from raftudp.diagnosis.path_figures import ELECTION_TIMEOUT, LAG_BYTES, ROUND_TRIP
 from raftudp.diagnosis.stopped_machine import stopped_machine
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.wire import replica_states
@@ -264,8 +264,10 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
             yield advice.CATCHING_UP.found(servers=[name])
     yield _delay(evidence)
     yield _long_round_trip(evidence)
+    lacks_much = leader.name in evidence.figure(LAG_BYTES)  # a few entries can have megabytes
+    most = max((follower.lag_entries for follower in leader.followers), default=0)
     for name, _index, lag, rtt_us, _heard_us in leader.followers:
-        if (rtt_us or 0) > SLOW_US or lag > LAG_ENTRIES:
+        if (rtt_us or 0) > SLOW_US or lag > LAG_ENTRIES or (lacks_much and lag == most > 0):
             yield advice.SLOW_MEMBER.found(servers=[name], ms=(rtt_us or 0) / 1000, lag=lag)
     yield advice.WORKS.found(leader=leader.name)
 

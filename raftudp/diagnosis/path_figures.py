@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
+from raftudp.limits import MIB
+
 if TYPE_CHECKING:
     from raftudp.consensus.outputs import ServerStatus
     from raftudp.wire.client_messages import DiagnosisAnswer
@@ -14,6 +16,9 @@ ELECTION_TIMEOUT: Final = "election_timeout_us"
 """These two are only told if the round trip is too long."""
 DATAGRAM_BYTES: Final = "datagram_bytes"
 """The smallest of the sizes of datagrams to the other replicas."""
+LAG_BYTES: Final = "lag_bytes"
+"""What the slowest follower lacks. It is only told above `LAG_BYTES_MAXIMUM`."""
+LAG_BYTES_MAXIMUM: Final = 8 * MIB
 _LOSSES: Final = "follower_losses"
 """Older clients accept only 16 figures, so one has the losses of the first six followers. Each has
 ten bits: its loss in thousandths, plus 1.
@@ -30,6 +35,8 @@ def path_figures(status: ServerStatus) -> dict[str, int]:
     if followers := status.followers[:_FOLLOWERS_MAXIMUM]:
         losses = (round(follower.loss * 1_000) + 1 for follower in followers)
         figures[_LOSSES] = sum(loss << (_BITS * place) for place, loss in enumerate(losses))
+        if (lag_bytes := max(each.lag_bytes for each in status.followers)) > LAG_BYTES_MAXIMUM:
+            figures[LAG_BYTES] = lag_bytes
     return figures
 
 

@@ -21,6 +21,7 @@ from raftudp.consensus.messages import (
 )
 from raftudp.consensus.progress import Mode
 from raftudp.consensus.vocabulary import Entry, EntryKind, Role
+from raftudp.diagnosis.path_figures import LAG_BYTES, path_figures
 from raftudp.errors import DecodeError
 from raftudp.feature_level import WHOLE_COMMANDS
 from raftudp.limits import (
@@ -283,6 +284,19 @@ def test_a_command_is_one_entry_and_one_run_and_needs_one_answer() -> None:
     one.replicate("b", level=WHOLE_COMMANDS)
     assert one.state.commit_index == one.previous + 1
     assert one.b.path.in_flight_bytes == one.b.entries.unacknowledged_bytes == 0
+
+
+def test_the_leader_tells_of_a_follower_that_lacks_a_few_large_entries() -> None:
+    """Entries that are not committed yet don't count."""
+    one = Sending()
+    for _ in range(3):
+        assert LAG_BYTES not in path_figures(one.server.status(0))
+        one.propose(bytes(3_000_000))
+        one.replicate("b", level=WHOLE_COMMANDS)
+    one.propose(bytes(3_000_000))
+    status = one.server.status(0)
+    assert [each.lag_bytes // 1_000_000 for each in status.followers] == [0, 9]
+    assert path_figures(status)[LAG_BYTES] == status.followers[1].lag_bytes
 
 
 def test_commands_are_whole_only_behind_the_entry_of_the_level() -> None:

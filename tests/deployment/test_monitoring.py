@@ -64,6 +64,11 @@ CASES: dict[str, tuple[str, dict[str, str], list[str]]] = {
     "nearly full": ("30m", {"data_memory_bytes": "810x40"}, ["StoreFilling"]),
     "fills quickly": ("30m", {"data_memory_bytes": "500+5x40"}, ["StoreFilling"]),
     "lag": ("30m", {'peer_lag_entries{peer="ss-1"}': "5000x40"}, ["MemberLagging"]),
+    "lag of large entries": (
+        "30m",
+        {'peer_lag_bytes{peer="ss-1"}': "20000000x40"},
+        ["MemberLagging"],
+    ),
     "old backup": ("27h", {"last_backup_timestamp_seconds": "60x2000"}, ["BackupTooOld"]),
     "no backup": ("27h", {"last_backup_timestamp_seconds": ""}, ["BackupTooOld"]),
     "no backup on the first day": ("20h", {"last_backup_timestamp_seconds": ""}, []),

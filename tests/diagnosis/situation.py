@@ -20,7 +20,7 @@ from tests.shell.fakes import ADDRESSES, CLUSTER, MEMBERSHIP, FakeCluster, FakeP
 NO_IMAGE = "can't start: its image can't be pulled"
 PODS = {"new": (NOT_STARTED, False), "no-image": (NO_IMAGE, False), "outdated": (NO_IMAGE, True)}
 FIGURES = {"unknown_key_ago_us", "disk_write_us", "pause_us", "machine_differs_at", "future"}
-FIGURES |= {"request_wait_us", "dropped_ago_us"}
+FIGURES |= {"request_wait_us", "dropped_ago_us", "lag_bytes"}
 FIGURES |= {"round_trip_us", "election_timeout_us"}
 FIGURES |= {"machine_stopped_at", "class:Pad"}
 FIGURES |= {"data_memory_bytes", "data_bytes_maximum", "data_full"}
@@ -95,7 +95,13 @@ class Situation(FakeCluster):
             is_open="closed" not in self.options,
             is_dismissed="removed" in words,
             followers=tuple(
-                wire.Follower(other, 4, 0, int(its.get("rtt_us", 9)), int(its.get("heard_us", 9)))
+                wire.Follower(
+                    other,
+                    4,
+                    int(its.get("lag", 0)),
+                    int(its.get("rtt_us", 9)),
+                    int(its.get("heard_us", 9)),
+                )
                 for other, its in self.servers.items()
                 if name == self.leader != other
             ),

@@ -86,13 +86,14 @@ groups:
       - alert: RaftudpMemberLagging
         expr: |
           max by (namespace, job, peer) (
-            raftudp_peer_lag_entries{job=~".+"} and raftudp_peer_last_contact_seconds <= 10
-          ) > 1000
+            (raftudp_peer_lag_entries{job=~".+"} > 1000 or raftudp_peer_lag_bytes{job=~".+"} > 8 * 1024 * 1024)
+            and raftudp_peer_last_contact_seconds <= 10
+          )
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.peer }} of {{ $labels.job }} lacks more than 1,000 log entries."
+          summary: "{{ $labels.peer }} of {{ $labels.job }} lacks more than 1,000 log entries or 8 MiB."
           description: Check the disk, the processor and the network of {{ $labels.peer }}.
 
       # A replica forgets its last backup in a restart, so the rule looks at the whole time.
