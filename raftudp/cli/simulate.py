@@ -132,7 +132,8 @@ class _ServersOption(Option):
 @option(
     "--scene",
     type=click.Choice([*SCENES]),
-    help="Run a short script that shows how Raft works, instead of random runs.",
+    metavar="NAME",
+    help=f"Run a short script that shows how Raft works, not random runs: {', '.join(SCENES)}.",
 )
 @option(
     "--timeline",

@@ -3,7 +3,8 @@
 {{- /* The same as in values.yaml, for `helm upgrade --reuse-values` of a chart that had none. */ -}}
 {{- $defaults := dict "replicaCount" 2 "service" (dict "type" "ClusterIP" "port" 2379) "extraEnv" list -}}
 {{- $etcd := mergeOverwrite $defaults (deepCopy .Values.etcd) -}}
-{{- $_ := set $etcd "resources" ($etcd.resources | default .Values.gateway.resources) -}}
+{{- $resources := dict "requests" (dict "cpu" "20m" "memory" "96Mi") "limits" (dict "memory" "1Gi") -}}
+{{- $_ := set $etcd "resources" ($etcd.resources | default $resources) -}}
 {{- $settings := dict -}}
 {{- with $etcd.anonymousToken }}{{ $_ := set $settings "RAFTUDP_ANONYMOUS_TOKEN" . }}{{ end -}}
 {{- with $etcd.answerMemory }}{{ $_ := set $settings "RAFTUDP_ANSWER_BYTES_MAXIMUM" . }}{{ end -}}
