@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections import deque
 from typing import Final, NamedTuple
 
-from raftudp.congestion import pieces
 from raftudp.congestion.flight import Flight, single
 from raftudp.congestion.path import Path
+from raftudp.congestion.pieces import Progress
 from raftudp.congestion.ranges import Ranges
 from raftudp.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM
 from raftudp.consensus.messages import InstallSnapshotResponse, PiecesReceived
@@ -82,7 +82,7 @@ class SnapshotTransfer:
         self.flight = Flight(path)
         self.received_below = 0
         """The follower has all pieces below this number."""
-        self._pieces = pieces.Progress(0)
+        self._pieces = Progress(0)
         self._answered_round = 0
         """The latest round in all answers."""
         self._has_timed_out = False
@@ -160,7 +160,7 @@ class SnapshotTransfer:
     def _begin_again(self, round_: int) -> None:
         self.received_below = 0
         self.flight.clear()
-        self._pieces = pieces.Progress(0)
+        self._pieces = Progress(0)
         self._is_to_probe = False
         self._answered_round = round_
 

@@ -27,7 +27,6 @@ ALLOWED_MODULES = {
     "enum",
     "functools",
     "hashlib",
-    "heapq",
     "itertools",
     "operator",
     "struct",
@@ -38,7 +37,7 @@ ALLOWED_MODULES = {
 }
 """Modules without an effect outside the process. Add another one here with its reason.
 
-`array` holds the positions in the history. `heapq` keeps a snapshot's lost pieces in order. `zlib`
+`array` holds the positions in the history. `zlib`
 has a checksum. `struct` packs the records of keys. `traceback` frees what a failed command has
 allocated. Only type checkers import `typing_extensions`.
 """
@@ -47,6 +46,7 @@ SHARED = {
     "raftudp.congestion.ranges",
     "raftudp.congestion.runs",
     "raftudp.congestion.path",
+    "raftudp.congestion.pieces",
     "raftudp.errors",
     "raftudp.feature_level",
     "raftudp.limits",
