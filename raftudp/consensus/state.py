@@ -177,7 +177,7 @@ class OwnSnapshot(NamedTuple):
     is_complete: bool
 
     def pieces(self, piece_bytes: int) -> int:
-        """How many pieces of this size are ready. Only the very last one may be shorter."""
+        """How many pieces of this size are ready. Only the snapshot's last one may be shorter."""
         whole, rest_bytes = divmod(self.size_bytes, piece_bytes)
         return whole + (self.is_complete and rest_bytes > 0)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Final
 
@@ -27,7 +28,7 @@ MANY_CALLS: Final = 128
 WRITE_WORK: Final = work_of(OUTPUT_BYTES, 16)
 
 
-class Call:
+class Call(ABC):
     """The bytes of one stream, for its task. Subclasses speak gRPC or plain HTTP on it."""
 
     def __init__(self, socket: Http2Socket, stream: Stream) -> None:
@@ -40,9 +41,9 @@ class Call:
         self._arrival: asyncio.Future[None] | None = None
         self._departure: asyncio.Future[None] | None = None
 
+    @abstractmethod
     async def answer(self) -> None:
         """Read the request, and end the stream with an answer."""
-        raise NotImplementedError
 
     async def run(self) -> None:
         """The task. An answer that is not complete at its end is reset."""
