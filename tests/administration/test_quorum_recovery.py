@@ -314,6 +314,23 @@ def test_a_recovery_ends_if_its_server_loses_its_data(tmp_path: Path) -> None:
     assert operator.opened == [recovered.cluster]
 
 
+def test_a_recovery_whose_epoch_has_lost_its_quorum_can_be_replaced(tmp_path: Path) -> None:
+    """Its server lost its data before the level was raised. A learner has a part of it."""
+    operator = Operator(tmp_path / "marker", 3, empty=["ss-1", "ss-2"])
+
+    def lose_the_survivor() -> None:
+        learner = operator["ss-1"]
+        learner.cluster, learner.membership = operator["ss-0"].cluster, operator["ss-0"].membership
+        learner.state, learner.log = "quorum-lost", (2, 5)
+        operator["ss-0"].lose_memory()
+
+    operator.on_told, operator.can_raise = lose_the_survivor, False
+    with pytest.raises(RecoveryError, match="is not open to clients yet"):
+        operator.recover("ss-0")
+    operator.on_told, operator.can_raise = lambda: None, True
+    assert operator.recover("ss-1").cluster.epoch == 3
+
+
 def test_an_interrupted_recovery_from_a_silent_server_can_be_replaced(tmp_path: Path) -> None:
     """Its epoch was never open to clients."""
     operator = Operator(tmp_path / "marker", 4, empty=["ss-2", "ss-3"])
