@@ -100,7 +100,7 @@ class Probes:
         ProcessCollector(registry=registry)
         self.answers = Answers()
         registry.register(self.answers)
-        memories = [each for each in (server.body_memory, gauges.answer_memory) if each is not None]
+        pools = [each for each in (server.body_memory, gauges.answer_memory) if each is not None]
         for name, text, read in (
             ("ready", "1 if a replica answers.", lambda: server.is_ready),
             ("watches", "Open watches of callers.", gauges.watches),
@@ -109,12 +109,12 @@ class Probes:
             (
                 "reserved_bytes",
                 "Memory of large requests and answers.",
-                lambda: sum(each.used for each in memories),
+                lambda: sum(each.used for each in pools),
             ),
             (
                 "waiting_for_memory",
                 "Requests that wait for such memory.",
-                lambda: sum(each.waiting_count for each in memories),
+                lambda: sum(each.waiting_count for each in pools),
             ),
         ):
             Gauge(f"raftudp_http_{name}", text, registry=registry).set_function(read)
