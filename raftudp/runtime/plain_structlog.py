@@ -7,8 +7,10 @@ import is a large part of their start-up time.
 from __future__ import annotations
 
 import sys
+import threading
 
-_is_hidden = "rich" not in sys.modules
+# All threads share `sys.modules`, and another one may need rich at this moment.
+_is_hidden = "rich" not in sys.modules and threading.active_count() == 1
 if _is_hidden:
     sys.modules["rich"] = None  # type: ignore[assignment]  # an import then raises ImportError
 try:

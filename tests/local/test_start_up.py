@@ -33,3 +33,22 @@ def test_unused_packages_are_not_loaded(module: str, unused: set[str]) -> None:
     program = f"import sys, {module}; print(*sys.modules); import rich.console"
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     assert not unused.intersection(loaded)
+
+
+def test_rich_is_not_hidden_from_another_thread() -> None:
+    """`raftudp up` loads structlog in the gateway's thread, while its shell may be loading rich."""
+    program = """
+import importlib, sys
+from concurrent.futures import ThreadPoolExecutor
+
+def while_structlog_loads(event, arguments):
+    if event == "import" and arguments[0] == "structlog":
+        other.submit(importlib.import_module, "rich.console").result()
+        print("loaded")
+
+with ThreadPoolExecutor(1) as other:
+    other.submit(int).result()  # starts the thread
+    sys.addaudithook(while_structlog_loads)
+    import raftudp.runtime.plain_structlog
+"""
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "loaded\n"
