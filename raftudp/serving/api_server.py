@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine, Sequence
+from pathlib import Path
 from typing import Any, Final
 
 from raftudp.client.async_client import AsyncClient
@@ -18,6 +19,7 @@ from raftudp.serving.quota import Memory
 from raftudp.serving.server_log import ServerLog
 from raftudp.serving.settings import ServerSettings
 from raftudp.serving.turns import Turns
+from raftudp.serving.watched_files import CHECK_INTERVAL_S, WatchedFiles
 
 MONITOR_INTERVAL_S: Final = 1.0
 
@@ -31,6 +33,8 @@ class ApiServer:
         self.client = client
         self.log = log
         self.authenticator = Authenticator(client, settings.token_file, settings.timeout_s)
+        self._watched: list[WatchedFiles] = []
+        self.watch_files("token_file", [settings.token_file], self.authenticator.read_token_file)
         self.certificate = None
         if settings.tls_certificate_file is not None:
             self.certificate = Certificate(settings.tls_certificate_file, settings)
@@ -45,9 +49,9 @@ class ApiServer:
         self.stopping = asyncio.Event()
         self.is_ready = False
         """Whether any replica answers. Without a quorum, the server still says what is wrong."""
-        self._token_file_error = ""
         self._tasks: set[asyncio.Task[None]] = set()
         self.start_task(self._monitor())
+        self.start_task(self._check_files())
 
     def start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run this in the background, until the server ends at the latest."""
@@ -56,9 +60,14 @@ class ApiServer:
         task.add_done_callback(self._tasks.discard)
         return task
 
+    def watch_files(self, name: str, paths: Sequence[Path], load: Callable[[], None]) -> None:
+        """Call `load` now, and whenever the files change. See `WatchedFiles`."""
+        self._watched.append(WatchedFiles(name, paths, load, self.log))
+
     def reload(self) -> None:
         """Read the token file and the certificate again. Open connections stay as they are."""
-        self._check_token_file()
+        for files in self._watched:
+            files.reload()
         try:
             if self.certificate is not None:
                 self.certificate.reload()
@@ -84,7 +93,6 @@ class ApiServer:
     async def _monitor(self) -> None:
         while True:
             await self._check_servers()
-            self._check_token_file()
             await asyncio.sleep(MONITOR_INTERVAL_S)
 
     async def _check_servers(self) -> None:
@@ -99,13 +107,11 @@ class ApiServer:
             )
             self.client.begin_anew()
 
-    def _check_token_file(self) -> None:
-        try:
-            self.authenticator.read_token_file()
-        except ConfigurationError as error:
-            if str(error) != self._token_file_error:
-                message = "The token file is not valid. The last valid one stays in use."
-                self.log.warning("token_file_invalid", message=message, error=str(error))
-            self._token_file_error = str(error)
-        else:
-            self._token_file_error = ""
+    async def _check_files(self) -> None:
+        while True:
+            await asyncio.sleep(CHECK_INTERVAL_S)
+            for files in self._watched:
+                try:
+                    files.check()
+                except Exception:  # the other files must still be checked
+                    self.log.exception("http_failed", message="A file was not read: this is a bug.")

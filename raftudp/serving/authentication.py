@@ -56,14 +56,14 @@ class Authenticator:
     """Knows the administrator's token, and reads the records of other tokens when they are used."""
 
     def __init__(self, client: AsyncClient, token_file: Path, timeout_s: float) -> None:
-        """Raises ConfigurationError if the token file is not valid."""
+        """The administrator has no token before `read_token_file`."""
         self._client = client
         self._token_file = token_file
         self._timeout_s = timeout_s
         self._latest: dict[str, _Read] = {}
         """By name. It has only records that exist, so invented names take no memory."""
         self._reading: dict[str, asyncio.Task[_Read | ClientError]] = {}
-        self.read_token_file()
+        self._administrator = TokenRecord(ADMINISTRATOR, ALL_RIGHTS, ())
 
     def read_token_file(self) -> None:
         """Take the present tokens of the administrator. Raises ConfigurationError."""

@@ -1,0 +1,86 @@
+"""Notices when files that a server has read get new contents."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Final
+
+from raftudp.errors import ConfigurationError
+from raftudp.serving.server_log import ServerLog
+
+CHECK_INTERVAL_S: Final = 0.4
+"""A change is used at the second check that sees it, so within a second."""
+
+
+class WatchedFiles:
+    """Files that belong together, such as a certificate and its key.
+
+    It compares contents, not times. So it does not matter whether a file is overwritten, renamed,
+    or replaced through a link, as Kubernetes does with a Secret.
+    """
+
+    def __init__(
+        self, name: str, paths: Sequence[Path], load: Callable[[], None], log: ServerLog
+    ) -> None:
+        """Calls `load`, which reads the files and uses them, or raises ConfigurationError and
+        changes nothing. The events in the log are `NAME_changed` and `NAME_invalid`.
+        """
+        self._name = name
+        self._paths = paths
+        self._load = load
+        self._log = log
+        self._seen = self._used = self._digests()
+        self._error = ""
+        load()
+
+    def check(self) -> None:
+        """Load changed files if they are as at the last check. Until then, they may be incomplete.
+
+        Files that could not be used are tried again each time.
+        """
+        before, self._seen = self._seen, self._digests()
+        if self._seen == before and (self._seen != self._used or self._error):
+            self.reload()
+
+    def reload(self) -> bool:
+        """Load the files now. False if they can't be used; each reason is logged once."""
+        self._seen = self._digests()
+        what = self._name.replace("_", " ")
+        try:
+            # To open a pipe again could block the server.
+            if not any(map(_is_pipe, self._paths)):
+                self._load()
+        except ConfigurationError as error:
+            if str(error) != self._error:
+                message = f"The {what} is not valid. The last valid one stays in use."
+                self._log.warning(f"{self._name}_invalid", message=message, error=str(error))
+            self._error = str(error)
+            return False
+        if self._seen != self._used or self._error:
+            files = [*map(str, self._paths)]
+            self._log.info(f"{self._name}_changed", message=f"The new {what} is used.", files=files)
+        self._used, self._error = self._seen, ""
+        return True
+
+    def _digests(self) -> list[bytes | None]:
+        return [*map(_digest_of, self._paths)]
+
+
+def _digest_of(path: Path) -> bytes | None:
+    """None if it is not a regular file that can be read."""
+    try:
+        if not path.is_file():
+            return None
+        with path.open("rb") as file:
+            return hashlib.file_digest(file, "sha256").digest()
+    except OSError:
+        return None
+
+
+def _is_pipe(path: Path) -> bool:
+    try:
+        return path.is_fifo()
+    except OSError:
+        return False
