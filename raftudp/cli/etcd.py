@@ -35,6 +35,12 @@ from raftudp_shell.entry import WrongSettings
     " certificate is the name of a token.",
 )
 @option(
+    "--client-cert-auth",
+    is_flag=True,
+    help="Let in every certificate of these authorities, and nobody else. One that names no token"
+    " has all rights, or those of --anonymous-token. Probes and metrics need none.",
+)
+@option(
     "--advertise-urls",
     default="",
     show_default=False,
@@ -52,6 +58,7 @@ def etcd(
     *,
     anonymous_token: str | None,
     tls_client_ca_file: Path | None,
+    client_cert_auth: bool,
     advertise_urls: str,
     answer_bytes_maximum: str | None,
     **options: Any,
@@ -67,11 +74,15 @@ def etcd(
     """
     if tls_client_ca_file is not None and options["tls_certificate_file"] is None:
         raise WrongSettings("--tls-client-ca-file needs --tls-certificate-file and --tls-key-file")
+    if client_cert_auth and tls_client_ca_file is None:
+        raise WrongSettings(
+            "--client-cert-auth needs --tls-client-ca-file, with the authorities of the clients"
+        )
     try:
         own = parse_etcd_settings(anonymous_token, advertise_urls, answer_bytes_maximum)
         settings = server_settings(options)
         with loading():
-            api = etcd_api(own)
+            api = etcd_api(replace(own, client_cert_auth=client_cert_auth))
         settings = replace(settings, tls_client_ca_file=tls_client_ca_file, has_http2=True)
         run_server(settings, api, options)
     except ConfigurationError as error:

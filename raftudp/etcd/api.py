@@ -125,6 +125,7 @@ class EtcdApi(Application):
     ) -> None:
         state["route"] = method.path
         caller = EtcdCaller(self.server, self._space, self.shared, origin)
+        caller.require_certificate()
         if method.needs_token:
             await caller.identify()
             state["token_name"] = call.token_name = caller.token.name

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import lru_cache
@@ -13,17 +14,19 @@ from raftudp.etcd.failures import EtcdError
 from raftudp.etcd.key_ranges import covers
 from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.shared_state import SharedState
+from raftudp.serving.access.tokens import ADMINISTRATOR
 from raftudp.serving.api_server import ApiServer
-from raftudp.serving.authentication import ValidToken
+from raftudp.serving.authentication import Names, ValidToken
 from raftudp.serving.connections import Connection
 from raftudp.serving.known_caller import KnownCaller
 from raftudp.serving.quota import Reservation
-from raftudp.serving.responses import HttpError
 from raftudp.serving.turns import Share
 from raftudp.store.keys.commands import Prefixes
 
 MEMBER_ID: Final = 1
 """Callers see the cluster as one member, which is always the leader."""
+_TOKEN_OF_ETCD: Final = re.compile(r"[A-Za-z]{16}\.[0-9]+|eyJ[\w-]*\.[\w-]+\.[\w-]+")
+"""A program that ran during the move from etcd still sends one: a simple token, or a JWT."""
 
 
 class Origin(NamedTuple):
@@ -34,7 +37,7 @@ class Origin(NamedTuple):
     """Where the caller has reached this server."""
     token: str | None
     certificate_name: str | None
-    """The common name of a verified client certificate."""
+    """The common name of a verified client certificate, or '' if it has none. None without one."""
     requires_leader: bool
     """Whether a watch must end if the cluster has no leader."""
     connection: Connection
@@ -84,13 +87,25 @@ class EtcdCaller:
         """Whether it has asked for memory. Then the call must release it when it ends."""
         return self._reservation is not None
 
+    @property
+    def default_name(self) -> str | None:
+        """Whose rights a caller gets that has no others. None if each caller needs its own."""
+        settings = self.shared.settings
+        return settings.anonymous_token or (ADMINISTRATOR if settings.client_cert_auth else None)
+
+    def require_certificate(self) -> None:
+        """Refuse the call if the server needs a certificate. TLS can't: probes have none."""
+        if self.origin.certificate_name is None and self.shared.settings.client_cert_auth:
+            raise EtcdError(*failures.NO_CERTIFICATE)
+
     async def identify(self) -> None:
         """Find the token: the one that was sent, the certificate's, or the one for all others."""
-        authenticator = self.server.authenticator
-        if self.origin.token:
-            self.accept(await authenticator.identify(self.origin.token))
-        elif name := self.origin.certificate_name or self.shared.settings.anonymous_token:
-            self.accept(await authenticator.find(name, lambda _: True))
+        authenticator, token = self.server.authenticator, self.origin.token
+        common_name, default = self.origin.certificate_name or "", self.default_name
+        if token and not (default and _TOKEN_OF_ETCD.fullmatch(token)):
+            self.accept(await authenticator.identify(token))
+        elif common_name or default:
+            self.accept(await authenticator.identify_by_name(Names(common_name, default)))
         else:
             raise EtcdError(*failures.NO_USER)
 
@@ -101,8 +116,8 @@ class EtcdCaller:
         self._known.finishes_changes = origin.is_grpc  # such a connection cancels its calls itself
 
     async def confirm(self) -> None:
-        """Refuse the call if its token has ended since it began."""
-        await self.server.authenticator.confirm(self.token)
+        """Refuse the call if its token has ended since it began. New rights apply from now on."""
+        self.known.identity = await self.server.authenticator.confirm(self.token)
 
     def audited(
         self, operation: str, *keys: bytes, size_bytes: int = 0
@@ -146,20 +161,3 @@ def _with_header(cluster_id: bytes | None) -> bytes:
     response.header.raft_term = 1  # Patroni leaves a server whose term is lower than an earlier one
     encoded: bytes = response.SerializeToString()
     return encoded
-
-
-async def authenticate(caller: EtcdCaller, request: Proto) -> Proto:
-    """The password is a token. It is also the answer, so every server accepts it without state."""
-    token = None
-    try:
-        token = await caller.server.authenticator.identify(request.password)
-    except HttpError as error:
-        if error.status != 401:
-            raise
-    if token is None or token.name != request.name:
-        raise EtcdError(*failures.WRONG_PASSWORD)
-    caller.accept(token)
-    caller.known.audit("sign-in")
-    response = caller.response(pb.AuthenticateResponse, 0)
-    response.token = request.password
-    return response

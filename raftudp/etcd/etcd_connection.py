@@ -68,9 +68,10 @@ class _EtcdConnection(Connection):
         for name, value in _KEEP_ALIVE:
             if hasattr(socket, name):
                 tcp.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
-        subject = (transport.get_extra_info("peercert") or {}).get("subject", ())
-        names = [value for part in subject for name, value in part if name == "commonName"]
-        self.certificate_name = names[0] if len(names) == 1 else None
+        if certificate := transport.get_extra_info("peercert"):
+            subject = certificate.get("subject", ())
+            names = [value for part in subject for name, value in part if name == "commonName"]
+            self.certificate_name = names[0] if len(names) == 1 else ""
         super().connection_made(transport)
 
     def data_received(self, data: bytes) -> None:

@@ -37,6 +37,8 @@ class EtcdSettings:
     """For the list of members. Without any, each caller gets the address that it has used."""
     answer_bytes_maximum: int = field(default_factory=default_answer_bytes)
     """For all large answers that are being built or sent."""
+    client_cert_auth: bool = False
+    """Whether each call needs a client certificate."""
 
 
 def parse_etcd_settings(

@@ -105,6 +105,15 @@ WRONG_PASSWORD: Final = (
     Code.INVALID_ARGUMENT,
     "etcdserver: authentication failed, invalid user ID or password",
 )
+NOT_ENABLED: Final = Code.FAILED_PRECONDITION, "etcdserver: authentication is not enabled"
+NO_CERTIFICATE: Final = (
+    Code.UNAUTHENTICATED,
+    (
+        "raftudp: this server needs a client certificate (--client-cert-auth), and the caller has"
+        " shown none. Give the client a certificate of the server's authority, and its key"
+    ),
+)
+"""etcd has no such error, because it ends the handshake."""
 INVALID_TOKEN: Final = Code.UNAUTHENTICATED, "etcdserver: invalid auth token"
 DENIED: Final = Code.PERMISSION_DENIED, "etcdserver: permission denied"
 NO_LEADER: Final = Code.UNAVAILABLE, "etcdserver: no leader"

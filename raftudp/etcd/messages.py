@@ -92,6 +92,8 @@ _MESSAGES: Final = {
     "AlarmMember": "1 uint64 memberID, 2 AlarmType alarm",
     "AlarmResponse": f"{_HEADER}, 2 repeated AlarmMember alarms",
     # Auth
+    "AuthStatusRequest": "",
+    "AuthStatusResponse": f"{_HEADER}, 2 bool enabled, 3 uint64 authRevision",
     "AuthenticateRequest": "1 string name, 2 string password",
     "AuthenticateResponse": f"{_HEADER}, 2 string token",
 }

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
-from raftudp.etcd import cluster_service, kv_service, lease_service, watch_service
-from raftudp.etcd.etcd_caller import EtcdCaller, authenticate
+from raftudp.etcd import auth_service, cluster_service, kv_service, lease_service, watch_service
+from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.streams import MessageStream
@@ -84,7 +84,14 @@ METHODS: Final = (
         "Auth/Authenticate",
         "auth/authenticate",
         pb.AuthenticateRequest,
-        authenticate,
+        auth_service.authenticate,
+        needs_token=False,
+    ),
+    Method(
+        "Auth/AuthStatus",
+        "auth/status",
+        pb.AuthStatusRequest,
+        auth_service.status,
         needs_token=False,
     ),
 )

@@ -67,14 +67,14 @@ class OpenStreams:
     def __init__(self, server: ApiServer) -> None:
         self._server = server
         self.latest: Final = LatestRevision(server, self._tell_of_new_cluster)
-        self._by_token: dict[tuple[str, bytes], set[OpenStream]] = {}
+        self._by_token: dict[ValidToken, set[OpenStream]] = {}
         server.start_task(self._end_at_stop())
 
     async def serve(self, stream: OpenStream) -> None:
         """Wait until a stream ends. Raises the error with which it does."""
         token = stream.token
-        if (streams := self._by_token.get((token.name, token.sha256))) is None:
-            streams = self._by_token[token.name, token.sha256] = set()
+        if (streams := self._by_token.get(token)) is None:
+            streams = self._by_token[token] = set()
             self._server.start_task(self._check_token(token, streams))
         if self._server.stopping.is_set():
             stream.end(EtcdError(*failures.STOPPED))
@@ -100,7 +100,7 @@ class OpenStreams:
                     if not is_unchecked(error):
                         _end(streams, partial(HttpError, error.status, str(error)))
         finally:
-            del self._by_token[token.name, token.sha256]
+            del self._by_token[token]
 
     async def _end_at_stop(self) -> None:
         await self._server.stopping.wait()

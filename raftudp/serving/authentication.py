@@ -16,6 +16,7 @@ from raftudp.serving.access.rights import ALL_RIGHTS, Rights
 from raftudp.serving.access.token_file import read_token_file
 from raftudp.serving.access.tokens import (
     ADMINISTRATOR,
+    NAME,
     TokenHash,
     TokenRecord,
     decode_record,
@@ -31,18 +32,31 @@ CHECK_AGE_US_MAXIMUM: Final = 50_000
 """A request does not repeat a check that ended so recently. In a slow cluster it needs a read."""
 CHECK_INTERVAL_S: Final = 0.4
 """How often a waiting request checks its token. With both ages, this is under 1 s."""
+READS_MAXIMUM: Final = 65_536
+"""So many reads of records are remembered."""
 _INVALID: Final = (
     "the token is not valid: it is incomplete, was removed, or belongs to another cluster. Ask the"
     " administrator for a new one"
 )
 
 
+class Names(NamedTuple):
+    """What gives rights to a caller that sends no token."""
+
+    common_name: str
+    """Of its verified certificate, or ''."""
+    default: str | None
+    """Whose rights it gets if nobody has that name. None: it is refused."""
+
+
 class ValidToken(NamedTuple):
-    """A valid token."""
+    """Who a caller is, and what it may do."""
 
     name: str
     rights: Rights
     sha256: bytes
+    names: Names | None = None
+    """How it was found, if the caller has sent no token."""
 
 
 class _Read(NamedTuple):
@@ -50,6 +64,8 @@ class _Read(NamedTuple):
 
     record: TokenRecord | None
     asked_us: int
+    exists: bool
+    """Also true for a record that can't be decoded."""
 
 
 class Authenticator:
@@ -61,7 +77,7 @@ class Authenticator:
         self._token_file = token_file
         self._timeout_s = timeout_s
         self._latest: dict[str, _Read] = {}
-        """By name. It has only records that exist, so invented names take no memory."""
+        """By name. Invented names take no memory: each has a record, or a verified certificate."""
         self._reading: dict[str, asyncio.Task[_Read | ClientError]] = {}
         self._administrator = TokenRecord(ADMINISTRATOR, ALL_RIGHTS, ())
 
@@ -82,9 +98,40 @@ class Authenticator:
             name_in(token) or ADMINISTRATOR, matches
         )
 
-    async def confirm(self, identity: ValidToken) -> None:
-        """Raise HttpError unless the token is still valid."""
-        await self.find(identity.name, _equal_to(identity.sha256))
+    async def identify_by_name(self, names: Names) -> ValidToken:
+        """Find the rights of a caller that has sent no token. Raises HttpError."""
+        name = names.common_name
+        if names.default is not None and not await self._is_known(name):
+            name = names.default
+        if name != ADMINISTRATOR and not NAME.fullmatch(name):
+            raise HttpError(401, _INVALID)
+        found = await self.find(name, lambda _: True)
+        return ValidToken(names.common_name or name, found.rights, b"", names)
+
+    async def _is_known(self, common_name: str) -> bool:
+        """Whether a certificate has rights of its own. An expired or damaged token counts, so that
+        it does not get the default rights.
+        """
+        if common_name == ADMINISTRATOR:
+            return True
+        if not NAME.fullmatch(common_name):
+            return False
+        read = await self._recent(common_name, boot_us() - RECORD_AGE_US_MAXIMUM)
+        if not read.exists:
+            if len(self._latest) >= READS_MAXIMUM:
+                self._latest.clear()
+            self._latest[common_name] = read
+        return read.exists
+
+    async def confirm(self, identity: ValidToken) -> ValidToken:
+        """The caller with its present rights. Raises HttpError if it has lost any."""
+        if identity.names is None:
+            present = await self.find(identity.name, _equal_to(identity.sha256))
+        else:
+            present = await self.identify_by_name(identity.names)
+        if not present.rights.includes(identity.rights):
+            raise HttpError(401, f"the rights of {identity.name!r} have changed: try again")
+        return present
 
     async def find(self, name: str, matches: Callable[[bytes], bool]) -> ValidToken:
         """The valid token of this name whose hash `matches`. Raises HttpError."""
@@ -125,8 +172,9 @@ class Authenticator:
             return error
         finally:
             del self._reading[name]
-        read = _Read(None if item is None else decode_record(name, item.value), asked_us)
-        if read.record is None:
+        record = None if item is None else decode_record(name, item.value)
+        read = _Read(record, asked_us, item is not None)
+        if item is None:
             self._latest.pop(name, None)
         else:
             self._latest[name] = read

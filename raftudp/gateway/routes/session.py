@@ -68,7 +68,7 @@ def _require_token(request: Request) -> None:
 
 async def _describe(request: Request, caller: Caller) -> Response:
     Query(request)
-    name, rights, _ = caller.identity
+    name, rights = caller.identity.name, caller.identity.rights
     is_administrator = Right.ADMINISTER in rights.others
     return json_response({"name": name, "administrator": is_administrator, **rights.fields()})
 

@@ -133,7 +133,7 @@ def _checked_key(name: str) -> bytes:
     if not NAME.fullmatch(name):
         raise ConfigurationError(
             f"{name!r} is not a valid name: use up to {NAME_BYTES_MAXIMUM} ASCII letters, digits,"
-            " '.', '-' and '_', and begin with a letter or digit"
+            " '.', '-', '_', ':', '@' and '*', and begin with a letter, a digit or '*'"
         )
     return record_key(name)
 

@@ -33,6 +33,12 @@ class KeySet:
     def __contains__(self, key: bytes) -> bool:
         return key.startswith(self.prefixes) and not key.startswith(self.excluded)
 
+    def includes(self, other: KeySet) -> bool:
+        """Whether each key of the other set is in this one."""
+        return self.excluded.startswith(other.excluded) and all(
+            prefix.startswith(self.prefixes) for prefix in other.prefixes
+        )
+
     def below(self, prefix: bytes) -> KeySet:
         """Those of these keys that begin with `prefix`. The prefixes of the result are sorted, and
         none begins with another one.
@@ -57,6 +63,14 @@ class Rights:
     write: KeySet
     """Also the names of the locks that it may take. It does not include the right to read."""
     others: frozenset[Right]
+
+    def includes(self, other: Rights) -> bool:
+        """Whether these rights allow all that the other ones do."""
+        return self == other or (
+            self.read.includes(other.read)
+            and self.write.includes(other.write)
+            and self.others >= other.others
+        )
 
     def fields(self) -> dict[str, list[str]]:
         """The rights as fields of a JSON object."""

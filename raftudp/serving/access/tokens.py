@@ -16,7 +16,8 @@ from raftudp.serving.access.rights import GRANTABLE, KeySet, Rights
 ADMINISTRATOR: Final = "administrator"
 """The name of the token in the gateway's token file. It has no record."""
 FORMAT: Final = 1
-NAME: Final = re.compile(rf"[A-Za-z0-9][A-Za-z0-9._-]{{0,{NAME_BYTES_MAXIMUM - 1}}}")
+NAME: Final = re.compile(rf"[A-Za-z0-9*][A-Za-z0-9._:*@-]{{0,{NAME_BYTES_MAXIMUM - 1}}}")
+"""It fits the usual common names of certificates, such as `system:node:a` or `*.example.com`."""
 _SECRET_BYTES: Final = 32
 _TOKEN: Final = re.compile(rf"raftudp_({NAME.pattern})_[0-9a-f]{{{2 * _SECRET_BYTES}}}")
 

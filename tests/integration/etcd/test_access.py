@@ -8,6 +8,7 @@ import ipaddress
 import json
 import socket
 import ssl
+import urllib.error
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
@@ -56,7 +57,9 @@ def administrator(cluster: LocalCluster, port: int) -> Iterator[Grpc]:
         yield client
 
 
-@pytest.mark.parametrize("name", sorted(BY_NAME.keys() - {"Authenticate", "MemberList"}))
+@pytest.mark.parametrize(
+    "name", sorted(BY_NAME.keys() - {"Authenticate", "AuthStatus", "MemberList"})
+)
 def test_each_call_needs_a_valid_token(port: int, name: str) -> None:
     """In gRPC and in JSON."""
     for token, text in ((None, NO_USER), ("wrong", "etcdserver: invalid auth token")):
@@ -170,6 +173,8 @@ def test_callers_without_a_token_get_the_rights_of_the_named_one(cluster: LocalC
     with server(cluster, "--anonymous-token", "app") as port, Grpc(port) as client:
         assert client.error("Put", key=b"own/a") is None
         assert client.error("Put", key=b"other") == DENIED
+        assert not client("AuthStatus").enabled
+        etcdctl(port, "--user=root:leftover", "put", "own/a", "1")
         body = '{"key": "b3duL2E="}'
         assert Json(port).answer("/v3/kv/put", body)[0] == 200
         assert Json(port).answer("/v3/kv/put", body, Origin="http://other.test")[0] == 403
@@ -187,7 +192,10 @@ class Authority:
     def issue(self, name: str) -> tuple[Path, Path]:
         is_authority = name == self._name
         key = self._key if is_authority else ec.generate_private_key(ec.SECP256R1())
-        issuer, subject = (x509.Name.from_rfc4514_string(f"CN={one}") for one in (self._name, name))
+        issuer, subject = (
+            x509.Name.from_rfc4514_string(f"CN={one}" if one else "O=nameless")
+            for one in (self._name, name)
+        )
         now, day = datetime.datetime.now(datetime.UTC), datetime.timedelta(1)
         loopback = x509.IPAddress(ipaddress.ip_address("127.0.0.1"))
         certificate = (
@@ -240,6 +248,54 @@ def test_a_client_certificate_names_the_token(
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), https)
         with opener.open(f"https://127.0.0.1:{port}/v3/kv/range", b'{"key": "b3duL2E="}') as answer:
             assert json.load(answer)["count"] == "1"
+
+
+def test_every_certificate_of_the_authority_and_nobody_else(
+    cluster: LocalCluster, token: str, tmp_path: Path
+) -> None:
+    """A certificate that names a token has only its rights, also in a stream that is open."""
+    authority, tokens = Authority(tmp_path, "authority"), cluster.client(timeout=60)
+    own = authority.issue("server")
+    options = ("--tls-certificate-file", own[0], "--tls-key-file", own[1], "--client-cert-auth")
+    with server(cluster, *options, "--tls-client-ca-file", authority.file) as port:
+
+        def caller(*files: Path, token: str | None = None) -> Grpc:
+            pems = (path.read_bytes() for path in (authority.file, *reversed(files)))
+            return Grpc(port, token, grpc.ssl_channel_credentials(*pems))
+
+        for name in ("", "some one", "system:etcd-peer:a", "*.example.com"):
+            with caller(*authority.issue(name)) as client, client.stream("Watch") as stream:
+                assert client.error("Put", key=b"other") is None
+                if name not in ("", "some one"):
+                    assert stream.ask(create_request={"key": b"other"}).created
+                    add_token(tokens, name, rights_from([], ["own/"], []))
+                    with pytest.raises(grpc.RpcError, match="invalid auth token"):
+                        stream.receive()
+                    assert client.error("Put", key=b"other") == DENIED
+                    assert client.error("Put", key=b"own/a") is None
+        add_token(tokens, "expired", rights_from([""], [], []), expires_s=1)
+        with caller(*authority.issue("expired")) as client:
+            assert client.error("Range", key=b"a") == "etcdserver: invalid auth token"
+        with caller(*own, token=token) as client:
+            assert client.error("Put", key=b"other") == DENIED
+        with caller(*Authority(tmp_path, "foreign").issue("stranger")) as client:
+            assert client.error("Range", key=b"a") is not None
+        with caller(token=administrator_token(cluster)) as client:
+            for name in ("Range", "Watch", "Authenticate", "MemberList"):
+                assert "needs a client certificate" in str(client.error(name))
+        files = ("--cacert", authority.file, "--cert", own[0], "--key", own[1])
+        etcdctl(port, *files, "--user=root:leftover", "put", "a", "1")
+
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_verify_locations(authority.file)
+        https = urllib.request.HTTPSHandler(context=context)
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), https)
+        for path in ("livez", "readyz", "metrics", "health", "version"):
+            with opener.open(f"https://127.0.0.1:{port}/{path}") as answer:
+                assert b"own/" not in answer.read()
+        with pytest.raises(urllib.error.HTTPError, match="401") as refused:
+            opener.open(f"https://127.0.0.1:{port}/v3/kv/range", b'{"key": "YQ=="}')
+        refused.value.close()
 
 
 def test_an_invalid_file_of_authorities_is_explained(tmp_path: Path) -> None:

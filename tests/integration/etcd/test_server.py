@@ -259,6 +259,7 @@ def test_without_a_quorum() -> None:
         (("--anonymous-token", "raftudp_app_" + "0" * 64), "not the token itself"),
         (("--advertise-urls", "localhost:2379"), "scheme, host and port"),
         (("--tls-client-ca-file", "ca"), "needs --tls-certificate-file"),
+        (("--client-cert-auth",), "needs --tls-client-ca-file"),
         ((), "--token-file is missing"),
     ],
 )
