@@ -78,8 +78,9 @@ def read_at_most(file: BinaryIO, size: int) -> bytes:
     return b"".join(chunks)
 
 
-def stamp_of(path: Path) -> tuple[int, int, int] | None:
-    """Identifies the content of a file by its time, inode and size.
+def stamp_of(path: Path) -> tuple[int, ...] | None:
+    """Identifies the content of a file by its time, inode and size. It includes the permissions, so
+    that a file that could not be read is tried again when they are repaired.
 
     None if the file does not exist or is not a regular file, because a pipe can be read only once.
     """
@@ -89,4 +90,4 @@ def stamp_of(path: Path) -> tuple[int, int, int] | None:
         return None
     if not stat.S_ISREG(found.st_mode):
         return None
-    return found.st_mtime_ns, found.st_ino, found.st_size
+    return found.st_mtime_ns, found.st_ino, found.st_size, found.st_mode, found.st_uid, found.st_gid

@@ -87,6 +87,16 @@ def test_a_key_file_that_is_damaged_or_gone_changes_nothing(
     assert keys.take_change(3 * CHECK_US) is not None
 
 
+def test_a_key_file_is_read_again_when_its_permissions_change(tmp_path: Path) -> None:
+    """A new file often gets its owner and mode only after it was found unreadable."""
+    path = tmp_path / "key"
+    path.write_text(OLD_KEY.hex())
+    path.chmod(0o600)
+    keys = ClientKeys(None, path, 0)
+    path.chmod(0o640)
+    assert keys.take_change(CHECK_US) is not None
+
+
 def test_a_key_from_a_pipe_is_read_once(tmp_path: Path) -> None:
     """As from `--key-file <(...)`: a second read would wait forever."""
     path = tmp_path / "pipe"
