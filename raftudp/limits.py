@@ -431,6 +431,14 @@ REQUEST_RECORD_PREFIX = SYSTEM_PREFIX + b"requests/"
 """The keys of the records of requests with an `Idempotency-Key` begin with this."""
 HTTP_REQUEST_RECORD_S = 600
 """How long such a record is kept."""
+CERTIFICATE_REPORT_PREFIX = SYSTEM_PREFIX + b"certificates/"
+"""The keys in which servers report certificates that expire begin with this."""
+CERTIFICATE_REPORT_S = 60
+"""How long such a report outlasts its server."""
+CERTIFICATE_REPORTS_MAXIMUM = 100
+"""How many of them `why` reads."""
+PROCESS_RECORD_PREFIXES = (CODE_PREFIX, REQUEST_RECORD_PREFIX, CERTIFICATE_REPORT_PREFIX)
+"""Running servers write these keys for themselves. A restore does not take them for data."""
 HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM = 255
 SYSTEM_RESERVE_BYTES = 2 * MIB
 """How far the keys of the system may exceed the limit of a full store."""

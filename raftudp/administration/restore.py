@@ -29,7 +29,7 @@ from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis import advice
 from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NotDone
-from raftudp.limits import CODE_PREFIX, LONG_PAGE_ITEMS, REQUEST_RECORD_PREFIX
+from raftudp.limits import LONG_PAGE_ITEMS, PROCESS_RECORD_PREFIXES
 from raftudp.marker.content import Marker
 from raftudp.store.keys.items import Item
 from raftudp.store.slices import MachineSlice
@@ -178,8 +178,8 @@ class _ClusterCheck(AdministrativeCommand):
 def _held(
     path: BackupSource, loader: Loader, target: RestoreTarget, timeout_s: float
 ) -> _Held | None:
-    """None if the cluster has any data that is not in the backup. Locks, sign-in codes and the
-    gateway's records of requests are not data.
+    """None if the cluster has any data that is not in the backup. Locks and the records of
+    running servers are not data.
     """
     if loader.is_same_cluster:
         return None  # keys that are missing in the cluster were deleted since the backup
@@ -188,7 +188,7 @@ def _held(
     after: bytes | None = None
     while page := target.list_page(after, LONG_PAGE_ITEMS, timeout=timeout_s):
         for item in page:
-            if item.key.startswith((LOCK_PREFIX, CODE_PREFIX, REQUEST_RECORD_PREFIX)):
+            if item.key.startswith((LOCK_PREFIX, *PROCESS_RECORD_PREFIXES)):
                 continue
             same = next((one for one in wanted if one.key >= item.key), None)
             if same is None or (same.key, same.value) != (item.key, item.value):

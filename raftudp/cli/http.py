@@ -34,7 +34,7 @@ def http(*, waiting_locks_per_token: str, **options: Any) -> None:
 
     A gateway keeps no data, and any number of them can run. Requests need a token: the one in
     --token-file, or one from `raftudp access add`. /v1/openapi.json describes all requests.
-    After SIGHUP, the gateway reads its certificate again.
+    The gateway reads its files again when they change.
     """
     try:
         limits = parse_token_limits("--waiting-locks-per-token", waiting_locks_per_token)

@@ -484,8 +484,9 @@ class AsyncClient(ClientBase):
             lambda: self.status(timeout=timeout),
             self.ask_diagnosis,
             self.ask_history,
-            self._places,
-            self.cluster_id,
+            self.list,
+            places=self._places,
+            used_cluster=self.cluster_id,
         )
 
     async def feature_level(self, *, timeout: float | None = STATUS_TIMEOUT_S) -> FeatureLevel:

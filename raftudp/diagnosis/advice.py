@@ -43,6 +43,27 @@ STORE_FULL = Case(
     "Delete keys that are not needed, or restart the replicas with more memory or a higher"
     " --data-bytes-maximum.",
 )
+CERTIFICATE_EXPIRED = Case(
+    "certificate-expired",
+    "The TLS certificate '{it.subject}' of {servers} expired at {it.expires}, so clients can't"
+    " connect there.",
+    "Renew {it.path}, or the Secret that it comes from. No restart is needed. If you have done"
+    " that, look for certificate_invalid in the server's log.",
+)
+CERTIFICATE_EXPIRING = CERTIFICATE_EXPIRED._replace(
+    cause="certificate-expiring",
+    problem="The TLS certificate '{it.subject}' of {servers} expires at {it.expires}.",
+)
+AUTHORITY_EXPIRED = Case(
+    "certificate-expired",
+    "The authority '{it.subject}' expired at {it.expires}, so its clients can't connect to"
+    " {servers}.",
+    "Renew it in {it.path}, or remove it if no client needs it. No restart is needed.",
+)
+AUTHORITY_EXPIRING = AUTHORITY_EXPIRED._replace(
+    cause="certificate-expiring",
+    problem="The authority '{it.subject}' for the clients of {servers} expires at {it.expires}.",
+)
 MEMBER_DOWN = Case("member-down", "The cluster works, but {silence}: any further failure stops it.")
 SPARE_DOWN = Case("member-down", "The cluster works, but {silence}: it tolerates another failure.")
 ONLY_COPY = Case(

@@ -8,6 +8,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftudp.consensus.trace import Action
+from raftudp.diagnosis.certificate_reports import CertificateReport
 from raftudp.diagnosis.commands import NOWHERE, Places, Site
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.marker.content import MarkerContent, MarkerState
@@ -84,6 +85,8 @@ class Evidence:
     """Silent servers whose data is lost for good, by the administrator's word."""
     has_waited: bool = False
     """Whether an election would have ended by now."""
+    certificates: Sequence[CertificateReport] = ()
+    """Of servers for HTTP and etcd's API: those that have expired, or soon will."""
 
     @cached_property
     def answers(self) -> dict[str, StatusAnswer]:

@@ -9,6 +9,7 @@ from raftudp.common.sentences import Names
 from raftudp.common.sizes import size_text
 from raftudp.consensus.vocabulary import FIRST_EPOCH, ServerId
 from raftudp.diagnosis import advice, plans
+from raftudp.diagnosis.certificate_reports import CertificateReport
 from raftudp.diagnosis.commands import UNKNOWN_ADDRESS, UNKNOWN_NAME, Prompt, Site, start_command
 from raftudp.diagnosis.evidence import (
     UNHEARD_US,
@@ -257,6 +258,8 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
         yield _missing(advice.ONLY_COPY, evidence, outside, members=members, leader=leader.name)
     if apart := [n for n in evidence.heard_us if n in answers and not _is_heard(evidence, n)]:
         yield advice.MEMBER_APART.found(servers=apart, leader=leader.name)
+    if expired := [each for each in evidence.certificates if each.has_expired]:
+        yield expiring_certificate(expired)
     for name, answer in answers.items():
         if answer.is_dismissed:
             yield advice.REMOVED.found(evidence.site, [name])
@@ -269,7 +272,22 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
     for name, _index, lag, rtt_us, _heard_us in leader.followers:
         if (rtt_us or 0) > SLOW_US or lag > LAG_ENTRIES or (lacks_much and lag == most > 0):
             yield advice.SLOW_MEMBER.found(servers=[name], ms=(rtt_us or 0) / 1000, lag=lag)
+    if evidence.certificates:
+        yield expiring_certificate(evidence.certificates)
     yield advice.WORKS.found(leader=leader.name)
+
+
+def expiring_certificate(reports: Sequence[CertificateReport]) -> Finding:
+    """The first to expire, with all servers that use it. An authority may be an unused one, so
+    the certificate of a server comes before it.
+    """
+    first = min(reports, key=lambda each: (each.is_authority, each.expires))
+    servers = [each.server for each in reports if each._replace(server=first.server) == first]
+    if first.is_authority:
+        case = advice.AUTHORITY_EXPIRED if first.has_expired else advice.AUTHORITY_EXPIRING
+    else:
+        case = advice.CERTIFICATE_EXPIRED if first.has_expired else advice.CERTIFICATE_EXPIRING
+    return case.found(servers=servers, it=first)
 
 
 def _not_open(evidence: Evidence, leader: StatusAnswer) -> Finding:

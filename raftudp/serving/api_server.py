@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from raftudp.client.async_client import AsyncClient
-from raftudp.errors import ConfigurationError
 from raftudp.limits import (
     HTTP_BUFFER_BYTES_MAXIMUM,
 )
@@ -38,6 +37,7 @@ class ApiServer:
         self.certificate = None
         if settings.tls_certificate_file is not None:
             self.certificate = Certificate(settings.tls_certificate_file, settings)
+            self.watch_files("certificate", self.certificate.paths, self.certificate.load)
         self.turns = Turns()
         """For new work."""
         self.urgent_turns = Turns()
@@ -65,16 +65,9 @@ class ApiServer:
         self._watched.append(WatchedFiles(name, paths, load, self.log))
 
     def reload(self) -> None:
-        """Read the token file and the certificate again. Open connections stay as they are."""
-        for files in self._watched:
-            files.reload()
-        try:
-            if self.certificate is not None:
-                self.certificate.reload()
-        except ConfigurationError as error:
-            message = "The new certificate is not valid. The last valid one stays in use."
-            self.log.warning("certificate_invalid", message=message, error=str(error))
-        else:
+        """Read all files again now, whether they have changed or not."""
+        are_valid = [files.reload() for files in self._watched]
+        if all(are_valid):
             self.log.info("reloaded", message="The gateway has read its files again.")
 
     async def _logging_failure(self, work: Coroutine[Any, Any, None]) -> None:

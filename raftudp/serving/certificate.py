@@ -1,57 +1,188 @@
-"""The certificate for HTTPS, which can be replaced while the server runs."""
+"""The files for TLS, which can be replaced while the server runs."""
 
 from __future__ import annotations
 
+import re
 import ssl
+import time
+import warnings
+from collections.abc import Iterable
+from contextlib import suppress
+from datetime import timedelta
+from functools import lru_cache
 from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
 from raftudp.errors import ConfigurationError
 from raftudp.serving.settings import ServerSettings
 
+WARNING_TIME_MAXIMUM: Final = timedelta(days=30)
+_PEM: Final = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
+
+
+class Expiry(NamedTuple):
+    """When a certificate ends. Times are in seconds since 1970."""
+
+    expires_s: float
+    warning_s: float
+    """The start of the last tenth of its life. Programs that renew certificates act earlier."""
+    subject: str
+    path: Path
+
+
+class _Context(ssl.SSLContext):
+    """The contents of the files at one time."""
+
+    authorities: frozenset[bytes] = frozenset()
+    """In DER."""
+
+
+class _LatestContext(ssl.SSLContext):
+    """Gives each new connection to the latest context.
+
+    To change the context in `sni_callback` is not enough. Sessions would stay with the first one,
+    and a caller could resume its session after its authority was removed.
+    """
+
+    latest: _Context
+
+    def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
+        """The event loop calls this for each connection."""
+        return self.latest.wrap_bio(*arguments, **options)
+
 
 class Certificate:
-    """A certificate and its key, from two files in PEM format."""
+    """A certificate, its key, and the authorities for clients, from files in PEM format."""
 
     def __init__(self, certificate_file: Path, settings: ServerSettings) -> None:
-        """Raises ConfigurationError."""
+        """It can't be used before `load`."""
         self._certificate_file = certificate_file
-        self._key_file = settings.tls_key_file
         self._settings = settings
-        self.context = self._latest = self._load()
-        """For the server. New connections get the latest certificate."""
-        self.context.sni_callback = self._use_latest
+        paths = certificate_file, settings.tls_key_file, settings.tls_client_ca_file
+        self.paths = [*filter(None, paths)]
+        self.context = _LatestContext(ssl.PROTOCOL_TLS_SERVER)
+        """For the server."""
+        self.expiries: dict[str, Expiry] = {}
+        """The first to expire in the files `certificate` and `authority`."""
 
-    def reload(self) -> None:
-        """Read the files again. After a ConfigurationError, the last certificate stays in use."""
-        self._latest = self._load()
+    def load(self) -> None:
+        """Read the files. After a ConfigurationError, the last ones stay in use."""
+        context = self._new_context()
+        found = {"certificate": _expiries(self._certificate_file)}
+        if (path := self._settings.tls_client_ca_file) is not None:
+            _ask_for_certificates(context, path)
+            # A renewed authority replaces the one with the same name.
+            found["authority"] = [*{each.subject: each for each in _expiries(path)}.values()]
+        self.context.latest = context
+        self.expiries = {file: min(each) for file, each in found.items() if each}
 
-    def _use_latest(self, connection: ssl.SSLObject | ssl.SSLSocket, *_: object) -> None:
-        """OpenSSL calls this in each handshake, also if the caller names no host."""
-        connection.context = self._latest
+    @property
+    def authorities(self) -> frozenset[bytes]:
+        """Those for new connections."""
+        return self.context.latest.authorities
 
-    def _load(self) -> ssl.SSLContext:
+    def accepts(self, connection: ssl.SSLObject) -> bool:
+        """Checks what the handshake that has just ended may not have checked.
+
+        It can have begun before the files changed. If it resumed a session, it checked nothing.
+        """
+        if connection.session_reused and (peer := connection.getpeercert()):
+            has_expired = ssl.cert_time_to_seconds(str(peer["notAfter"])) < time.time()
+            return not has_expired and self.still_trusts(connection)
+        return self.still_trusts(connection)
+
+    def still_trusts(self, connection: ssl.SSLObject) -> bool:
+        """False if the authority of the caller's certificate may have been removed."""
+        context = connection.context
+        assert isinstance(context, _Context), "only those are used"
+        if context.authorities <= self.authorities:
+            return True
+        if (certificate := connection.getpeercert(binary_form=True)) is None:
+            return True
+        # Before Python 3.13, the intermediate certificates that the caller has sent are not known.
+        chain = getattr(connection, "get_verified_chain", list)() or [certificate]
+        return any(_is_signed_by(each, self.authorities) for each in chain)
+
+    def _new_context(self) -> _Context:
         """A new context each time: one that failed to load a key can't be used any more."""
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context = _Context(ssl.PROTOCOL_TLS_SERVER)
         context.set_ciphers("ECDHE+AESGCM:ECDHE+CHACHA20")
+        key_file = self._settings.tls_key_file
         try:
             # Without a password, OpenSSL would ask for one at the terminal.
-            context.load_cert_chain(self._certificate_file, self._key_file, password="")
+            context.load_cert_chain(self._certificate_file, key_file, password="")
         except OSError as error:
             raise ConfigurationError(
-                f"{self._certificate_file} and {self._key_file} can't be used for HTTPS"
+                f"{self._certificate_file} and {key_file} can't be used for HTTPS"
                 f" ({error.strerror}): give a certificate and its key in PEM format, without a"
                 " password"
             ) from None
         if self._settings.has_http2:
             # The first that the caller offers is used. A proxy offers both, and needs h2 for gRPC.
             context.set_alpn_protocols(["h2", "http/1.1"])
-        if (authorities := self._settings.tls_client_ca_file) is not None:
-            context.verify_mode = ssl.CERT_OPTIONAL
-            try:
-                context.load_verify_locations(authorities)
-            except OSError as error:
-                raise ConfigurationError(
-                    f"{authorities} can't be used to check clients ({error.strerror}): give the"
-                    " certificates of authorities in PEM format"
-                ) from None
         return context
+
+
+def _ask_for_certificates(context: _Context, path: Path) -> None:
+    """Callers may show a certificate of the authorities in this file."""
+    context.verify_mode = ssl.CERT_OPTIONAL
+    # As in etcd, an intermediate authority in the file does not need its root.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    # With tickets, a caller would go on resuming the session of a certificate that it has renewed.
+    context.options |= ssl.OP_NO_TICKET
+    context.num_tickets = 0
+    try:
+        context.load_verify_locations(path)
+    except OSError as error:
+        raise ConfigurationError(
+            f"{path} can't be used to check clients ({error.strerror}): give the certificates of"
+            " authorities in PEM format"
+        ) from None
+    # OpenSSL lists only those that are marked as authorities.
+    context.authorities = frozenset((*context.get_ca_certs(binary_form=True), *_read(path)))
+
+
+def _read(path: Path) -> list[bytes]:
+    """The certificates in a file, in DER. None from a pipe, which OpenSSL has emptied."""
+    try:
+        blocks = _PEM.findall(path.read_bytes()) if path.is_file() else []
+        return [ssl.PEM_cert_to_DER_cert(block.decode("ascii")) for block in blocks]
+    except (OSError, ValueError):  # it has just changed again, so it will be loaded again
+        return []
+
+
+def _parsed(certificates: Iterable[bytes]) -> list[x509.Certificate]:
+    """Leaves out those that only OpenSSL accepts."""
+    found = []
+    with warnings.catch_warnings(action="ignore"):  # they would not be lines of the log
+        for certificate in certificates:
+            with suppress(ValueError, x509.InvalidVersion):
+                parsed = x509.load_der_x509_certificate(certificate)
+                parsed.subject.rfc4514_string()  # names are parsed only now
+                found.append(parsed)
+    return found
+
+
+def _expiries(path: Path) -> list[Expiry]:
+    """Of all certificates in the file, in the order of their ends."""
+    found = []
+    for each in _parsed(_read(path)):
+        end = each.not_valid_after_utc
+        warning = end - min((end - each.not_valid_before_utc) / 10, WARNING_TIME_MAXIMUM)
+        subject = each.subject.rfc4514_string()
+        found.append(Expiry(end.timestamp(), warning.timestamp(), subject, path))
+    return sorted(found)
+
+
+@lru_cache(maxsize=256)
+def _is_signed_by(certificate: bytes, authorities: frozenset[bytes]) -> bool:
+    """It is also true for an authority that was renewed with the same name and key."""
+    for signed in _parsed([certificate]):
+        for authority in _parsed(authorities):
+            with suppress(ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+                signed.verify_directly_issued_by(authority)
+                return True
+    return certificate in authorities

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import select
 import socket
+import ssl
 import struct
 import time
 from email.utils import formatdate
@@ -29,6 +30,7 @@ from raftudp.limits import (
     HTTP_TRANSFER_TIMEOUT_S,
 )
 from raftudp.serving.application import Application
+from raftudp.serving.certificate import Certificate
 from raftudp.serving.request_heads import (
     check_head,
     head_too_large,
@@ -80,6 +82,19 @@ class Connections:
             task.cancel()
         closed = [each.closed for each in self.open]
         await asyncio.gather(*self.tasks, *closed, return_exceptions=True)
+
+    async def close_untrusted(self, certificate: Certificate) -> None:
+        """Close those whose client certificate is from an authority that was removed."""
+        count = 0
+        for connection in [*self.open]:
+            tls = connection.tls
+            if tls and connection in self.open and not certificate.still_trusts(tls):
+                connection.transport.abort()
+                count += 1
+            await asyncio.sleep(0)  # each may need the check of a signature
+        if count:
+            message = "An authority was removed. The connections of its clients were closed."
+            self.application.server.log.info("authority_removed", message=message, closed=count)
 
     def make_room(self, new: Connection) -> bool:
         """At the limit, close the connection that has been idle longest. False if none is idle."""
@@ -155,7 +170,12 @@ class Connection(asyncio.Protocol):
         self._hang_up.register(self._socket.fileno(), select.POLLRDHUP)
         self._connections.open.add(self)
         self._check_later()
-        if self._connections.is_closing:
+        self.tls: ssl.SSLObject | None = transport.get_extra_info("ssl_object")
+        certificate = self._connections.application.server.certificate
+        if certificate and self.tls and not certificate.accepts(self.tls):
+            self._parser = None
+            self.transport.abort()
+        elif self._connections.is_closing:
             transport.close()
         elif not self._connections.make_room(self):
             text = (

@@ -19,7 +19,7 @@ from prometheus_client import (
     ProcessCollector,
     generate_latest,
 )
-from prometheus_client.core import CounterMetricFamily, HistogramMetricFamily
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
 from starlette.requests import Request
@@ -27,6 +27,7 @@ from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
 from raftudp.serving.api_server import ApiServer
+from raftudp.serving.certificate import Certificate
 from raftudp.serving.quota import Memory
 from raftudp.serving.routes import open_route
 
@@ -91,6 +92,23 @@ class Answers(Collector):
         yield durations
 
 
+class _Expiries(Collector):
+    """When the certificates that are in use end."""
+
+    def __init__(self, certificate: Certificate) -> None:
+        self._certificate = certificate
+
+    def collect(self) -> Iterator[Metric]:
+        family = GaugeMetricFamily(
+            "raftudp_http_certificate_expiry_timestamp_seconds",
+            "When the first certificate of the file expires.",
+            labels=("file",),
+        )
+        for file, expiry in self._certificate.expiries.items():
+            family.add_metric((file,), expiry.expires_s)
+        yield family
+
+
 class Probes:
     """The probes and metrics of one server."""
 
@@ -100,6 +118,8 @@ class Probes:
         ProcessCollector(registry=registry)
         self.answers = Answers()
         registry.register(self.answers)
+        if server.certificate is not None:
+            registry.register(_Expiries(server.certificate))
         pools = [each for each in (server.body_memory, gauges.answer_memory) if each is not None]
         for name, text, read in (
             ("ready", "1 if a replica answers.", lambda: server.is_ready),

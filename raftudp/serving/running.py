@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import resource
 import socket
+import time
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, TypeAlias
@@ -12,8 +13,10 @@ from typing import Any, Final, TypeAlias
 from raftudp.client.async_client import AsyncClient
 from raftudp.limits import HTTP_CONNECTIONS_MAXIMUM
 from raftudp.network.addresses import HostPort
-from raftudp.serving.api_server import ApiServer
+from raftudp.serving.api_server import MONITOR_INTERVAL_S, ApiServer
+from raftudp.serving.certificate import Certificate
 from raftudp.serving.connections import Connections
+from raftudp.serving.expiry_warnings import ExpiryWarnings
 from raftudp.serving.server_log import ServerLog
 from raftudp.serving.settings import ServerSettings
 from raftudp.version import __version__
@@ -60,12 +63,32 @@ async def serve(
             )
             message = f"The gateway listens at {url}."
             log.info("started", message=message, url=url, version=__version__)
+            if server.certificate is not None:
+                name = f"{socket.gethostname()}:{listener.getsockname()[1]}"
+                warnings = ExpiryWarnings(name, client, log)
+                server.start_task(_warn_of_expiry(server.certificate, warnings))
+                server.start_task(_follow_authorities(server.certificate, connections))
             await server.stopping.wait()
             accepting.close()
             await connections.close(settings.timeout_s + 1)
         finally:
             await server.close()
     log.info("stopped", message="The gateway has stopped.")
+
+
+async def _warn_of_expiry(certificate: Certificate, warnings: ExpiryWarnings) -> None:
+    while True:
+        await warnings.update(certificate.expiries, time.time())
+        await asyncio.sleep(MONITOR_INTERVAL_S)
+
+
+async def _follow_authorities(certificate: Certificate, connections: Connections) -> None:
+    checked = certificate.authorities
+    while True:
+        await asyncio.sleep(MONITOR_INTERVAL_S)
+        if certificate.authorities != checked:
+            checked = certificate.authorities
+            await connections.close_untrusted(certificate)
 
 
 def _log_failure(log: ServerLog, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

@@ -48,10 +48,11 @@ class WatchedFiles:
         """Load the files now. False if they can't be used; each reason is logged once."""
         self._seen = self._digests()
         what = self._name.replace("_", " ")
+        if any(map(_is_pipe, self._paths)):  # to open it again could block the server
+            self._used = self._seen
+            return True
         try:
-            # To open a pipe again could block the server.
-            if not any(map(_is_pipe, self._paths)):
-                self._load()
+            self._load()
         except ConfigurationError as error:
             if str(error) != self._error:
                 message = f"The {what} is not valid. The last valid one stays in use."

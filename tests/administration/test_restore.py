@@ -539,9 +539,10 @@ def test_members_that_are_too_old_get_nothing(
     assert not target.steps
 
 
-def test_a_restore_can_continue_while_locks_are_held(place: Path) -> None:
-    """The keys of locks are not counted as other data."""
-    target = Target([ITEMS[0], Item(b"raftudp/lock/nightly", b"1 host:7", 9)])
+@pytest.mark.parametrize("key", [b"raftudp/lock/nightly", b"raftudp/system/certificates/a"])
+def test_a_restore_can_continue_while_locks_are_held(place: Path, key: bytes) -> None:
+    """The keys of locks and of running servers are not counted as other data."""
+    target = Target([ITEMS[0], Item(key, b"1 host:7", 9)])
     run_restore(place, target)
     assert len(target.held) == len(ITEMS) + 1
     assert target.latest_token == 0

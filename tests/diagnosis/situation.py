@@ -9,9 +9,11 @@ from raftudp.client.results import Reported, ServerReport
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Membership
 from raftudp.diagnosis.advice import UNRESOLVED
+from raftudp.diagnosis.certificate_reports import CertificateReport
 from raftudp.diagnosis.commands import Places, Prompt
 from raftudp.errors import FoundingError, NameNotResolved, NoAnswer
 from raftudp.kubernetes.replica_pods import NOT_STARTED, StuckPod
+from raftudp.limits import CERTIFICATE_REPORT_PREFIX
 from raftudp.local.process_failure import ProcessFailure
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.wire import client_messages as wire
@@ -42,6 +44,14 @@ class Situation(FakeCluster):
             membership=Membership(MEMBERSHIP.members[: int(options.get("members", 3))]),
             cluster_id=CLUSTER.cluster_id if "used" in options else None,
         )
+        for number, kind in enumerate(options.get("certificates", "").split(",")):
+            if kind:
+                has_expired, is_authority = "expired" in kind, "authority" in kind
+                expires = "2020-01-01T00:00:00Z" if has_expired else "2040-01-01T00:00:00Z"
+                report = CertificateReport(
+                    expires, has_expired, is_authority, "CN=a", "/a.crt", f"etcd-{number}:2379"
+                )
+                self.values[CERTIFICATE_REPORT_PREFIX + b"%d" % number] = report.encode(), 1
         self.addresses = {name: ADDRESSES[name] for name in self.servers}
         self.listening = {ADDRESSES[name]: False for name in self.having("stopped")}
         self.listening |= {ADDRESSES[name]: True for name in self.having("suspended")}

@@ -6,11 +6,12 @@ import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Final, Protocol
+from typing import Final, Protocol, TypeVar
 
 from raftudp.client.connection.listening import listening
 from raftudp.common.clock import monotonic_s
 from raftudp.diagnosis.advice import ELECTION
+from raftudp.diagnosis.certificate_reports import decode_reports
 from raftudp.diagnosis.commands import Places
 from raftudp.diagnosis.evidence import Evidence, LocalProcesses
 from raftudp.diagnosis.finding import Finding
@@ -18,18 +19,22 @@ from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.reports import Explanation, ServerReport
 from raftudp.diagnosis.scaled_down import with_missing_pods
 from raftudp.diagnosis.server_lines import explanation_of
-from raftudp.errors import ConfigurationError, FoundingError, KubernetesError
+from raftudp.errors import ClientError, ConfigurationError, FoundingError, KubernetesError
 from raftudp.kubernetes.api import KubernetesApi
 from raftudp.kubernetes.config_map_names import namespace_of
 from raftudp.kubernetes.replica_pods import stuck_pods, without_pods
+from raftudp.limits import CERTIFICATE_REPORT_PREFIX, CERTIFICATE_REPORTS_MAXIMUM
 from raftudp.marker.locations import marker_at
 from raftudp.marker.search import unused_marker
+from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer
 
 ELECTION_S: Final = 2.0
 """An election takes about a second."""
 PAUSE_S: Final = 0.2
 PODS_TIMEOUT_S: Final = 2.0
+CERTIFICATES_TIMEOUT_S: Final = 0.5
+_Result = TypeVar("_Result")
 
 
 class DiagnosedCluster(Protocol):
@@ -45,6 +50,9 @@ class DiagnosedCluster(Protocol):
     def ask_history(self, servers: Iterable[str]) -> Mapping[str, HistoryAnswer]:
         """Their latest events."""
 
+    def list(self, prefix: bytes, *, limit: int, stale: bool, timeout: float) -> Sequence[Item]:
+        """The keys that begin with `prefix`."""
+
 
 def explain(
     client: DiagnosedCluster, status: Callable[[], Sequence[ServerReport]], places: Places
@@ -57,6 +65,8 @@ async def explain_async(
     status: Callable[[], Awaitable[Sequence[ServerReport]]],
     ask_diagnosis: Callable[[Sequence[str]], Awaitable[Mapping[str, DiagnosisAnswer]]],
     ask_history: Callable[[Sequence[str]], Awaitable[Mapping[str, HistoryAnswer]]],
+    list_keys: Callable[..., Awaitable[Sequence[Item]]],
+    *,
     places: Places,
     used_cluster: bytes | None,
 ) -> Explanation:
@@ -69,6 +79,9 @@ async def explain_async(
         answering = [report.server for report in reports if report.answer is not None]
         told = await ask_diagnosis(answering), await ask_history(answering)
         asked = Evidence(reports, places, *told, used_cluster=used_cluster, has_waited=has_waited)
+        if asked.is_open:
+            with suppress(ClientError):
+                asked = _with_certificates(asked, await _list_certificates(list_keys))
         evidence = await asyncio.to_thread(completed, asked)
         if (found := judge(evidence)).cause != ELECTION.cause:
             return explanation_of(evidence, found)
@@ -94,12 +107,31 @@ def gather(
     *,
     votes: bool = False,
 ) -> Evidence:
-    """All evidence, from the status of the servers on. `votes`: also the refused votes."""
+    """All evidence, from the status of the servers on.
+
+    `votes`: also what only `why` shows, which is refused votes and certificates that expire.
+    """
     answering = [report.server for report in reports if report.answer is not None]
     told = client.ask_diagnosis(answering), client.ask_history(answering) if votes else {}
-    return completed(
-        Evidence(reports, places, *told, used_cluster=client.cluster_id, processes=processes)
+    asked = Evidence(reports, places, *told, used_cluster=client.cluster_id, processes=processes)
+    if votes and asked.is_open:
+        with suppress(ClientError):
+            asked = _with_certificates(asked, _list_certificates(client.list))
+    return completed(asked)
+
+
+def _list_certificates(list_keys: Callable[..., _Result]) -> _Result:
+    """Any replica can answer this, also one of an older version."""
+    return list_keys(
+        CERTIFICATE_REPORT_PREFIX,
+        limit=CERTIFICATE_REPORTS_MAXIMUM,
+        stale=True,
+        timeout=CERTIFICATES_TIMEOUT_S,
     )
+
+
+def _with_certificates(evidence: Evidence, items: Iterable[Item]) -> Evidence:
+    return replace(evidence, certificates=decode_reports(item.value for item in items))
 
 
 def completed(evidence: Evidence) -> Evidence:

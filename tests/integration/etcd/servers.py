@@ -79,9 +79,9 @@ def log_of(cluster: LocalCluster, port: int) -> list[dict[str, object]]:
 
 @contextmanager
 def server_process(
-    cluster: LocalCluster, port: int, *options: object
+    cluster: LocalCluster, port: int, *options: object, errors: Sequence[str] = ()
 ) -> Iterator[subprocess.Popen[bytes]]:
-    """`raftudp etcd`. It must not log an error."""
+    """`raftudp etcd`. It must log no other `errors` than these events."""
     administrator_token(cluster)
     command = [sys.executable, "-m", "raftudp", "etcd", "--listen", f"127.0.0.1:{port}"]
     command += [*cluster_options(cluster), "--token-file", str(cluster.directory / "token")]
@@ -90,14 +90,15 @@ def server_process(
         assert process.poll() is None
         yield process
     assert process.returncode in (0, -signal.SIGKILL)
-    assert not [line for line in log_of(cluster, port) if line["level"] == "error"]
+    logged = [line for line in log_of(cluster, port) if line["level"] == "error"]
+    assert [line["event"] for line in logged] == [*errors], logged
 
 
 @contextmanager
-def server(cluster: LocalCluster, *options: object) -> Iterator[int]:
+def server(cluster: LocalCluster, *options: object, errors: Sequence[str] = ()) -> Iterator[int]:
     """The same on a free port, which the block gets."""
     (port,) = tcp_ports(1)
-    with server_process(cluster, port, *options):
+    with server_process(cluster, port, *options, errors=errors):
         yield port
 
 

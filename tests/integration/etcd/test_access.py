@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import base64
-import datetime
-import ipaddress
 import json
 import socket
 import ssl
@@ -16,15 +14,13 @@ from typing import Any
 
 import grpc
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
 
 from raftudp import LocalCluster
 from raftudp.errors import ConfigurationError
 from raftudp.serving.access.management import add_token, remove_token, rights_from
 from raftudp.serving.certificate import Certificate
 from raftudp.serving.settings import ServerSettings
+from tests.gateway.authority import Authority
 from tests.integration.etcd.clients import BY_NAME, Grpc, Json
 from tests.integration.etcd.servers import administrator_token, etcdctl, log_of, server
 
@@ -181,38 +177,6 @@ def test_callers_without_a_token_get_the_rights_of_the_named_one(cluster: LocalC
         assert Json(port).answer("/v3/kv/put", body, Host="other.test")[0] == 403
 
 
-class Authority:
-    """Writes certificates into NAME.crt and their keys into NAME.key."""
-
-    def __init__(self, directory: Path, name: str) -> None:
-        self._directory, self._name = directory, name
-        self._key = ec.generate_private_key(ec.SECP256R1())
-        self.file, _ = self.issue(name)
-
-    def issue(self, name: str) -> tuple[Path, Path]:
-        is_authority = name == self._name
-        key = self._key if is_authority else ec.generate_private_key(ec.SECP256R1())
-        issuer, subject = (
-            x509.Name.from_rfc4514_string(f"CN={one}" if one else "O=nameless")
-            for one in (self._name, name)
-        )
-        now, day = datetime.datetime.now(datetime.UTC), datetime.timedelta(1)
-        loopback = x509.IPAddress(ipaddress.ip_address("127.0.0.1"))
-        certificate = (
-            x509.CertificateBuilder(
-                issuer, subject, key.public_key(), x509.random_serial_number(), now - day, now + day
-            )
-            .add_extension(x509.BasicConstraints(is_authority, None), critical=True)
-            .add_extension(x509.SubjectAlternativeName([loopback]), critical=False)
-            .sign(self._key, hashes.SHA256())
-        )
-        pem, form = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
-        files = self._directory / f"{name}.crt", self._directory / f"{name}.key"
-        files[0].write_bytes(certificate.public_bytes(pem))
-        files[1].write_bytes(key.private_bytes(pem, form, serialization.NoEncryption()))
-        return files
-
-
 def test_a_client_certificate_names_the_token(
     cluster: LocalCluster, token: str, tmp_path: Path
 ) -> None:
@@ -305,4 +269,4 @@ def test_an_invalid_file_of_authorities_is_explained(tmp_path: Path) -> None:
         (), None, tmp_path / "token", tls_key_file=key, tls_client_ca_file=key
     )
     with pytest.raises(ConfigurationError, match="can't be used to check clients"):
-        Certificate(certificate, settings)
+        Certificate(certificate, settings).load()

@@ -23,6 +23,7 @@ from raftudp.etcd.messages import pb
 from raftudp.limits import MIB
 from tests.etcd_api import raw_http2 as raw
 from tests.etcd_api.raw_http2 import message, put
+from tests.gateway.authority import Authority
 from tests.integration.etcd.clients import Grpc, Json
 from tests.integration.etcd.servers import (
     OPEN,
@@ -34,7 +35,6 @@ from tests.integration.etcd.servers import (
     server,
     tcp_ports,
 )
-from tests.integration.etcd.test_access import Authority
 from tests.integration.gateway.callers import TIMEOUT_S, Http, until
 from tests.integration.replicas import clean_environment
 

@@ -58,7 +58,7 @@ def test_keygen_makes_a_token_file(tmp_path: Path) -> None:
 
 
 def test_https_and_a_new_certificate(cluster: LocalCluster, tmp_path: Path) -> None:
-    """SIGHUP changes it for new connections, unless it is damaged. The cookie is for HTTPS only."""
+    """It is used with or without SIGHUP, unless it is damaged. The cookie is for HTTPS only."""
     file = tmp_path / "tls.pem"
     old = write_certificate(file)
     options = ("--tls-certificate-file", str(file), "--tls-key-file", str(file))
@@ -74,6 +74,8 @@ def test_https_and_a_new_certificate(cluster: LocalCluster, tmp_path: Path) -> N
             process.send_signal(signal.SIGHUP)
             until(lambda: "reloaded" in log.read_text())
             assert https(port, token, new)("GET /livez").status == 200
+            new = write_certificate(file)
+            until(lambda: log.read_text().count("certificate_changed") == 2)
             assert https(port, token, new)("PUT /v1/keys/a", bytes(16_000_000)).status == 413
             connection.request("GET", "/livez")
             assert answer_of(connection).status == 200

@@ -1,0 +1,51 @@
+"""What a server for HTTP or etcd's API reports about a certificate that expires.
+
+The replicas don't know these servers. So a server writes its report into a key with a time to live.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import NamedTuple
+
+
+class CertificateReport(NamedTuple):
+    """A certificate that has expired, or soon will."""
+
+    expires: str
+    """The time in ISO 8601 and UTC, so that reports sort by it."""
+    has_expired: bool
+    """By the clock of the server."""
+    is_authority: bool
+    subject: str
+    path: str
+    server: str
+    """The name of its machine, and its port."""
+
+    def encode(self) -> bytes:
+        """The value of its key."""
+        return json.dumps(self._asdict()).encode()
+
+
+def decode_reports(values: Iterable[bytes]) -> list[CertificateReport]:
+    """The first to expire comes first. Unknown fields and damaged values are left out."""
+    reports = []
+    for value in values:
+        with suppress(ValueError, RecursionError):
+            match json.loads(value):
+                case {
+                    "expires": str(expires),
+                    "has_expired": bool(has_expired),
+                    "is_authority": bool(is_authority),
+                    "subject": str(subject),
+                    "path": str(path),
+                    "server": str(server),
+                }:
+                    reports.append(
+                        CertificateReport(expires, has_expired, is_authority, subject, path, server)
+                    )
+                case _:
+                    pass
+    return sorted(reports)

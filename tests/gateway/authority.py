@@ -1,0 +1,55 @@
+"""An authority that issues certificates for tests."""
+
+from __future__ import annotations
+
+import ipaddress
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+
+Days = tuple[float, float]
+"""The start and the end of a certificate, from now."""
+
+
+class Authority:
+    """Writes certificates into NAME.crt and their keys into NAME.key."""
+
+    def __init__(self, directory: Path, name: str, parent: Authority | None = None) -> None:
+        """With a `parent` it is an intermediate one, and its certificate follows each it issues."""
+        self._directory, self._name, self._parent = directory, name, parent
+        self._key = ec.generate_private_key(ec.SECP256R1())
+        self.file, _ = self.issue(name)
+
+    def issue(self, name: str, days: Days = (-1, 1)) -> tuple[Path, Path]:
+        """With the authority's own name, this renews its certificate and keeps its key."""
+        is_authority = name == self._name
+        key = self._key if is_authority else ec.generate_private_key(ec.SECP256R1())
+        signer = self._parent if is_authority and self._parent else self
+        issuer, subject = (
+            x509.Name.from_rfc4514_string(f"CN={one}" if one else "O=nameless")
+            for one in (signer._name, name)
+        )
+        start, end = (datetime.now(UTC) + timedelta(each) for each in days)
+        loopback = x509.IPAddress(ipaddress.ip_address("127.0.0.1"))
+        certificate = (
+            x509.CertificateBuilder(
+                issuer, subject, key.public_key(), x509.random_serial_number(), start, end
+            )
+            .add_extension(x509.BasicConstraints(is_authority, None), critical=True)
+            .add_extension(x509.SubjectAlternativeName([loopback]), critical=False)
+            .sign(signer._key, hashes.SHA256())
+        )
+        pem, form = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
+        files = self._directory / f"{name}.crt", self._directory / f"{name}.key"
+        chain = self.file.read_bytes() if self._parent and not is_authority else b""
+        files[0].write_bytes(certificate.public_bytes(pem) + chain)
+        files[1].write_bytes(key.private_bytes(pem, form, serialization.NoEncryption()))
+        return files
+
+
+def write_bundle(path: Path, *files: Path) -> None:
+    """Give a file the contents of all these."""
+    path.write_bytes(b"".join(file.read_bytes() for file in files))
