@@ -44,8 +44,29 @@ jobs:
             dist
             kubernetes
 
+  programs:
+    if: vars.IMAGE_REGISTRY != ''
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.13"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          environment-name: programs
+          create-args: --channel conda-forge kubernetes-server=1.34
+      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends etcd-server etcd-client
+      - name: Test with other people's programs
+        run: |
+          export PATH=$PATH:$MAMBA_ROOT_PREFIX/envs/programs/bin
+          type kube-apiserver etcd etcdctl # without them, tests would be skipped
+          pip install tox
+          tox run -e programs
+
   publish:
-    needs: build
+    needs: [build, programs]
     runs-on: ubuntu-latest
     permissions:
       contents: write
