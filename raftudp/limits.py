@@ -33,8 +33,10 @@ MARKER_BYTES_MAXIMUM = 1 * MIB
 
 TIMEOUT_OPTION_S_MAXIMUM = 3600.0
 """The option `--timeout` of the commands."""
-IMPORT_BYTES_MAXIMUM = 256 * MIB
-"""A file for the shell's `import`, which checks all of it in memory before it writes."""
+IMPORT_BYTES_MAXIMUM = 16 * 1024 * MIB
+"""A file for the shell's `import`, which keeps its keys in a temporary file before it writes."""
+IMPORT_ENTRY_CHARACTERS_MAXIMUM = 10 * MIB
+"""One key with its value in that file. The largest value has 9 MiB if each byte is `\\u0000`."""
 LINE_CHARACTERS_MAXIMUM = 16 * MIB
 """A line of commands or of a log. The largest value with an escape sequence for each byte has
 6 MiB, and a command can have two.

@@ -11,6 +11,7 @@ import errno
 import os
 import re
 import stat
+from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -69,13 +70,16 @@ def read_limited(path: str | Path, bytes_maximum: int) -> bytes:
 
 def read_at_most(file: BinaryIO, size: int) -> bytes:
     """Like `file.read(size)`, which reserves `size` bytes first and fails under `ulimit -v`."""
-    chunks = []
+    return b"".join(chunks_of(file, size))
+
+
+def chunks_of(file: BinaryIO, size: int) -> Iterator[bytes]:
+    """Up to `size` bytes of a file, in pieces."""
     while size and (chunk := file.read(wanted := min(size, _CHUNK_BYTES))):
-        chunks.append(chunk)
+        yield chunk
         size -= len(chunk)
         if len(chunk) < wanted:  # at a terminal, another read would wait for a second Ctrl-D
             break
-    return b"".join(chunks)
 
 
 def stamp_of(path: Path) -> tuple[int, ...] | None:

@@ -7,9 +7,10 @@ apart, so they are rejected unless the user names one. A line ends with LF, CR L
 from __future__ import annotations
 
 import codecs
+import io
 import re
 import unicodedata
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple, Protocol
 
 from raftudp.errors import TextError
@@ -62,6 +63,30 @@ def decode(data: bytes, encoding: str | None = None) -> str:
             if cause := _cause(line, encoding):
                 raise TextError(f"line {number}: {cause}")
     return text
+
+
+def decode_chunks(chunks: Iterable[bytes], encoding: str | None = None) -> Iterator[str]:
+    """Like `decode`, piece by piece, and all lines end with LF. No chunk may be empty, and the
+    first one must have all of a byte-order mark.
+    """
+    chunks = iter(chunks)
+    data = next(chunks, b"")
+    characters, encoding = _decoder_for(data, encoding)
+    decoder = io.IncrementalNewlineDecoder(characters, translate=True)
+    line, column = 1, 0
+    while True:
+        text = decoder.decode(data, final=not data)
+        fault = _UNDECODABLE.search(text)
+        end = fault.start() if fault else len(text)
+        line += text.count("\n", 0, end)
+        line_start = text.rfind("\n", 0, end) + 1
+        column = end - line_start + (0 if line_start else column)
+        if fault:
+            raise TextError(f"line {line}: {_cause(fault[0], encoding, column)}")
+        yield text
+        if not data:
+            return
+        data = next(chunks, b"")
 
 
 def read_lines(stream: Chunks, encoding: str | None = None) -> Iterator[str | Undecodable]:
@@ -177,10 +202,11 @@ def _checked(line: str, encoding: str) -> str | Undecodable:
     return Undecodable(cause, line) if cause else line
 
 
-def _cause(line: str, encoding: str) -> str:
-    """Why a line can't be decoded; '' if it can."""
+def _cause(line: str, encoding: str, skipped: int = 0) -> str:
+    """Why a line can't be decoded; '' if it can. Its first `skipped` characters are not given."""
     match = _UNDECODABLE.search(line)
     if match is None:
         return ""
     name = encoding.removesuffix("-sig").upper()
-    return f"character {match.start() + 1} is not {name} (byte 0x{ord(match[0]) - 0xDC00:02X})"
+    number = skipped + match.start() + 1
+    return f"character {number} is not {name} (byte 0x{ord(match[0]) - 0xDC00:02X})"

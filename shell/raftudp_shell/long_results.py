@@ -21,7 +21,7 @@ from raftudp_shell.texts import beginning_of, counted, text_of, visible
 if TYPE_CHECKING:
     from raftudp.client.udp_client import Client
 
-TEXTS_JOINED: Final = 1_000
+CHARACTERS_JOINED: Final = 65_536
 _LOCKS_NOTE: Final = (
     f"Keys that begin with {LOCK_PREFIX.decode()} are locks that clients hold: don't change them."
     " See 'locks'.\n"
@@ -154,5 +154,13 @@ def json_lines(objects: Iterable[JsonObject]) -> Iterator[str]:
 
 def joined(texts: Iterator[str], separator: str = "") -> Iterator[str]:
     """Join many short texts to fewer longer ones."""
-    while text := separator.join(islice(texts, TEXTS_JOINED)):
-        yield text
+    some: list[str] = []
+    characters = 0
+    for text in texts:
+        some.append(text)
+        characters += len(text)
+        if characters >= CHARACTERS_JOINED:
+            yield separator.join(some)
+            some, characters = [], 0
+    if some:
+        yield separator.join(some)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable
 
 from raftudp.administration.loading import TELL_CHANGES
 from raftudp.administration.replacement import count_changes
@@ -13,14 +13,14 @@ from raftudp_shell.servers import NO_REQUEST_ID
 from raftudp_shell.texts import counted, text_of, visible
 
 
-def summary(head: str, changes: Sequence[ConditionalChange]) -> str:
+def summary(head: str, changes: Iterable[ConditionalChange]) -> str:
     """How many keys are added, changed and deleted, with examples."""
     kinds = (visible(f"- {kind}") for kind in count_changes(changes) if kind.keys)
     return "\n".join((head, *kinds))
 
 
-def make_changes(context: CommandContext, changes: Sequence[ConditionalChange]) -> None:
-    """Change each key if it still has the value that was read.
+def make_changes(context: CommandContext, changes: Iterable[ConditionalChange], count: int) -> None:
+    """Change each of the `count` keys if it still has the value that was read.
 
     Raises `OutcomeUnknown` unless all changes were made.
     """
@@ -29,7 +29,7 @@ def make_changes(context: CommandContext, changes: Sequence[ConditionalChange]) 
 
     def incomplete(reason: str, advice: str) -> OutcomeUnknown:
         return OutcomeUnknown(
-            f"incomplete: {made:,} of {len(changes):,} changes are confirmed. {reason}\n{advice}",
+            f"incomplete: {made:,} of {count:,} changes are confirmed. {reason}\n{advice}",
             NO_REQUEST_ID,
         )
 
@@ -38,7 +38,7 @@ def make_changes(context: CommandContext, changes: Sequence[ConditionalChange]) 
             if instead is not None:
                 kept.append(change.key)
             elif (made := made + 1) % TELL_CHANGES == 0:
-                context.say(f"{made:,} of {len(changes):,} changes")
+                context.say(f"{made:,} of {count:,} changes")
     except ClientError as error:
         raise incomplete(
             f"One change failed: {error}",

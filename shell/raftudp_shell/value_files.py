@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import codecs
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import TypeAlias
+from typing import BinaryIO, TypeAlias
 
-from raftudp.common.user_files import read_at_most
+from raftudp.common.user_files import chunks_of
 from raftudp.common.user_text import decode
 from raftudp.errors import NotDone, TextError
 from raftudp.limits import VALUE_BYTES_MAXIMUM
@@ -19,26 +19,26 @@ FILES_SHOWN_MAXIMUM = 50
 _READ_BYTES = 2 * VALUE_BYTES_MAXIMUM + 4
 """The size limit in bytes, for any encoding of a text that is small enough as UTF-8."""
 
-ReadInput: TypeAlias = Callable[[int], bytes]
-"""Returns up to so many bytes from standard input."""
+ReadInput: TypeAlias = Callable[[], BinaryIO]
+"""Returns standard input."""
 
 
 def input_once() -> ReadInput:
-    """Return a function that reads standard input. It raises an error when it is called again."""
+    """Return a function for standard input. It raises an error when it is called again."""
     is_read = False
 
-    def read(size: int) -> bytes:
+    def read() -> BinaryIO:
         nonlocal is_read
         if is_read:
             raise NotDone("standard input was read by an earlier command; nothing was written")
         is_read = True
-        return read_at_most(sys.stdin.buffer, size)
+        return sys.stdin.buffer
 
     return read
 
 
-def read_file(name: str, read_input: ReadInput | None, size: int) -> bytes:
-    """Up to `size` bytes of a file or of standard input. Raises `NotDone`.
+def read_chunks(name: str, read_input: ReadInput | None, size: int) -> Iterator[bytes]:
+    """Up to `size` bytes of a file or of standard input, in pieces. Raises `NotDone`.
 
     `read_input` is None if standard input has the commands.
     """
@@ -49,9 +49,10 @@ def read_file(name: str, read_input: ReadInput | None, size: int) -> bytes:
         )
     try:
         if name == STANDARD_INPUT and read_input is not None:
-            return read_input(size)
-        with Path(name).expanduser().open("rb") as file:
-            return read_at_most(file, size)
+            yield from chunks_of(read_input(), size)
+        else:
+            with Path(name).expanduser().open("rb") as file:
+                yield from chunks_of(file, size)
     except (OSError, RuntimeError, ValueError) as error:  # no home directory; a null character
         why = error.strerror if isinstance(error, OSError) else str(error)
         raise NotDone(f"{name} can't be read ({why}); nothing was written") from None
@@ -61,7 +62,7 @@ def read_value(
     name: str, read_input: ReadInput | None, say: Callable[[str], None], *, is_exact: bool = False
 ) -> bytes:
     """The value in a file. `say` gets a message if it differs from the file's bytes."""
-    data = read_file(name, read_input, _READ_BYTES)
+    data = b"".join(read_chunks(name, read_input, _READ_BYTES))
     value = data if is_exact else as_utf8(data)
     if len(value) > VALUE_BYTES_MAXIMUM:
         raise NotDone(f"{name} is larger than a value may be (1.5 MiB); nothing was written")

@@ -334,8 +334,8 @@ def test_an_import_that_fails_can_be_continued(
     """It says how far it came."""
     change_all = client.change_all
 
-    def failing(changes: list[Any], **options: Any) -> Any:
-        yield from change_all(changes[:1], **options)
+    def failing(changes: Iterator[Any], **options: Any) -> Any:
+        yield from change_all([next(changes)], **options)
         raise OutcomeUnknown("no answer", "")
 
     Path("f").write_text("a=1\nb=2")

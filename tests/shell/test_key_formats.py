@@ -6,12 +6,14 @@ import json
 import os
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 from unittest.mock import Mock
 
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from raftudp.common.user_text import decode_chunks
 from raftudp.errors import NoAnswer
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp.store.keys.items import Item
@@ -21,6 +23,16 @@ from tests.shell.fakes import Captured, FakeCluster, run
 
 SYNTAX = st.text("\\\"'$`#= \t\r\nnxu0{}[]:,é\xa0")
 BYTES = st.binary() | (st.text() | SYNTAX).map(str.encode)
+
+
+class Found(NamedTuple):
+    values: dict[bytes, bytes]
+    warnings: list[str]
+
+
+def read(text: str, name: str | None = None) -> Found:
+    values: dict[bytes, bytes] = {}
+    return Found(values, read_keys(decode_chunks([text.encode()]), values, name).warnings)
 
 
 def encoded(keys: dict[str, str]) -> dict[bytes, bytes]:
@@ -36,7 +48,7 @@ def encoded(keys: dict[str, str]) -> dict[bytes, bytes]:
 def test_any_keys_come_back(name: str, keys: dict[bytes, bytes]) -> None:
     """The format need not be named."""
     text = "".join(lines_in(name, (Item(*pair, 1) for pair in keys.items())))
-    assert read_keys(text.encode().decode()).values == read_keys(text, name).values == keys
+    assert read(text.encode().decode()).values == read(text, name).values == keys
 
 
 @pytest.mark.parametrize(
@@ -64,7 +76,7 @@ def test_any_keys_come_back(name: str, keys: dict[bytes, bytes]) -> None:
 )
 def test_files_of_other_programs(text: str, keys: dict[str, str]) -> None:
     """Numbers keep their digits, and variables are not replaced."""
-    assert read_keys(text).values == encoded(keys)
+    assert read(text).values == encoded(keys)
 
 
 @pytest.mark.parametrize(
@@ -97,13 +109,13 @@ def test_files_of_other_programs(text: str, keys: dict[str, str]) -> None:
 def test_an_error_names_the_place(text: str, error: str) -> None:
     """And what is wrong there."""
     with pytest.raises(ValueError, match=error):
-        read_keys(text)
+        read(text)
 
 
 @pytest.mark.parametrize(("name", "value"), [("consul", b"db"), ("jsonl", b"ZGI=")])
 def test_the_user_says_whether_a_list_has_base64(name: str, value: bytes) -> None:
     """Both options that the error advises work."""
-    assert read_keys('[{"key": "a", "value": "ZGI="}]', name).values == {b"a": value}
+    assert read('[{"key": "a", "value": "ZGI="}]', name).values == {b"a": value}
 
 
 @pytest.mark.parametrize(
@@ -138,7 +150,7 @@ def test_a_file_is_read_as_it_was_meant_or_with_a_warning(
     text: str, keys: dict[str, str], warning: str
 ) -> None:
     """A warning names the key. A file that all programs read in one way has none."""
-    found = read_keys(text)
+    found = read(text)
     assert found.values == encoded(keys)
     assert len(found.warnings) == bool(warning)
     assert all(line.startswith(f"Warning: {warning}") for line in found.warnings)
@@ -152,7 +164,7 @@ def test_an_env_file_of_version_0_4_is_read_as_before() -> None:
         r'"a\x00"="\$A \`b\` \"\xff"',
         "'a b'='$A'",
     )
-    found = read_keys("\n".join(lines))
+    found = read("\n".join(lines))
     assert not found.warnings
     assert found.values == {
         b"PEM": b"a\nb\tc",
@@ -166,7 +178,7 @@ def test_an_env_file_of_version_0_4_is_read_as_before() -> None:
 def test_any_text_is_read_or_refused(text: str, name: str | None) -> None:
     """No text raises another error."""
     with suppress(ValueError):
-        read_keys(text, name)
+        read(text, name)
 
 
 @pytest.mark.parametrize(("text", "status"), [("a=12", 0), ("a=123", 1)])

@@ -75,7 +75,7 @@ def test_a_list_that_breaks_off_has_an_error(
 ) -> None:
     """With --json it is still one object, with the keys that were read."""
     cluster = FakeCluster(values={b"%d" % n: (b"v", n) for n in range(10)}, page_keys=3)
-    monkeypatch.setattr(long_results, "TEXTS_JOINED", 3)
+    monkeypatch.setattr(long_results, "CHARACTERS_JOINED", 1)
     cluster.failure_after_page = NoAnswer("nobody leads", "no-leader")
     assert run(cluster, f"{command} --json") is ExitStatus.FAILED
     out, err = capsys.readouterr()

@@ -23,19 +23,17 @@ SUPPORT_TIMEOUT_S: Final = 3.0
 
 def delete_prefix(context: CommandContext, prefix: bytes, *, is_confirmed: bool) -> CommandResult:
     """A script must confirm only the empty prefix, which may be a variable that is not set."""
-    changes = None
-    if context.ask is not None or not prefix:
-        if changes := list(_deletions(context, prefix)):
-            head = "This will change the cluster:" if prefix else "An empty prefix means all keys:"
-            context.confirm(summary(head, changes), None, is_given=is_confirmed)
-    has_keys = any(_deletions(context, prefix) if changes is None else changes)
+    has_keys = any(_deletions(context, prefix))
+    if has_keys and (context.ask is not None or not prefix):
+        head = "This will change the cluster:" if prefix else "An empty prefix means all keys:"
+        context.confirm(summary(head, _deletions(context, prefix)), None, is_given=is_confirmed)
     deleted: int | None = 0
     if has_keys and _has_one_command(context):
         deleted = context.client.delete_prefix(prefix, timeout=context.timeout_s).deleted
     elif has_keys:
         context.say("A member is down or has an old version, so the keys are deleted one by one.")
-        changes = changes or list(_deletions(context, prefix))
-        make_changes(context, changes)
+        changes = list(_deletions(context, prefix))
+        make_changes(context, changes, len(changes))
         deleted = len(changes)
     fields = submit_fields("delete", prefix, None, None, DONE)
     fields |= {"found": deleted != 0, "deleted": deleted}

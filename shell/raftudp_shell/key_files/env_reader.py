@@ -13,6 +13,7 @@ from typing import Final
 
 from raftudp_shell.key_files.file_warnings import FileWarnings, shown_name
 from raftudp_shell.key_files.other_formats import other_format
+from raftudp_shell.key_files.text_window import TextWindow
 from raftudp_shell.texts import bytes_of, unescaped
 
 _SINGLE: Final = r"'[^']*'"
@@ -50,6 +51,7 @@ _BACKSLASH_AND_NEXT = re.compile(r"\\(.)", re.DOTALL)
 _WINDOWS_PATH = re.compile(r"(?:[A-Za-z]:|\.\.?|%\w+%|\\\\[\w.-]+)\\(?!\\)")
 _VARIABLE = re.compile(r"\$(?:[{(]|[A-Z_]{2})")
 
+_NO_ENTRY: Final = "NAME=VALUE is expected. A value with several lines needs quotes"
 _NO_VALUE: Final = "left out, because the line has no = and no value."
 _BACKTICKS: Final = "the backticks are read as quotes, as Node does. No command is run."
 _LAST_BACKSLASH: Final = (
@@ -64,49 +66,64 @@ _NOT_REPLACED: Final = "the value is stored as it is written: $NAME and $(...) a
 _BASH_QUOTES: Final = "$'...' of bash is stored as it is written. Use double quotes in its place."
 
 
-def read_env(text: str, add: Callable[[bytes, bytes], None], warnings: FileWarnings) -> None:
-    """Call `add` with each key and value. Lines end with LF. Raises ValueError with the line."""
-    end = 0
-    names: set[str] = set()
+def read_env(
+    window: TextWindow,
+    add: Callable[[bytes, bytes], None],
+    was_added: Callable[[bytes], bool],
+    warnings: FileWarnings,
+) -> None:
+    """Call `add` with each key and value. Raises ValueError with the line."""
+    has_keys = False
     alone: dict[str, int] = {}
-    """Names without a value, and where they are."""
-    while entry := _NEXT_ENTRY.search(text, end):
-        start = entry.end()
+    """Names without a value, and their lines."""
+    while _has_entry(window):
+        text, start = window.text, window.position
         if bare := _NAME_ALONE.match(text, start):
-            alone.setdefault(bare[1], start)
-            end = bare.end()
+            if not was_added(bytes_of(bare[1])):  # shell scripts have `export A` after `A=1`
+                alone.setdefault(bare[1], window.line())
+            _end_entry(window, bare.end())
             continue
         found = _NAME.match(text, start)
         if found is None:
-            raise _not_an_entry(text, start)
+            # The error does not quote the line, which may be a part of a secret.
+            reason = other_format(_rest_of_line(text, start)) or _NO_ENTRY
+            raise ValueError(f"line {window.line()}: {reason}")
         name = found[1]
         try:
             name = _name_of(name)
             value, end, problem = _value_at(text, found.end())
             add(bytes_of(name), bytes_of(value))
         except ValueError as error:
-            raise ValueError(f"{_line(text, start)}, key {shown_name(name)}: {error}") from None
-        names.add(name)
+            raise ValueError(f"line {window.line()}, key {shown_name(name)}: {error}") from None
+        _end_entry(window, end)
+        has_keys = True
+        alone.pop(name, None)
         if problem:
             warnings.add(problem, name)
-    if alone and not names:  # a list of words is no .env file
-        raise _not_an_entry(text, min(alone.values()))
+    if alone and not has_keys:  # a list of words is no .env file
+        raise ValueError(f"line {min(alone.values())}: {_NO_ENTRY}")
     for name in alone:
-        if name not in names:  # shell scripts have `export A` after `A=1`
-            warnings.add(_NO_VALUE, name)
+        warnings.add(_NO_VALUE, name)
 
 
-def _line(text: str, position: int) -> str:
-    number = text.count("\n", 0, position) + 1
-    return f"line {number}"
+def _has_entry(window: TextWindow) -> bool:
+    """Go to the next line that is not empty and no comment, if there is one."""
+    while not (entry := _NEXT_ENTRY.search(window.text, window.position)):
+        if window.has_end:
+            return False
+        window.position = max(window.position, window.text.rfind("\n") + 1)
+        window.fill()
+        if not window.has_end and window.text.find("\n", window.position) < 0:
+            raise window.too_long()
+    window.position = entry.end()
+    window.fill()
+    return True
 
 
-def _not_an_entry(text: str, start: int) -> ValueError:
-    """The error does not quote the line, which may be a part of a secret."""
-    reason = other_format(_rest_of_line(text, start)) or (
-        "NAME=VALUE is expected. A value with several lines needs quotes"
-    )
-    return ValueError(f"{_line(text, start)}: {reason}")
+def _end_entry(window: TextWindow, end: int) -> None:
+    if end == len(window.text) and not window.has_end:
+        raise window.too_long()
+    window.position = end
 
 
 def _rest_of_line(text: str, start: int) -> str:

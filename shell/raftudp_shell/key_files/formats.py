@@ -8,7 +8,7 @@ from base64 import b64encode
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice
 from pathlib import PurePath
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
 from raftudp.client.inspection.json_fields import text_or_base64
 from raftudp.store.keys.items import Item
@@ -18,6 +18,7 @@ from raftudp_shell.key_files.env_reader import read_env
 from raftudp_shell.key_files.file_warnings import FileWarnings
 from raftudp_shell.key_files.json_reader import ESCAPED_KEY, read_json
 from raftudp_shell.key_files.other_formats import is_section
+from raftudp_shell.key_files.text_window import TextWindow
 from raftudp_shell.texts import text_of
 
 FORMATS: Final = ("jsonl", "json", "env", "consul", "etcd")
@@ -26,10 +27,18 @@ _NOT_WRITTEN: Final = ("yaml", "yml", "csv", "tsv", "ini", "toml", "xml", "prope
 _TWICE: Final = "the file has different values for the key. The last one counts."
 
 
-class KeyFile(NamedTuple):
-    """What a file contains."""
+class Values(Protocol):
+    """Where the keys of a file are put, like in a dictionary."""
 
-    values: dict[bytes, bytes]
+    def get(self, key: bytes, /) -> bytes | None:
+        """The value of a key."""
+
+    def __setitem__(self, key: bytes, value: bytes, /) -> None: ...
+
+
+class KeyFile(NamedTuple):
+    """What is known about a file beside its keys."""
+
     warnings: list[str]
     lacks_values: bool
     """Whether it may be the output of `etcdctl get --keys-only`. All values are empty then."""
@@ -101,29 +110,31 @@ def _enclosed(opening: str, members: Iterable[str], closing: str) -> Iterator[st
 
 
 def read_keys(
-    text: str, name: str | None = None, check: Callable[[bytes, bytes], None] | None = None
+    pieces: Iterable[str],
+    values: Values,
+    name: str | None = None,
+    check: Callable[[bytes, bytes], None] | None = None,
 ) -> KeyFile:
-    """The keys and values in a file. Without a `name`, the contents show the format.
+    """Put the keys of a text into `values`. Its lines end with LF. Without a `name`, its beginning
+    shows the format.
 
     Raises ValueError, which names the line and the key. `check` can raise it for a key and value.
     """
-    text = re.sub(r"\r\n?", "\n", text)
-    values: dict[bytes, bytes] = {}
-    warnings = FileWarnings()
+    window, warnings = TextWindow(pieces), FileWarnings()
 
     def add(key: bytes, value: bytes) -> None:
         if check is not None:
             check(key, value)
-        if values.get(key, value) != value:
+        if values.get(key) not in (None, value):
             warnings.add(_TWICE, text_of(key))
         values[key] = value
 
     lacks_values = False
-    if name == "env" or (name is None and not _begins_as_json(text)):
-        read_env(text, add, warnings)
+    if name == "env" or (name is None and not _begins_as_json(window.text)):
+        read_env(window, add, lambda key: values.get(key) is not None, warnings)
     else:
-        lacks_values = read_json(text, name, add, warnings)
-    return KeyFile(values, warnings.lines(), lacks_values)
+        lacks_values = read_json(window, name, add, warnings)
+    return KeyFile(warnings.lines(), lacks_values)
 
 
 def _begins_as_json(text: str) -> bool:

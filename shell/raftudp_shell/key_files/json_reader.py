@@ -3,20 +3,30 @@
 from __future__ import annotations
 
 import json
-import re
 from base64 import b64decode
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from raftudp.client.inspection.json_fields import bytes_from_json
 from raftudp_shell.key_files.file_warnings import FileWarnings, shown_name
+from raftudp_shell.key_files.json_tokens import (
+    Number,
+    elements,
+    field_names,
+    has_document,
+    next_character,
+    read_value,
+)
+from raftudp_shell.key_files.text_window import TextWindow
 from raftudp_shell.texts import bytes_of, text_of
 
 ESCAPED_KEY: Final = r'"\u006bey"'
 """The JSON text "key" in another spelling, which shows that it is not the field of an entry."""
-_SPACE = re.compile(r"[\s\ufeff]*")  # joined files can each have a byte-order mark
-_SEPARATOR = re.compile(r"[\s,:]*")
+_KNOWN_FIELDS: Final = frozenset(
+    ("key", "Key", "value", "flags", "Flags", "lease", "create_revision", "mod_revision")
+) | {"header", "kvs", "more"}
+"""The fields of an outer object that can have a meaning."""
 _INCOMPLETE: Final = (
     'etcd left out keys when it wrote this file ("more": true). To get all keys, run'
     " `etcdctl get` without --limit."
@@ -27,69 +37,69 @@ _FLAGS: Final = "the flags of Consul are not stored."
 _LEASE: Final = "the key has a lease in etcd. Here it stays until you delete it."
 
 
-class _Number(str):
-    """A JSON number as it was written, so that 1.10 stays 1.10."""
-
-    __slots__ = ()
-
-
-_DECODER: Final = json.JSONDecoder(parse_int=_Number, parse_float=_Number)
-
-
-class _Entry(NamedTuple):
-    """The JSON of one key with its value, and its place."""
-
-    content: Any
-    document_start: int
-    path: tuple[str | int, ...]
-    """The fields and list positions that lead to it in its document."""
-
-
 def read_json(
-    text: str, name: str | None, add: Callable[[bytes, bytes], None], warnings: FileWarnings
+    window: TextWindow,
+    name: str | None,
+    add: Callable[[bytes, bytes], None],
+    warnings: FileWarnings,
 ) -> bool:
-    """Call `add` with each key and value. Without a `name`, the contents show the format.
+    """Call `add` with each key and value. Without a `name`, the beginning shows the format.
 
     Returns True for a file of etcd that has keys but no values. Raises ValueError with the line.
     """
+    count, has_values = 0, False
+    fields: dict[str, None] = {}
+    """Those of all entries of the format jsonl."""
     try:
-        documents = dict(_documents(text))
-        name = name or _format_of([*documents.values()], text)
-        entries = [each for pair in documents.items() for each in _entries(name, *pair)]
-        for entry in entries:
-            try:
-                add(*_pair(name, entry.content))
-            except ValueError as error:
-                raise ValueError(f"{_place(text, name, entry)}: {_reason(error)}") from None
-    except json.JSONDecodeError as error:
-        where = f"line {error.lineno}, column {error.colno}"
-        raise ValueError(f"{where}: this is not JSON ({error.msg})") from None
+        name = name or _format_of(window.text)
+        while has_document(window):
+            for line, entry in _entries(name, window, warnings):
+                try:
+                    add(*_pair(name, entry))
+                except ValueError as error:
+                    raise ValueError(f"{_place(line, name, entry)}: {_reason(error)}") from None
+                count, has_values = count + 1, has_values or name != "etcd" or "value" in entry
+                if name == "jsonl":
+                    fields.update(dict.fromkeys(entry))
+                elif name != "json":
+                    _warn_of_unused(name, entry, warnings)
     except RecursionError:
         raise ValueError("the JSON is nested too deeply") from None
-    _warn_of_unused(name, [entry.content for entry in entries], warnings)
-    if name != "etcd":
-        return False
-    if any(isinstance(one, dict) and one.get("more") for one in documents.values()):
-        warnings.add(_INCOMPLETE)
-    return bool(entries) and not any("value" in entry.content for entry in entries)
+    for field in fields:
+        if field not in ("key", "value"):
+            warnings.add(_OTHER_FIELDS + (_AS_KEYS if count == 1 else ""), field)
+    return bool(count) and not has_values
 
 
-def _documents(text: str) -> Iterator[tuple[int, object]]:
-    """Each JSON value in the text, after its position."""
-    end = 0
-    while (space := _SPACE.match(text, end)) and space.end() < len(text):
-        document, end = _DECODER.raw_decode(text, space.end())
-        yield space.end(), document
+def _first_document(text: str) -> tuple[object, bool]:
+    """As much of the first document as shows the format, and whether another one follows."""
+    window = TextWindow([text])
+    fields: dict[str, object] = {}
+    is_list = has_document(window) and next_character(window) == "["
+    with suppress(ValueError):  # the text is cut off, or the reader will report the fault
+        if is_list:
+            return next(([read_value(window)] for _ in elements(window)), []), False
+        for field in field_names(window):
+            if field == "kvs" and next_character(window) == "[":
+                fields[field] = []
+                if isinstance(fields.get("header"), dict):
+                    break
+                for _ in elements(window):
+                    read_value(window)
+            else:
+                fields[field if field in _KNOWN_FIELDS else ""] = read_value(window)
+        return fields, has_document(window)
+    return ([] if is_list else fields), False
 
 
-def _format_of(documents: list[object], text: str) -> str:
-    first = documents[0] if documents else {}
+def _format_of(text: str) -> str:
+    first, has_more = _first_document(text)
     listed = first if isinstance(first, list) else [first]
     match listed[0] if listed else None:
-        case {"key": str(), "flags": _Number(), "value": _} | {"Key": str(), "Flags": _Number()}:
+        case {"key": str(), "flags": Number(), "value": _} | {"Key": str(), "Flags": Number()}:
             return "consul"
         # In a single object, a text as "flags" is one of three keys of the format json.
-        case {"key": _, "flags": _, "value": _} if listed is first or len(documents) > 1:
+        case {"key": _, "flags": _, "value": _} if listed is first or has_more:
             return "consul"
         case {"key": str(), "create_revision": _, "mod_revision": _}:
             return "etcd"
@@ -111,23 +121,43 @@ def _format_of(documents: list[object], text: str) -> str:
         case {"key": _, "value": _} if "\n" not in text.strip():
             return "jsonl"
         case _:
-            return "json" if len(documents) == 1 else "jsonl"
+            return "jsonl" if has_more else "json"
 
 
-def _entries(name: str, start: int, document: object) -> list[_Entry]:
-    match name, document:
-        case "json", dict(fields):
-            return [_Entry(field, start, (field[0],)) for field in fields.items()]
+def _entries(name: str, window: TextWindow, warnings: FileWarnings) -> Iterator[tuple[int, Any]]:
+    """The line and the JSON of each key in the document that begins here."""
+    match name, next_character(window):
+        case "json", "{":
+            for field in field_names(window):
+                yield window.line(), (field, read_value(window))
         case "json", _:
             raise ValueError('the format json is one object, such as {"NAME": "VALUE"}')
-        case "etcd", {"kvs": list(entries)}:
-            return [_Entry(each, start, ("kvs", number)) for number, each in enumerate(entries)]
-        case "etcd", {"header": _}:
-            return []
-        case _, list(entries):
-            return [_Entry(each, start, (number,)) for number, each in enumerate(entries)]
+        case "etcd", "{":
+            yield from _etcd_entries(window, warnings)
+        case _, "[":
+            yield from _listed_entries(window)
         case _:
-            return [_Entry(document, start, ())]
+            yield window.line(), read_value(window)
+
+
+def _listed_entries(window: TextWindow) -> Iterator[tuple[int, Any]]:
+    return ((window.line(), read_value(window)) for _ in elements(window))
+
+
+def _etcd_entries(window: TextWindow, warnings: FileWarnings) -> Iterator[tuple[int, Any]]:
+    """The object is an answer of etcd, or one of its entries."""
+    line, has_list = window.line(), False
+    fields: dict[str, object] = {}
+    for field in field_names(window):
+        if field == "kvs" and next_character(window) == "[":
+            has_list = True
+            yield from _listed_entries(window)
+        else:
+            fields[field if field in _KNOWN_FIELDS else ""] = read_value(window)
+    if fields.get("more"):
+        warnings.add(_INCOMPLETE)
+    if not has_list and "header" not in fields:
+        yield line, fields
 
 
 def _pair(name: str, entry: Any) -> tuple[bytes, bytes]:
@@ -166,7 +196,7 @@ def _value(value: object) -> bytes:
 
 def _json_text(value: object) -> str:
     match value:
-        case _Number():
+        case Number():
             return value
         case list():
             return f"[{','.join(map(_json_text, value))}]"
@@ -177,18 +207,11 @@ def _json_text(value: object) -> str:
             return json.dumps(value, ensure_ascii=False)
 
 
-def _warn_of_unused(name: str, entries: list[Any], warnings: FileWarnings) -> None:
-    """Name what the entries have beside keys and values. Revisions mean nothing here."""
-    if name == "jsonl":
-        reason = _OTHER_FIELDS + (_AS_KEYS if len(entries) == 1 else "")
-        for field in dict.fromkeys(field for entry in entries for field in entry):
-            if field not in ("key", "value"):
-                warnings.add(reason, field)
-    elif name != "json":
-        fields, reason = (("flags", "Flags"), _FLAGS) if name == "consul" else (("lease",), _LEASE)
-        for entry in entries:
-            if any(entry.get(field, "0") != "0" for field in fields):
-                warnings.add(reason, _key_of(name, entry))
+def _warn_of_unused(name: str, entry: Any, warnings: FileWarnings) -> None:
+    """Name a key that has flags in Consul, or a lease in etcd. Revisions mean nothing here."""
+    fields, reason = (("flags", "Flags"), _FLAGS) if name == "consul" else (("lease",), _LEASE)
+    if any(entry.get(field, "0") != "0" for field in fields):
+        warnings.add(reason, _key_of(name, entry))
 
 
 # -- errors ---------------------------------------------------------------------------------------
@@ -200,34 +223,10 @@ def _reason(error: ValueError) -> str:
     return str(error)
 
 
-def _place(text: str, name: str, entry: _Entry) -> str:
+def _place(line: int, name: str, entry: Any) -> str:
     """The line of an entry, and its key if it has one."""
-    position = entry.document_start
-    for step in entry.path:
-        position = dict(_members(text, position))[step]
-    line = text.count("\n", 0, position) + 1
-    key = _key_of(name, entry.content)
+    key = _key_of(name, entry)
     return f"line {line}" if key is None else f"line {line}, key {shown_name(key)}"
-
-
-def _members(text: str, start: int) -> Iterator[tuple[str | int, int]]:
-    """The names or numbers in the valid object or list at `start`, and where their values begin.
-
-    The decoder tells no positions, so they are searched again for an error.
-    """
-
-    def next_token(position: int) -> int:
-        separator = _SEPARATOR.match(text, position)
-        return separator.end() if separator else position
-
-    position, number = next_token(start + 1), 0
-    while text[position] not in "]}":
-        step: str | int = number
-        if text[start] == "{":
-            step, end = _DECODER.raw_decode(text, position)
-            position = next_token(end)
-        yield step, position
-        position, number = next_token(_DECODER.raw_decode(text, position)[1]), number + 1
 
 
 def _key_of(name: str, entry: Any) -> str | None:

@@ -1,0 +1,58 @@
+"""The part of a long text that a reader needs now, so that a file is never in memory as a whole."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from raftudp.limits import IMPORT_ENTRY_CHARACTERS_MAXIMUM
+
+
+class TextWindow:
+    """Readers match in `text`, and move `position` forward. Lines end with LF."""
+
+    def __init__(self, pieces: Iterable[str]) -> None:
+        self._pieces = iter(pieces)
+        self.text = ""
+        self.position = 0
+        self.has_end = False
+        """Whether `text` reaches to the end of the file."""
+        self._line, self._counted = 1, 0
+        """The number of the line at the position `_counted`."""
+        self._dropped_columns = 0
+        """The characters of the first line of `text` that are before it."""
+        self.fill()
+
+    def fill(self) -> None:
+        """Make sure that an entry at `position` is in `text` completely. This moves `position`."""
+        characters = len(self.text) - self.position
+        if self.has_end or characters > IMPORT_ENTRY_CHARACTERS_MAXIMUM:
+            return
+        self._line, self._dropped_columns = self.line(), self.column() - 1
+        pieces = [self.text[self.position :]]
+        self.text, self.position, self._counted = "", 0, 0
+        # Some more than needed, so that the text is not copied again for the next entry.
+        while characters <= IMPORT_ENTRY_CHARACTERS_MAXIMUM * 5 // 4:
+            if (piece := next(self._pieces, None)) is None:
+                self.has_end = True
+                break
+            pieces.append(piece)
+            characters += len(piece)
+        self.text = "".join(pieces)
+
+    def line(self) -> int:
+        """The number of the line at `position`."""
+        self._line += self.text.count("\n", self._counted, self.position)
+        self._counted = self.position
+        return self._line
+
+    def column(self) -> int:
+        """The number of the character at `position` in its line."""
+        line_end = self.text.rfind("\n", 0, self.position)
+        return self.position - line_end + (self._dropped_columns if line_end < 0 else 0)
+
+    def too_long(self) -> ValueError:
+        """The error for an entry at `position` that does not end in `text`."""
+        return ValueError(
+            f"line {self.line()}: this entry has more than {IMPORT_ENTRY_CHARACTERS_MAXIMUM:,}"
+            " characters, which is too much for one key. Remove it, or add its missing end"
+        )

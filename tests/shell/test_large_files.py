@@ -1,0 +1,170 @@
+"""`import`, `export` and lists keep only a part of the keys in memory."""
+
+from __future__ import annotations
+
+import sqlite3
+import tempfile
+import tracemalloc
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from raftudp.common import user_files
+from raftudp.common.user_text import decode, decode_chunks
+from raftudp.errors import TextError
+from raftudp.limits import (
+    IMPORT_ENTRY_CHARACTERS_MAXIMUM,
+    KEY_BYTES_MAXIMUM,
+    MIB,
+    VALUE_BYTES_MAXIMUM,
+)
+from raftudp.store.keys.items import Item
+from raftudp_shell import staged_keys
+from raftudp_shell.key_files import text_window
+from raftudp_shell.key_files.formats import FORMATS, lines_in, read_keys
+from tests.shell.fakes import Captured, FakeCluster, run
+
+KEYS = {b"k%03d" % number: b"line\n%d'" % number for number in range(100)}
+
+
+def limit_entries(patch: pytest.MonkeyPatch, characters: int) -> None:
+    patch.setattr(text_window, "IMPORT_ENTRY_CHARACTERS_MAXIMUM", characters)
+
+
+def text_in(name: str, keys: dict[bytes, bytes]) -> str:
+    return "".join(lines_in(name, (Item(*pair, 1) for pair in keys.items())))
+
+
+def outcome(pieces: str | list[str]) -> dict[bytes, bytes] | str:
+    """The keys, or the error. A plain text is read character by character."""
+    values: dict[bytes, bytes] = {}
+    try:
+        read_keys(pieces, values)
+    except ValueError as error:
+        return str(error)
+    return values
+
+
+def peak_bytes(action: Callable[[], object]) -> int:
+    tracemalloc.start()
+    try:
+        assert action() == 0
+        return tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+
+
+@pytest.mark.parametrize("name", FORMATS)
+@pytest.mark.parametrize("line_end", ["\n", " "], ids=["lines", "one line"])
+def test_a_small_window_finds_the_same_keys_and_faults(
+    monkeypatch: pytest.MonkeyPatch, name: str, line_end: str
+) -> None:
+    """An error near the end has the same line and column as with all of the text in memory."""
+    text = text_in(name, KEYS).replace("\n", "\n" if name == "env" else line_end)
+    damaged = f'{text}\n"' if name == "env" else ";".join(text.rsplit(":", 1))
+    error = outcome([damaged])
+    assert isinstance(error, str)
+    limit_entries(monkeypatch, 80)
+    assert (outcome(text), outcome(damaged)) == (KEYS, error)
+
+
+@pytest.mark.parametrize(
+    "text", ["# a\n\n" * 99 + "a=1" + "\n# a" * 99, "{" + " " * 999 + '"a":' + "\n" * 999 + "1}"]
+)
+def test_spaces_and_comments_may_be_longer_than_the_window(
+    monkeypatch: pytest.MonkeyPatch, text: str
+) -> None:
+    """They are no entries."""
+    limit_entries(monkeypatch, 80)
+    assert outcome(text) == {b"a": b"1"}
+
+
+@pytest.mark.parametrize(
+    "text", ["a=1\nb=...", "a=1\nb=2 # ...", "a=1\n# ...", '{"a": 1,\n"b": "..."}', '{"a":\n[...]}']
+)
+def test_an_entry_is_never_cut_off(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
+    """Its rest would be read as another entry."""
+    limit_entries(monkeypatch, 80)
+    error = outcome(text.replace("...", "true," * 99 + "1"))
+    assert str(error).startswith("line 2: this entry has more than 80 characters")
+
+
+def test_the_largest_entry_fits_into_the_window() -> None:
+    """In JSON, a zero byte takes six characters."""
+    largest = text_in("jsonl", {bytes(KEY_BYTES_MAXIMUM): bytes(VALUE_BYTES_MAXIMUM)})
+    assert len(largest) < IMPORT_ENTRY_CHARACTERS_MAXIMUM
+
+
+@given(st.lists(st.sampled_from([b"a", b"\r", b"\n", b"\xc3", b"\xa9"])))
+def test_chunks_are_decoded_like_a_whole_file(chunks: list[bytes]) -> None:
+    """A character or a line end may be split. An error has the same line and column."""
+
+    def result(read: Callable[[], str]) -> str:
+        try:
+            return read().replace("\r\n", "\n").replace("\r", "\n")
+        except TextError as error:
+            return str(error)
+
+    whole = result(lambda: decode(b"a=1" + b"".join(chunks)))
+    assert result(lambda: "".join(decode_chunks([b"a=1", *chunks]))) == whole
+
+
+@pytest.fixture(scope="module")
+def large_keys() -> dict[bytes, bytes]:
+    return {b"k%03d" % number: b"v" * (MIB // 32) for number in range(256)}
+
+
+@pytest.mark.parametrize("name", FORMATS)
+def test_an_import_keeps_neither_the_text_nor_the_values(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, large_keys: dict[bytes, bytes], name: str
+) -> None:
+    """The values have 8 MiB."""
+    limit_entries(monkeypatch, MIB // 16)
+    monkeypatch.setattr(user_files, "_CHUNK_BYTES", MIB // 16)
+    (tmp_path / "f").write_text(text_in(name, large_keys))
+    assert peak_bytes(lambda: run(FakeCluster(), f"import '{tmp_path}/f' --dry-run")) < 4 * MIB
+
+
+def test_an_export_does_not_collect_large_values(
+    tmp_path: Path, large_keys: dict[bytes, bytes]
+) -> None:
+    """They are fewer than the small ones that are written together."""
+    cluster = FakeCluster(values={key: (value, 1) for key, value in large_keys.items()})
+    assert peak_bytes(lambda: run(cluster, f"export --file '{tmp_path}/f'")) < 4 * MIB
+
+
+def test_without_a_temporary_directory_the_keys_stay_in_memory(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The pod of a replica has none."""
+    monkeypatch.setattr(sqlite3, "connect", connect := Mock(wraps=sqlite3.connect))
+    for name in ("", ":memory:"):
+        with staged_keys.staged_keys(b"p/") as staged:
+            staged[b"a"] = b""
+            assert [*staged.wanted()] == [(b"p/a", b"")]
+        assert connect.call_args.args == (name,)
+        monkeypatch.setattr(tempfile, "gettempdir", Mock(side_effect=FileNotFoundError))
+
+
+def test_a_full_temporary_directory_changes_nothing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: Captured
+) -> None:
+    """The error says how to choose another one."""
+    connect = sqlite3.connect
+
+    def small(name: str, **options: Any) -> sqlite3.Connection:
+        database: sqlite3.Connection = connect(name, **options)
+        database.execute("PRAGMA max_page_count = 20")
+        return database
+
+    monkeypatch.setattr(sqlite3, "connect", small)
+    (tmp_path / "f").write_text(f"a=1\nb={'v' * MIB}")
+    cluster = FakeCluster()
+    assert run(cluster, f"import '{tmp_path}/f' --yes") == 1
+    assert "is full). Set TMPDIR" in capsys.readouterr().err
+    assert not cluster.values
