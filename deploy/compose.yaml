@@ -4,6 +4,8 @@
 #   docker-compose -f deploy/compose.yaml up --detach --build
 #   docker-compose -f deploy/compose.yaml exec client raftudp-shell
 #
+# With COMPOSE_PROFILES=etcd in the environment, it also serves etcd's API.
+#
 # All containers run on one machine. The data, the key and the marker are kept in volumes: `down`
 # keeps them, `down --volumes` deletes them.
 version: "3.4"
@@ -39,6 +41,19 @@ x-replica-environment: &replica-environment
   # The replicas share the memory of one machine, and each needs up to 2.5 times this and 160 MiB.
   RAFTUDP_DATA_BYTES_MAXIMUM: ${RAFTUDP_DATA_BYTES_MAXIMUM:-1GiB}
   RAFTUDP_LOG_FORMAT: json
+
+x-server: &server
+  <<: *image
+  environment:
+    <<: *environment
+    RAFTUDP_TOKEN_FILE: /shared/token
+    RAFTUDP_LOG_FORMAT: json
+  volumes: ["shared:/shared:ro"]
+  depends_on:
+    init:
+      condition: service_completed_successfully
+  restart: unless-stopped
+  stop_grace_period: 15s
 
 services:
   # Creates the cluster key and the token once, derives the application key, and
@@ -98,19 +113,17 @@ services:
 
   # The HTTP gateway. Only this machine and the other containers reach it.
   raftudp-http:
-    <<: *image
+    <<: *server
     command: [raftudp, http, --listen, "0.0.0.0:8080"]
-    environment:
-      <<: *environment
-      RAFTUDP_TOKEN_FILE: /shared/token
-      RAFTUDP_LOG_FORMAT: json
     ports: ["127.0.0.1:${GATEWAY_PORT-8080}:8080"]
-    volumes: ["shared:/shared:ro"]
-    depends_on:
-      init:
-        condition: service_completed_successfully
-    restart: unless-stopped
-    stop_grace_period: 15s
+
+  # etcd's API, for the same callers. It starts only on request, because an etcd may have the port,
+  # and because it raises the feature level of the cluster.
+  raftudp-etcd:
+    <<: *server
+    profiles: [etcd]
+    command: [raftudp, etcd, --listen, "0.0.0.0:2379"]
+    ports: ["127.0.0.1:${ETCD_PORT-2379}:2379"]
 
   # For the shell and the administrative commands.
   client:

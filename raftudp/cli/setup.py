@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import errno
+import re
 import socket
 import sysconfig
+import time
 from pathlib import Path
 from typing import Final
 
@@ -15,22 +18,30 @@ from raftudp.common.program import examples
 from raftudp.common.user_files import read_limited
 from raftudp.common.user_text import decode
 from raftudp.errors import ConfigurationError, RaftudpError, TextError
+from raftudp.etcd.etcd_settings import EtcdSettings
+from raftudp.etcd.loading import etcd_api
 from raftudp.limits import KEY_FILE_BYTES_MAXIMUM
-from raftudp.network.addresses import parse_host_port
+from raftudp.network.addresses import HostPort, parse_host_port
 from raftudp.runtime.configuration import configuration_from
+from raftudp.serving.settings import listen_on
 from raftudp.systemd import installation
 from raftudp.systemd.machine_files import (
     COMMANDS,
+    ETCD,
+    ETCD_PORT,
     KEY,
     MARKER,
+    SERVER_UNITS,
     SETTINGS,
     TOKEN,
     MachineSettings,
+    listening_address,
     machine_files,
 )
 from raftudp_shell.entry import WrongSettings
 
 ANSWER_TIMEOUT_S: Final = 20.0
+PAUSE_S: Final = 0.1
 _SERVERS: Final = "ss-0=10.0.0.1:6000,ss-1=10.0.0.2:6000,ss-2=10.0.0.3:6000"
 
 
@@ -57,9 +68,19 @@ _SERVERS: Final = "ss-0=10.0.0.1:6000,ss-1=10.0.0.2:6000,ss-2=10.0.0.3:6000"
 @click.option("--backups", is_flag=True, help="Take a backup every night, and keep 14.")
 @click.option("--gateway", is_flag=True, help="Run the HTTP gateway at 127.0.0.1:8080.")
 @click.option(
+    "--etcd", is_flag=True, help="Serve etcd's API at this machine's address in --servers."
+)
+@click.option(
+    "--etcd-port",
+    type=click.IntRange(1, 65_535),
+    metavar="PORT",
+    help=f"With --etcd: its TCP port.  [default: as before, or {ETCD_PORT}]",
+)
+@click.option(
     "--token-file",
     metavar="FILE",
-    help=f"With --gateway: a copy of /{TOKEN} of another gateway. By default a new token.",
+    help=f"With --gateway or --etcd: a copy of /{TOKEN} of another machine. By default a"
+    " new token.",
 )
 @click.option(
     "--root",
@@ -76,6 +97,8 @@ def setup(
     metrics: str | None,
     backups: bool,
     gateway: bool,
+    etcd: bool,
+    etcd_port: int | None,
     token_file: str | None,
     root: Path | None,
 ) -> None:
@@ -87,8 +110,10 @@ def setup(
     """
     if new_key and key_file is not None:
         raise click.UsageError("--new-key is for the first machine, --key-file for the others")
-    if token_file is not None and not gateway:
-        raise click.UsageError("--token-file needs --gateway")
+    if token_file is not None and not (gateway or etcd):
+        raise click.UsageError("--token-file needs --gateway or --etcd")
+    if etcd_port is not None and not etcd:
+        raise click.UsageError("--etcd-port needs --etcd")
     try:
         options = {"name": name, "servers": servers, "http": metrics}
         checked = configuration_from({**options, "listen": "[::]:6000", "insecure": "1"})
@@ -102,6 +127,8 @@ def setup(
             has_gateway=gateway,
             token=_read("--token-file", token_file),
             has_backups=backups,
+            has_etcd=etcd,
+            etcd_port=etcd_port,
         )
         if root is None:
             _set_up(wanted)
@@ -132,6 +159,10 @@ def _set_up(wanted: MachineSettings) -> None:
     installation.require_suitable_machine(wanted.programs)
     root = Path("/")
     files = machine_files(root, wanted)
+    etcd_settings = files[f"{SETTINGS}/{ETCD}.env"].text if wanted.has_etcd else ""
+    if etcd_address := listening_address(etcd_settings):
+        etcd_api(EtcdSettings())  # its packages must be installed
+        _require_free_port(etcd_address)
     if not _is_own_address(wanted.servers[wanted.name]):
         click.echo(
             f"Warning: {wanted.servers[wanted.name]} is no address of this machine. That is right"
@@ -141,12 +172,17 @@ def _set_up(wanted: MachineSettings) -> None:
     installation.write_files(root, files, installation.create_user())
     services = installation.start_services(wanted, files)
     is_empty = _wait_for_replica(wanted.name, files[f"{SETTINGS}/{wanted.name}.env"].text)
+    if etcd_address:
+        _wait_for_etcd(etcd_address)
     click.echo(f"Started {', '.join(services)}.")
     click.echo(
         f"The firewall must admit the other machines and all clients to UDP port {wanted.port}."
     )
+    if etcd_address:
+        _tell_of_etcd(etcd_address, etcd_settings)
     if TOKEN in files:
-        click.echo(f"The administrator's token for the gateway is in /{TOKEN}.")
+        users = "the gateway" if f"{SETTINGS}/http.env" in files else "etcd's API"
+        click.echo(f"The administrator's token for {users} is in /{TOKEN}.")
     if f"{COMMANDS}/raftudp" not in files:
         variables = f"RAFTUDP_SERVERS={wanted.servers_text} RAFTUDP_KEY_FILE=/{KEY}"
         click.echo(f"Commands need these settings:\nexport {variables} RAFTUDP_MARKER=/{MARKER}")
@@ -165,14 +201,57 @@ def _is_own_address(address: str) -> bool:
     return True
 
 
+def _require_free_port(address: HostPort) -> None:
+    """Often etcd itself still has the port. It would look as if the new server had started."""
+    try:
+        listen_on(address).close()
+    except OSError as error:
+        if error.errno == errno.EADDRINUSE and not installation.is_running(SERVER_UNITS[ETCD]):
+            raise ConfigurationError(
+                f"another program listens at {address}, perhaps etcd. Stop it, or choose another"
+                " port with --etcd-port"
+            ) from None
+
+
+def _wait_for_etcd(address: HostPort) -> None:
+    """The server listens when it has accepted its settings."""
+    deadline_s = time.monotonic() + ANSWER_TIMEOUT_S
+    while True:
+        try:
+            socket.create_connection(_reachable(address), ANSWER_TIMEOUT_S).close()
+        except OSError:
+            if time.monotonic() >= deadline_s:
+                raise RaftudpError(
+                    f"the server for etcd's API does not listen at {address}. Its settings are in"
+                    f" /{SETTINGS}/{ETCD}.env, and its log says more:\n"
+                    "journalctl -u raftudp-etcd -n 20"
+                ) from None
+            time.sleep(PAUSE_S)
+        else:
+            return
+
+
+def _tell_of_etcd(address: HostPort, settings: str) -> None:
+    click.echo(f"etcd's API listens at {address}. Admit your programs to that TCP port.")
+    if not re.search(r"^\s*RAFTUDP_TLS_CERTIFICATE_FILE=.", settings, re.MULTILINE):
+        click.echo(
+            "It has no TLS, so others in the network can read passwords and values. To add TLS,"
+            f" edit /{SETTINGS}/{ETCD}.env."
+        )
+
+
+def _reachable(listening: HostPort) -> HostPort:
+    is_everywhere = listening.host in ("::", "0.0.0.0")  # noqa: S104  # no bind
+    return listening._replace(host="127.0.0.1") if is_everywhere else listening
+
+
 def _wait_for_replica(name: str, settings: str) -> bool:
     """Returns whether it is empty. systemd reports success before the program has checked its
     settings.
     """
-    listen = settings.partition("RAFTUDP_LISTEN=")[2].split()[0]
-    host, _, port = listen.rpartition(":")
-    is_everywhere = host in ("[::]", "0.0.0.0")  # noqa: S104  # no bind
-    address = f"127.0.0.1:{port}" if is_everywhere else listen
+    listening = listening_address(settings)
+    assert listening is not None, "`machine_files` writes it"
+    address = str(_reachable(listening))
     with Client([address], key_file=f"/{KEY}") as client:
         outcome = client.ask_status([address], timeout=ANSWER_TIMEOUT_S)[address]
     if not isinstance(outcome, Reported):

@@ -16,7 +16,7 @@ from typing import Final
 
 from raftudp.disk.durability import sync
 from raftudp.errors import ConfigurationError, RaftudpError
-from raftudp.systemd.machine_files import UNITS, USER, MachineFile, MachineSettings
+from raftudp.systemd.machine_files import SERVER_UNITS, UNITS, USER, MachineFile, MachineSettings
 
 HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108  # nothing is put there
 """The units hide these directories from the services."""
@@ -39,7 +39,7 @@ def require_suitable_machine(programs: Path) -> None:
                 f"a service can't run a program in {path}. Install raftudp with the system's"
                 " Python, where all users can read it:\n"
                 "umask 022 && python3 -m venv /opt/raftudp"
-                " && /opt/raftudp/bin/pip install '.[http]'"
+                " && /opt/raftudp/bin/pip install '.[etcd]'"
             )
 
 
@@ -82,7 +82,7 @@ def write_files(root: Path, files: Mapping[str, MachineFile], group: int = -1) -
 def start_services(wanted: MachineSettings, files: Mapping[str, MachineFile]) -> list[str]:
     """Start them now and at each boot, and return their names. Those that run are restarted."""
     services = [f"raftudp@{wanted.name}.service"]
-    services += ["raftudp-http.service"] if wanted.has_gateway else []
+    services += [SERVER_UNITS[name] for name, is_wanted in wanted.api_servers.items() if is_wanted]
     services += ["raftudp-backup.timer"] if wanted.has_backups else []
     _run("systemctl", "daemon-reload")
     _run("systemctl", "enable", *services)
@@ -90,15 +90,23 @@ def start_services(wanted: MachineSettings, files: Mapping[str, MachineFile]) ->
     # not loaded yet, which needs no reset.
     _run("systemctl", "reset-failed", *services, may_fail=True)
     _run("systemctl", "restart", *services)
-    if f"{UNITS}/raftudp-http.service" in files and not wanted.has_gateway:
-        _run("systemctl", "try-restart", "raftudp-http.service")
+    for unit in SERVER_UNITS.values():
+        if f"{UNITS}/{unit}" in files and unit not in services:
+            _run("systemctl", "try-restart", unit)
     return services
 
 
-def _run(*words: str, may_fail: bool = False) -> None:
+def is_running(unit: str) -> bool:
+    """Whether a service has a process now."""
+    return _run("systemctl", "is-active", "--quiet", unit, may_fail=True)
+
+
+def _run(*words: str, may_fail: bool = False) -> bool:
+    """Returns whether the program has succeeded."""
     done = subprocess.run(words, capture_output=True, text=True, check=False)  # noqa: S603  # no shell
     if done.returncode and not may_fail:
         raise RaftudpError(
             f"`{shlex.join(words)}` failed: {done.stderr.strip()}\nCorrect that, and run the same"
             " command again."
         )
+    return not done.returncode

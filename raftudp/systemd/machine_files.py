@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import re
 import secrets
 import shlex
@@ -12,7 +13,7 @@ from typing import Final, NamedTuple
 
 from raftudp.common.user_text import decode
 from raftudp.errors import ConfigurationError
-from raftudp.network.addresses import parse_host_port
+from raftudp.network.addresses import HostPort, parse_host_port
 from raftudp.runtime.key_creation import new_key_text
 from raftudp.wire.envelope import KeyRing
 
@@ -24,11 +25,25 @@ MARKER: Final = "var/lib/raftudp-marker/marker"
 UNITS: Final = "etc/systemd/system"
 COMMANDS: Final = "usr/local/bin"
 PROGRAMS_IN_UNITS: Final = "/opt/raftudp/bin"
-OTHER_SETTINGS: Final = ("http", "backup")
+ETCD: Final = "etcd-api"
+OTHER_SETTINGS: Final = ("http", ETCD, "backup")
 """The names of the files of settings that are not those of a replica."""
+SERVER_UNITS: Final = {"http": "raftudp-http.service", ETCD: "raftudp-etcd.service"}
+"""The gateway and the server for etcd's API, by the name of their settings."""
+ETCD_PORT: Final = 2379
 TOKEN_BYTES: Final = 32
 SECRET_MODE: Final = 0o640
 """For root, and the group of the services."""
+_EVERYWHERE: Final = "::"
+_ETCD_HINTS: Final = f"""\
+# After a change of this file: systemctl restart raftudp-etcd
+# The group raftudp must be able to read the files below. The server notices when they change.
+#RAFTUDP_TLS_CERTIFICATE_FILE=/{SETTINGS}/tls/server.crt
+#RAFTUDP_TLS_KEY_FILE=/{SETTINGS}/tls/server.key
+#RAFTUDP_TLS_CLIENT_CA_FILE=/{SETTINGS}/tls/ca.crt
+#RAFTUDP_CLIENT_CERT_AUTH=true
+#RAFTUDP_USERS_FILE=/{SETTINGS}/users.toml
+"""
 _COMMAND_HEADER: Final = (
     "#!/bin/sh\n# Written by `raftudp setup`: the program with this cluster's settings.\n"
 )
@@ -49,6 +64,14 @@ class MachineSettings(NamedTuple):
     has_gateway: bool = False
     token: str | None = None
     has_backups: bool = False
+    has_etcd: bool = False
+    etcd_port: int | None = None
+    """None: the one that the machine has."""
+
+    @property
+    def api_servers(self) -> dict[str, bool]:
+        """Whether each of `SERVER_UNITS` is asked for."""
+        return {"http": self.has_gateway, ETCD: self.has_etcd}
 
     @property
     def port(self) -> int:
@@ -78,11 +101,13 @@ def machine_files(root: Path, wanted: MachineSettings) -> dict[str, MachineFile]
     files = {KEY: MachineFile(_key(root, wanted), SECRET_MODE)}
     settings = {wanted.name: replica}
     units = ["raftudp@.service"]
-    if has_part(root, "http", is_wanted=wanted.has_gateway):
+    for name, is_wanted in wanted.api_servers.items():
+        if has_part(root, name, is_wanted=is_wanted):
+            settings[name] = servers
+            units += [SERVER_UNITS[name]]
+    if settings.keys() & SERVER_UNITS:
         token = wanted.token or _existing(root, TOKEN) or secrets.token_hex(TOKEN_BYTES) + "\n"
         files[TOKEN] = MachineFile(token, SECRET_MODE)
-        settings["http"] = servers
-        units += ["raftudp-http.service"]
     if has_part(root, "backup", is_wanted=wanted.has_backups):
         settings["backup"] = servers
         units += ["raftudp-backup.service", "raftudp-backup.timer"]
@@ -91,6 +116,8 @@ def machine_files(root: Path, wanted: MachineSettings) -> dict[str, MachineFile]
         text = _existing(root, path)
         if name == wanted.name:
             text = _with_listening_port(text, wanted.port)
+        elif name == ETCD:
+            text = _with_etcd_address(text or _ETCD_HINTS, wanted)
         files[path] = MachineFile(_with_values(text, values), SECRET_MODE)
     for unit in units:
         _require_unmasked(root / UNITS / unit)
@@ -104,7 +131,7 @@ def machine_files(root: Path, wanted: MachineSettings) -> dict[str, MachineFile]
 
 
 def has_part(root: Path, name: str, *, is_wanted: bool) -> bool:
-    """A gateway or a timer that was set up before gets the new list of servers too."""
+    """A server or a timer that was set up before gets the new list of servers too."""
     return is_wanted or (root / SETTINGS / f"{name}.env").exists()
 
 
@@ -112,7 +139,7 @@ def _require_only_replica(root: Path, name: str) -> None:
     if name in OTHER_SETTINGS or not re.fullmatch(r"[A-Za-z0-9][\w.-]*", name, re.ASCII):
         raise ConfigurationError(
             f"--name {name}: this can't be the name of a service. Use letters, digits and hyphens,"
-            " but not `http` or `backup`"
+            " but not `http`, `etcd-api` or `backup`"
         )
     others = {path.stem for path in (root / SETTINGS).glob("*.env")} - {*OTHER_SETTINGS}
     if others and name not in others:
@@ -158,10 +185,36 @@ def _existing(root: Path, path: str) -> str:
         return ""
 
 
+def listening_address(settings: str) -> HostPort | None:
+    """RAFTUDP_LISTEN in the text of a file of settings. Raises ConfigurationError."""
+    found = re.findall(r"^\s*RAFTUDP_LISTEN=[\"']?(.+:\d+)", settings, re.MULTILINE)
+    return parse_host_port(found[-1]) if found else None
+
+
 def _with_listening_port(text: str, port: int) -> str:
     """The administrator may have chosen one address to listen on. It stays."""
-    hosts = re.findall(r"^\s*RAFTUDP_LISTEN=[\"']?(.+):\d+", text, re.MULTILINE)
-    return _with_values(text, {"RAFTUDP_LISTEN": f"{hosts[-1] if hosts else '[::]'}:{port}"})
+    chosen = listening_address(text)
+    address = HostPort(chosen.host if chosen else _EVERYWHERE, port)
+    return _with_values(text, {"RAFTUDP_LISTEN": str(address)})
+
+
+def _with_etcd_address(text: str, wanted: MachineSettings) -> str:
+    """The server listens only in the network of the replicas, unless the administrator has chosen
+    another address. A host name may stand for a loopback address on its own machine, so it means
+    all addresses.
+    """
+    host = parse_host_port(wanted.servers[wanted.name]).host
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        host = _EVERYWHERE
+    port = ETCD_PORT
+    if before := listening_address(text):
+        port = before.port
+        # If `setup` has written the host, the file's earlier list of servers has it too.
+        if f"{wanted.name}={before}".removesuffix(str(port)) not in text:
+            host = before.host
+    return _with_values(text, {"RAFTUDP_LISTEN": str(HostPort(host, wanted.etcd_port or port))})
 
 
 def _with_values(text: str, values: Mapping[str, str]) -> str:

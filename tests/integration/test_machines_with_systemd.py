@@ -27,7 +27,7 @@ class Machines:
         self.ports = dict(zip(NAMES, free_ports(len(NAMES)), strict=True))
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
 
-    def set_up(self, name: str) -> None:
+    def set_up(self, name: str, *options: str) -> None:
         """Run `raftudp setup`, and start the replica."""
         servers = ",".join(f"{each}=127.0.0.1:{port}" for each, port in self.ports.items())
         key = (
@@ -37,19 +37,34 @@ class Machines:
         )
         root = self.directory / name
         words = ["setup", "--root", str(root), "--name", name, "--servers", servers, *key]
-        subprocess.run([sys.executable, "-m", "raftudp", *words], check=True)
+        subprocess.run([sys.executable, "-m", "raftudp", *words, *options], check=True)
         self.marker(name).parent.mkdir(parents=True, exist_ok=True)
         (root / "var/lib/raftudp").mkdir(exist_ok=True)
         self.processes[name] = subprocess.Popen(
-            [sys.executable, "-m", "raftudp", "serve"],
+            self.command(name),
             env=self.environment(name) | {"RAFTUDP_LISTEN": f"127.0.0.1:{self.ports[name]}"},
         )
 
-    def environment(self, name: str) -> dict[str, str]:
+    def start(self, name: str, unit: str) -> None:
+        """Start another service of a machine."""
+        command, environment = self.command(name, unit), self.environment(name, unit)
+        self.processes[f"{name}/{unit}"] = subprocess.Popen(command, env=environment)
+
+    def _values(self, name: str, unit: str, setting: str) -> list[str]:
+        text = (self.directory / name / f"etc/systemd/system/{unit}.service").read_text()
+        return re.findall(f"^{setting}=(.*)", text.replace("%i", name), re.MULTILINE)
+
+    def command(self, name: str, unit: str = "raftudp@") -> list[str]:
+        """The words of ExecStart, for the source that is tested."""
+        (line,) = self._values(name, unit, "ExecStart")
+        program, *words = shlex.split(line)
+        return [sys.executable, "-m", Path(program).name, *words]
+
+    def environment(self, name: str, unit: str = "raftudp@") -> dict[str, str]:
         root = self.directory / name
-        unit = (root / "etc/systemd/system/raftudp@.service").read_text().replace("%i", name)
-        lines = re.findall(r"^Environment=(.*)", unit, re.MULTILINE)
-        lines += (root / f"etc/raftudp/{name}.env").read_text().split()
+        (file,) = self._values(name, unit, "EnvironmentFile")
+        lines = self._values(name, unit, "Environment")
+        lines += re.findall("^[^#\n].*", Path(f"{root}{file}").read_text(), re.MULTILINE)
         settings = (line.replace("=/", f"={root}/").partition("=") for line in lines)
         return replica_environment() | {variable: value for variable, _, value in settings}
 

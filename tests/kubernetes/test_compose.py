@@ -12,7 +12,7 @@ from typing import Any, TypeAlias
 
 import pytest
 
-from tests.kubernetes.cluster import REGISTRY, ROOT, TAG, THREE, until_timeout
+from tests.kubernetes.cluster import REGISTRY, ROOT, TAG, THREE, run, until_timeout
 from tests.kubernetes.gateway import Gateway
 
 pytestmark = pytest.mark.timeout(1200)
@@ -28,6 +28,7 @@ def compose(images: None) -> Iterator[Compose]:
     project = f"raftudp-test-{secrets.token_hex(3)}"
     file = str(ROOT / "deploy" / "compose.yaml")
     environment = {**os.environ, "RAFTUDP_IMAGE": f"{REGISTRY}/cliente:{TAG}", "GATEWAY_PORT": ""}
+    environment["ETCD_PORT"] = ""
 
     def call(*words: str, check: bool = True) -> str:
         command = ["docker-compose", "--project-name", project, "--file", file, *words]
@@ -38,7 +39,7 @@ def compose(images: None) -> Iterator[Compose]:
         return done.stdout
 
     yield call
-    call("down", "--volumes")
+    call("--profile", "etcd", "down", "--volumes")
 
 
 def shell(compose: Compose, *commands: str, check: bool = True) -> list[dict[str, Any]]:
@@ -74,3 +75,27 @@ def test_containers_keep_the_data(compose: Compose) -> None:
         if states == dict.fromkeys(THREE, "ready"):
             return
     raise AssertionError(f"not all are ready: {states}")
+
+
+def test_etcds_api_starts_on_request(compose: Compose) -> None:
+    """It needs a password. Its list of members has an address that this machine can reach."""
+    compose("up", "--detach")
+    assert "raftudp-etcd" not in compose("ps")
+    compose("--profile", "etcd", "up", "--detach")
+    url = f"http://{compose('port', 'raftudp-etcd', '2379').strip()}"
+    assert url.startswith("http://127.0.0.1:")
+    add = ("raftudp", "access", "add", "app", "--read", "a", "--write", "a")
+    token = compose("exec", "-T", "client", *add).strip()
+
+    def post(path: str, body: object, *options: str) -> Any:
+        retries = ("--retry", "8", "--retry-all-errors")
+        words = ("--silent", *retries, *options, "--data", json.dumps(body), f"{url}/v3/{path}")
+        return json.loads(run("curl", *words))
+
+    login = post("auth/authenticate", {"name": "app", "password": token}, "--fail")
+    pair = {"key": "YQ==", "value": "MQ=="}
+    assert "error" in post("kv/put", pair)
+    post("kv/put", pair, "--fail", "--header", f"Authorization: {login['token']}")
+    assert shell(compose, "get a")[0]["value"] == "1"
+    (member,) = post("cluster/member/list", {})["members"]
+    assert member["clientURLs"] == [url]

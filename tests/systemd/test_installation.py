@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
+import socket
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
@@ -116,6 +117,57 @@ def test_the_replica_is_asked_where_it_listens(machine: Machine, host: str, aske
     (machine.root / "etc/raftudp/ss-0.env").write_text(f"RAFTUDP_LISTEN={host}:6000\n")
     assert machine.set_up().exit_code == 0
     assert machine.asked == [f"{asked}:6001"]
+
+
+@pytest.fixture
+def listener() -> Iterator[socket.socket]:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        yield server
+
+
+def etcd_options(listener: socket.socket) -> tuple[str, ...]:
+    return ("--etcd", "--etcd-port", str(listener.getsockname()[1]))
+
+
+def test_etcds_api_is_started(machine: Machine, listener: socket.socket) -> None:
+    """The listener stands for it. There is a warning until it has TLS."""
+    first = machine.set_up(*etcd_options(listener))
+    assert machine.calls[-1] == "systemctl restart raftudp@ss-0.service raftudp-etcd.service"
+    assert f"etcd's API listens at 127.0.0.1:{listener.getsockname()[1]}." in first.stdout
+    assert "It has no TLS" in first.stdout and "token for etcd's API is in" in first.stdout
+    file = machine.root / "etc/raftudp/etcd-api.env"
+    file.write_text(file.read_text().replace("#RAFTUDP_TLS", "RAFTUDP_TLS"))
+    later = machine.set_up("--etcd")
+    assert later.exit_code == 0 and "TLS" not in later.stdout
+    machine.set_up()
+    assert machine.calls[-1] == "systemctl try-restart raftudp-etcd.service"
+
+
+def test_the_port_of_a_running_etcd_is_refused(machine: Machine, listener: socket.socket) -> None:
+    """Otherwise its answer would be taken for that of the new server."""
+    machine.program("systemctl", "exit 3")
+    result = machine.set_up(*etcd_options(listener))
+    assert result.exit_code == 2 and "--etcd-port" in result.stderr
+    assert not machine.root.exists()
+
+
+def test_etcds_api_needs_its_packages(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    """An earlier installation may have only those of the gateway."""
+    monkeypatch.setitem(sys.modules, "raftudp.etcd.etcd_connection", None)
+    result = machine.set_up("--etcd")
+    assert result.exit_code == 2 and "pip install '.[etcd]'" in result.stderr
+    assert not machine.root.exists()
+
+
+def test_a_server_that_does_not_listen_is_an_error(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """For example, it can't read its certificate. systemd has reported success."""
+    monkeypatch.setattr(command, "ANSWER_TIMEOUT_S", 0.0)
+    with socket.socket() as silent:
+        silent.bind(("127.0.0.1", 0))
+        result = machine.set_up(*etcd_options(silent))
+    assert result.exit_code == 1 and "journalctl -u raftudp-etcd" in result.stderr
 
 
 def test_a_replica_that_does_not_answer_is_an_error(machine: Machine) -> None:

@@ -34,19 +34,20 @@ def test_only_root_and_the_services_can_read_secrets(tmp_path: Path, umask: int)
     """The services can reach them, whatever the umask is."""
     before = os.umask(umask)
     try:
-        assert set_up(tmp_path, "--new-key", "--gateway", "--backups").exit_code == 0
+        assert set_up(tmp_path, "--new-key", "--gateway", "--backups", "--etcd").exit_code == 0
     finally:
         os.umask(before)
     settings = tmp_path / "etc" / "raftudp"
     modes = {path.name: path.stat().st_mode & 0o777 for path in settings.iterdir()}
-    assert modes == dict.fromkeys(["key", "token", "ss-1.env", "http.env", "backup.env"], 0o640)
+    names = ["key", "token", "ss-1.env", "http.env", "etcd-api.env", "backup.env"]
+    assert modes == dict.fromkeys(names, 0o640)
     assert settings.stat().st_mode & 0o777 == 0o755
     assert "RAFTUDP_LISTEN=[::]:6001\n" in (settings / "ss-1.env").read_text()
 
 
 def test_a_second_run_changes_only_what_was_asked(tmp_path: Path) -> None:
-    """Key, token and added settings stay. Gateway and backups get the new servers too."""
-    set_up(tmp_path, "--new-key", "--gateway", "--backups", "--metrics", "[::]:9600")
+    """Key, token and added settings stay. All services get the new servers."""
+    set_up(tmp_path, "--new-key", "--gateway", "--backups", "--etcd", "--metrics", "[::]:9600")
     settings = tmp_path / "etc" / "raftudp"
     added = (settings / "ss-1.env").read_text() + "# mine\nRAFTUDP_LOG_LEVEL=debug\n"
     (settings / "ss-1.env").write_text(added.replace("[::]:6001", "10.0.0.2:6001"))
@@ -55,6 +56,42 @@ def test_a_second_run_changes_only_what_was_asked(tmp_path: Path) -> None:
     for path, text in contents(tmp_path).items():
         expected = before[path].replace(b"10.0.0.3:", b"10.0.0.9:")
         assert sorted(text.splitlines()) == sorted(expected.splitlines()), path
+
+
+def test_etcds_api_is_added_to_an_installation(tmp_path: Path) -> None:
+    """It shares the gateway's token, and has the gateway's sandbox. No other file changes."""
+    set_up(tmp_path, "--new-key", "--gateway")
+    before = contents(tmp_path)
+    assert set_up(tmp_path, "--etcd").exit_code == 0
+    after = contents(tmp_path)
+    unit = tmp_path / "etc/systemd/system/raftudp-etcd.service"
+    assert after.keys() - before.keys() == {unit, tmp_path / "etc/raftudp/etcd-api.env"}
+    assert all(sorted(after[path].split()) == sorted(before[path].split()) for path in before)
+    gateway = unit.with_name("raftudp-http.service").read_text()
+    assert unit.read_text().endswith(gateway[gateway.index("Restart=") :])
+
+
+@pytest.mark.parametrize(
+    ("first", "chosen", "later", "listening"),
+    [
+        ("10.0.0.2", None, "10.0.0.2", "10.0.0.2:2479"),
+        ("10.0.0.2", None, "10.0.0.9", "10.0.0.9:2479"),
+        ("[fd00::2]", None, "[fd00::9]", "[fd00::9]:2479"),
+        ("db-2", None, "db-2", "[::]:2479"),
+        ("10.0.0.2", "127.0.0.1:2579", "10.0.0.9", "127.0.0.1:2579"),
+    ],
+)
+def test_etcds_api_listens_in_the_network_of_the_replicas(
+    tmp_path: Path, first: str, chosen: str | None, later: str, listening: str
+) -> None:
+    """It follows a new address of the machine. The port and a chosen address stay."""
+    set_up(tmp_path, "--new-key", "--etcd", "--etcd-port", "2479", servers=f"ss-1={first}:6000")
+    file = tmp_path / "etc/raftudp/etcd-api.env"
+    if chosen is not None:
+        file.write_text(f"{file.read_text()}RAFTUDP_LISTEN={chosen}\n")
+    assert set_up(tmp_path, servers=f"ss-1={later}:6000").exit_code == 0
+    settings = {line for line in file.read_text().splitlines() if not line.startswith("#")}
+    assert settings == {f"RAFTUDP_SERVERS=ss-1={later}:6000", f"RAFTUDP_LISTEN={listening}"}
 
 
 def test_the_key_is_copied_also_with_other_line_ends(tmp_path: Path) -> None:
@@ -95,6 +132,8 @@ def test_a_mistake_changes_nothing(tmp_path: Path, name: str, key: str | None, e
         ("ss-1", "--new-key --token-file x", "--token-file needs --gateway"),
         ("ss-1", "--key-file missing", "--key-file missing can't be read (No such file"),
         ("ss-1", "--new-key --gateway --token-file .", "--token-file . can't be read (Is a dir"),
+        ("ss-1", "--new-key --etcd-port 2479", "--etcd-port needs --etcd"),
+        ("etcd-api", "--new-key", "can't be the name of a service"),
         ("backup", "--new-key", "can't be the name of a service"),
     ],
 )
