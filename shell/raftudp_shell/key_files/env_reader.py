@@ -112,9 +112,9 @@ def _has_entry(window: TextWindow) -> bool:
         if window.has_end:
             return False
         window.position = max(window.position, window.text.rfind("\n") + 1)
-        window.fill()
-        if not window.has_end and window.text.find("\n", window.position) < 0:
+        if window.is_filled:
             raise window.too_long()
+        window.fill()
     window.position = entry.end()
     window.fill()
     return True

@@ -22,13 +22,18 @@ class TextWindow:
         """The characters of the first line of `text` that are before it."""
         self.fill()
 
+    @property
+    def is_filled(self) -> bool:
+        """Whether an entry at `position` is in `text` completely, unless it is too long."""
+        return self.has_end or len(self.text) - self.position > IMPORT_ENTRY_CHARACTERS_MAXIMUM
+
     def fill(self) -> None:
-        """Make sure that an entry at `position` is in `text` completely. This moves `position`."""
-        characters = len(self.text) - self.position
-        if self.has_end or characters > IMPORT_ENTRY_CHARACTERS_MAXIMUM:
+        """Read more if that is needed for `is_filled`. This moves `position`."""
+        if self.is_filled:
             return
         self._line, self._dropped_columns = self.line(), self.column() - 1
         pieces = [self.text[self.position :]]
+        characters = len(pieces[0])
         self.text, self.position, self._counted = "", 0, 0
         # Some more than needed, so that the text is not copied again for the next entry.
         while characters <= IMPORT_ENTRY_CHARACTERS_MAXIMUM * 5 // 4:
