@@ -11,10 +11,10 @@ import codecs
 import json
 import zlib
 from bisect import bisect_right
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from types import MappingProxyType
-from typing import BinaryIO, Final, NamedTuple
+from typing import BinaryIO, Final, NamedTuple, Protocol
 
 from raftudp.administration.backup_places import BackupSource, Destination
 from raftudp.consensus.vocabulary import Cluster
@@ -41,6 +41,45 @@ FIRST_BYTES: Final = f'{{"{_NAME}":'.encode()
 """Every backup begins with these."""
 _LINE_BYTES_MAXIMUM: Final = 1 * KIB
 _READ_BYTES: Final = 256 * KIB
+_SHOWN_CHARACTERS: Final = 60
+
+
+class EtcdFacts(NamedTuple):
+    """What only a snapshot of etcd has."""
+
+    has_checksum: bool
+    """A member's file `db` has none."""
+    memory_bytes: int
+    """What its keys and leases count for the data limit."""
+    largest_keys: Sequence[str]
+    keys_with_lease: int
+    keys_with_missing_lease: int
+    """These are restored without a lease."""
+    earlier_changes: int
+    """Replaced values, and deletions. They are not restored, and neither is what follows."""
+    is_auth_enabled: bool
+    users: Sequence[str]
+    roles: Sequence[str]
+    members: int
+    alarms: Sequence[str]
+    refusal: str
+    """The error, if it has keys that raftudp can't store."""
+
+    @property
+    def warnings(self) -> list[str]:
+        """What to know before it is restored."""
+        conditions = {
+            "This file has no checksum, like a member's own file `db`. That may lack the latest"
+            " writes, which etcd had only in its log or on other members. If etcd still runs, use"
+            " `etcdctl snapshot save`.": not self.has_checksum,
+            "etcd had the alarm CORRUPT: its members had different data. Compare their"
+            " files.": "CORRUPT" in self.alarms,
+            "etcd's users and roles are not restored. Give your programs access as described in"
+            " raftudp/docs/etcd.md#users-and-rights.": bool(self.users),
+            f"{self.keys_with_missing_lease} of the keys name a lease that does not exist. They are"
+            " restored without one, and never expire, as in etcd.": self.keys_with_missing_lease,
+        }
+        return [text for text, applies in conditions.items() if applies]
 
 
 class BackupFacts(NamedTuple):
@@ -72,6 +111,12 @@ class BackupFacts(NamedTuple):
     """The latest fencing token; 0 if there is none."""
     has_large_keys: bool = False
     """Whether a key or value exceeds the limits of version 0.5.0."""
+    etcd: EtcdFacts | None = None
+    """For a snapshot of etcd. It has no `made_at`, `cluster`, `index` and `term`."""
+
+    def is_replaced(self, key: bytes) -> bool:
+        """Whether a restore replaces this key of a cluster. etcd knows no tokens, so they stay."""
+        return self.etcd is None or not key.startswith(RESERVED_PREFIX)
 
     def is_dropped(self, key: bytes) -> bool:
         """Whether a key is a lock, or another record of a running process. It is not restored."""
@@ -94,6 +139,56 @@ class SavedKey(NamedTuple):
     def expires(self) -> bool:
         """Whether it has a lease or a time to live."""
         return bool(self.item.lease or self.ttl_ms)
+
+
+class Backup(Protocol):
+    """A backup that was checked. Its methods raise BackupError if the file has changed since."""
+
+    def __str__(self) -> str:
+        """Its name in messages."""
+
+    @property
+    def facts(self) -> BackupFacts:
+        """What the check has found."""
+
+    def items(self) -> Iterator[Item]:
+        """All keys, in order."""
+
+    def restored_keys(self) -> Iterator[SavedKey]:
+        """The keys that a restore writes, in order."""
+
+    def machine(self) -> MachineSlice | None:
+        """The whole state of the user's own state machine; None if it has none."""
+
+
+class OwnBackup:
+    """A `Backup` that raftudp has made."""
+
+    def __init__(self, source: BackupSource) -> None:
+        self._source = source
+        self.facts: Final = verify(source)
+
+    def __str__(self) -> str:
+        return str(self._source)
+
+    def items(self) -> Iterator[Item]:
+        """See `Backup`."""
+        return items(self._source)
+
+    def restored_keys(self) -> Iterator[SavedKey]:
+        """See `Backup`."""
+        return restored_keys(self._source, self.facts)
+
+    def machine(self) -> MachineSlice | None:
+        """See `Backup`."""
+        return machine(self._source) if self.facts.machine else None
+
+
+def shown_key(key: bytes) -> str:
+    """A key in a message: short, and without characters that a terminal would obey."""
+    text = key[: 4 * _SHOWN_CHARACTERS + 1].decode("utf-8", "backslashreplace")
+    text = "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
+    return text if len(text) <= _SHOWN_CHARACTERS else f"{text[:_SHOWN_CHARACTERS]}..."
 
 
 class BackupWriter:
@@ -279,7 +374,8 @@ def _read_line(path: BackupSource, file: BinaryIO) -> tuple[str, str]:
         written = facts[_NAME]
     except (ValueError, KeyError, TypeError, RecursionError):
         raise BackupError(
-            f"{path} is not a backup. Give a file that `raftudp backup` made."
+            f"{path} is not a backup. Give a file that `raftudp backup` made, a snapshot of etcd,"
+            " or the file member/snap/db in etcd's data directory."
         ) from None
     if type(written) is int and written > FORMAT:
         raise BackupError(

@@ -4,16 +4,24 @@ from __future__ import annotations
 
 import io
 import os
-from collections.abc import Callable
-from contextlib import suppress
+import shutil
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, Final, Literal, Protocol
+from tempfile import SpooledTemporaryFile
+from typing import IO, TYPE_CHECKING, BinaryIO, Final, Literal, Protocol
 
 from raftudp.common.sizes import size_text
 from raftudp.common.system import IS_LINUX
 from raftudp.disk.durability import sync
 from raftudp.errors import BackupError
-from raftudp.limits import BACKUP_BLOCK_BYTES, BACKUP_INPUT_BYTES_MAXIMUM, MIB, SNAPSHOT_SYNC_BYTES
+from raftudp.limits import (
+    BACKUP_BLOCK_BYTES,
+    BACKUP_INPUT_BYTES_MAXIMUM,
+    ETCD_INPUT_MEMORY_BYTES,
+    MIB,
+    SNAPSHOT_SYNC_BYTES,
+)
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
@@ -190,6 +198,7 @@ class ReadOnce:
         self._name = name
         self._stream: BinaryIO | None = stream
         self._kept = io.BytesIO()
+        self._peeked = b""
 
     def __str__(self) -> str:
         return self._name
@@ -199,13 +208,41 @@ class ReadOnce:
         if self._stream is None:
             return io.BytesIO(self._kept.getvalue())  # shares the bytes
         stream, self._stream = self._stream, None
-        return io.BufferedReader(_Keeping(stream, self._kept), BACKUP_BLOCK_BYTES)
+        return io.BufferedReader(_Keeping(self._peeked, stream, self._kept), BACKUP_BLOCK_BYTES)
+
+    def peek(self, size_bytes: int) -> bytes:
+        """Its first bytes. Call this at most once, before it is opened."""
+        assert self._stream is not None and not self._peeked
+        self._peeked = self._stream.read(size_bytes)
+        return self._peeked
+
+    @contextmanager
+    def with_random_access(self) -> Iterator[IO[bytes]]:
+        """In place of `open`. A pipe is copied to a temporary file. Raises BackupError."""
+        stream = self._stream
+        assert stream is not None
+        if stream.seekable() and stream.tell() == len(self._peeked):
+            yield stream
+            return
+        with SpooledTemporaryFile(ETCD_INPUT_MEMORY_BYTES) as copy:
+            try:
+                copy.write(self._peeked)
+                shutil.copyfileobj(stream, copy)
+                copy.flush()
+            except OSError as error:
+                raise BackupError(
+                    f"The snapshot on {self} can't be copied to a temporary file"
+                    f" ({error.strerror}). Give the name of a file, or set TMPDIR to a writable"
+                    " directory with room for all of it."
+                ) from None
+            yield copy
 
 
 class _Keeping(io.RawIOBase):
     """Reads a stream, and keeps a copy."""
 
-    def __init__(self, stream: BinaryIO, kept: io.BytesIO) -> None:
+    def __init__(self, peeked: bytes, stream: BinaryIO, kept: io.BytesIO) -> None:
+        self._peeked = io.BytesIO(peeked)
         self._stream = stream
         self._kept = kept
 
@@ -220,7 +257,7 @@ class _Keeping(io.RawIOBase):
     def readinto(self, buffer: WriteableBuffer, /) -> int:
         """Read the next bytes. Raises BackupError if there are too many."""
         view = memoryview(buffer).cast("B")
-        data = self._stream.read(len(view))
+        data = self._peeked.read(len(view)) or self._stream.read(len(view))
         view[: len(data)] = data
         self._kept.write(data)
         if self._kept.tell() > BACKUP_INPUT_BYTES_MAXIMUM:

@@ -2,7 +2,8 @@
 
 Revisions are raised first. Each key is written only if it still has the value that the caller has
 seen, and gets its create revision, its version, and its lease or time to live. Keys that expire
-come last, so that the others don't use up their time.
+come last, so that the others don't use up their time. The keys of etcd's snapshot keep their
+revision too.
 
 See raftudp/administration/README.md#restore.
 """
@@ -18,12 +19,18 @@ from raftudp.client.requests import ConditionalChange
 from raftudp.client.results import Administered, Found
 from raftudp.errors import BackupError, ClientError, NotDone
 from raftudp.feature_level import KEYSPACE, ONE_REVISION
+from raftudp.store.keys.items import Item
+from raftudp.store.keys.records import KeyValue
 from raftudp.store.keys.revisions import STEP
 
 TELL_CHANGES: Final = 20_000
 """Changes between two lines of progress."""
 LEVEL_TIMEOUT_S: Final = 10.0
 """How long to wait for members whose version is not known."""
+ETCD_LEAD: Final = 1 << 32
+"""etcd may have gone on after its snapshot. Revisions continue at least so far above it, even if
+the leader's clock is wrong. That is more than a month of 1,000 writes a second.
+"""
 
 Pair: TypeAlias = tuple[SavedKey | None, SavedKey | None]
 """One key as the cluster has it, and as the backup has it. None: it is absent there."""
@@ -37,6 +44,9 @@ class LoadTarget(Protocol):
 
     def advance_revision(self, minimum: int, *, timeout: float) -> int:
         """Continue at this revision, or by the leader's time of day. Returns the new one."""
+
+    def finish_restore(self, revision: int, keys: int, *, timeout: float) -> None:
+        """All keys of etcd's snapshot with this revision are written."""
 
     def raise_token(self, latest: int, *, timeout: float) -> None:
         """Give out only fencing tokens above this one from now on."""
@@ -77,12 +87,23 @@ class Loader:
         self.cluster_id: Final = cluster_id
         self.is_same_cluster: Final = facts.cluster.cluster_id == cluster_id
         """Whether the backup was made from this cluster, so that its revisions are high enough."""
-        self.revision_minimum: Final = 0 if self.is_same_cluster else facts.revision + STEP
-        """Keys with a lower revision are written again, even if they have the right value."""
+        lead = STEP if facts.etcd is None else ETCD_LEAD
+        self._revision_minimum: Final = 0 if self.is_same_cluster else facts.revision + lead
         self._target = target
         self._settings = settings
         self._level: int | None = None
         """A feature level that the cluster is known to have. None before `raise_revisions`."""
+
+    def is_outdated(self, present: Item, wanted: KeyValue) -> bool:
+        """Whether a key must be written again, although it has the right value."""
+        if self.facts.etcd is None:
+            return present.revision < self._revision_minimum
+        return (
+            present.create_revision,
+            present.revision,
+            present.version,
+            present.lease,
+        ) != wanted[2:]
 
     def raise_revisions(self) -> None:
         """Let revisions continue above all that the backup's cluster gave out. This can't be
@@ -98,7 +119,7 @@ class Loader:
         except ClientError as error:
             self._level = self._use_older_level(error)
         else:
-            if self.revision_minimum:
+            if self._revision_minimum:
                 self._advance(timeout_s)
             self._level = ONE_REVISION
 
@@ -106,13 +127,19 @@ class Loader:
         """The old cluster may have been recovered after the backup. That puts revisions ahead of
         the time of day, by one step for each recovery epoch.
         """
-        reached = self._target.advance_revision(self.revision_minimum, timeout=timeout_s)
+        reached = self._target.advance_revision(self._revision_minimum, timeout=timeout_s)
         ahead = STEP * (self.facts.cluster.epoch + 1)
         self._target.advance_revision(reached + ahead, timeout=timeout_s)
 
     def _use_older_level(self, why: ClientError) -> int:
         """Do what the members support. Returns that level."""
         facts, timeout_s = self.facts, min(self._settings.timeout_s, LEVEL_TIMEOUT_S)
+        if facts.etcd is not None:
+            raise BackupError(
+                f"No key was restored: keys can keep etcd's revisions only from feature level"
+                f" {ONE_REVISION} on, and the cluster can't get it yet ({why.without_advice}). Run"
+                " the same command again when all members are up and run this version."
+            )
         if facts.has_large_keys:
             raise _too_old("keys or values that are too large for version 0.5.0", why)
         if self.is_same_cluster:
@@ -147,6 +174,10 @@ class Loader:
             else:
                 yield change.key
         yield from (change.key for change, _ in self._make(expired))
+        if (facts := self.facts).etcd is not None:
+            self._target.finish_restore(
+                facts.revision, facts.keys, timeout=self._settings.timeout_s
+            )
 
     def _make(
         self, changes: Iterable[ConditionalChange]
@@ -182,13 +213,15 @@ class Loader:
         if present is None or wanted is None or differs(present, wanted):
             return False
         old, new = present.item, wanted.item
+        if self.facts.etcd is not None:
+            return old == new
         return self.is_same_cluster or (
-            old.mod_revision >= self.revision_minimum
+            old.mod_revision >= self._revision_minimum
             and (old.create_revision, old.version) == (new.create_revision, new.version)
         )
 
     def _change(self, present: SavedKey | None, wanted: SavedKey | None) -> ConditionalChange:
-        change = change_of(present, wanted)
+        change = change_of(present, wanted)._replace(keeps_revision=self.facts.etcd is not None)
         level = ONE_REVISION if change.ttl_ms else KEYSPACE
         return change if (self._level or 0) >= level else change._replace(restored=None)
 

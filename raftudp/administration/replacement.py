@@ -22,7 +22,7 @@ from typing import Final, NamedTuple, Protocol
 from raftudp.administration import backup_file
 from raftudp.administration.administrative_command import CommandSettings, Confirm
 from raftudp.administration.backup import BlockSource, back_up
-from raftudp.administration.backup_file import BackupFacts, SavedKey
+from raftudp.administration.backup_file import Backup, BackupFacts, SavedKey, shown_key
 from raftudp.administration.backup_places import BackupSource, InMemory, StandardOutput
 from raftudp.administration.loading import Loader, Pair, change_of, differs
 from raftudp.client.requests import ConditionalChange
@@ -32,7 +32,6 @@ from raftudp.store.slices import MachineSlice
 
 EXAMPLES: Final = 5
 """Keys that are shown for each kind of change."""
-EXAMPLE_CHARACTERS: Final = 60
 
 
 class ReplacementTarget(BlockSource, Protocol):
@@ -70,7 +69,7 @@ class _Changes:
 
     @property
     def examples(self) -> str:
-        return ", ".join(map(_shown, self._first)) + (", ..." if self.keys > EXAMPLES else "")
+        return ", ".join(map(shown_key, self._first)) + (", ..." if self.keys > EXAMPLES else "")
 
     def __str__(self) -> str:
         return f"{self._verb} {self.keys} key{'' if self.keys == 1 else 's'}: {self.examples}"
@@ -87,7 +86,7 @@ def new_name(file: Path, now: datetime | None = None) -> Path:
 
 
 def replace(
-    backup: BackupSource,
+    backup: Backup,
     loader: Loader,
     target: ReplacementTarget,
     settings: CommandSettings,
@@ -104,7 +103,8 @@ def replace(
 
     def all_pairs() -> Iterator[Pair]:
         present = backup_file.restored_keys(saved, saved_facts)
-        return pairs(present, backup_file.restored_keys(backup, facts))
+        replaced = (one for one in present if facts.is_replaced(one.item.key))
+        return pairs(replaced, backup.restored_keys())
 
     is_wanted = False
     try:
@@ -227,12 +227,9 @@ def count_changes(all_changes: Iterable[ConditionalChange]) -> list[_Changes]:
 
 def _origin(facts: BackupFacts, cluster_id: bytes) -> str:
     """When a backup was made, and from which cluster if it is another one."""
+    if facts.etcd is not None:
+        return f"etcd's revision {facts.revision}"
     other = facts.cluster.cluster_id
     return (
         f"made {facts.made_at}{'' if other == cluster_id else f' from the cluster {other.hex()}'}"
     )
-
-
-def _shown(key: bytes) -> str:
-    text = key.decode("utf-8", "backslashreplace")
-    return text if len(text) <= EXAMPLE_CHARACTERS else f"{text[:EXAMPLE_CHARACTERS]}..."

@@ -13,23 +13,25 @@ from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import Final, NamedTuple, Protocol
 
-from raftudp.administration import backup_file
 from raftudp.administration.administrative_command import (
     AdministrativeCommand,
     CommandSettings,
     Replicas,
 )
-from raftudp.administration.backup_file import BackupFacts
+from raftudp.administration.backup_file import Backup, BackupFacts, EtcdFacts
+from raftudp.administration.backup_formats import open_backup
 from raftudp.administration.backup_places import BackupSource
 from raftudp.administration.cluster_creation import CreatedCluster, create_cluster
 from raftudp.administration.loading import Loader, LoadTarget, Pair
 from raftudp.administration.replacement import Replacement, ReplacementTarget, replace
-from raftudp.client.calls import LOCK_TTL_S
+from raftudp.client.calls import DIAGNOSIS_TIMEOUT_S, LOCK_TTL_S
+from raftudp.client.inspection.data_use import data_use
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
+from raftudp.common.sizes import size_text
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis import advice
 from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NotDone
-from raftudp.limits import LONG_PAGE_ITEMS, PROCESS_RECORD_PREFIXES
+from raftudp.limits import KIB, LONG_PAGE_ITEMS, PROCESS_RECORD_PREFIXES
 from raftudp.marker.content import Marker
 from raftudp.store.keys.items import Item
 from raftudp.store.slices import MachineSlice
@@ -38,6 +40,8 @@ LOCK: Final = "raftudp-restore"
 """The lock that a restore holds."""
 LOCK_WAIT_S: Final = 1.5 * LOCK_TTL_S
 """Longer than a restore that was killed keeps the lock."""
+_LOCK_BYTES: Final = 1 * KIB
+"""At most what the lock counts for the data limit."""
 
 
 class RestoreTarget(Replicas, ReplacementTarget, LoadTarget, Protocol):
@@ -55,7 +59,7 @@ class _Held(NamedTuple):
 
     keys: int = 0
     outdated: Container[bytes] = ()
-    """Those whose revisions are too low."""
+    """Those that must be written again, because of their revisions."""
 
 
 class Restored(NamedTuple):
@@ -82,38 +86,80 @@ def restore(
     the user's own state machine is restored too. Raises BackupError or FoundingError, whose texts
     say what to do.
     """
-    facts = backup_file.verify(path)
-    machine = None if keys_only or not facts.machine else backup_file.machine(path)
+    with open_backup(path) as backup:
+        etcd = backup.facts.etcd
+        machine = None if keys_only else backup.machine()
+        if etcd is not None:
+            if etcd.refusal:
+                raise BackupError(etcd.refusal)
+            _require_room(backup, etcd, expected, target)
+            for warning in etcd.warnings:
+                settings.progress(warning)
+        created = create_cluster(expected, marker, target, settings)
+        _ClusterCheck(expected, marker, target, settings).require(created.cluster)
+        if etcd is not None and created.is_new:  # some servers may have started only now
+            _require_room(backup, etcd, expected, target)
+        _write(backup, created, target, settings, replacement=replacement, machine=machine)
+        return Restored(created, backup.facts)
+
+
+def _require_room(
+    backup: Backup, etcd: EtcdFacts, expected: Sequence[tuple[str, str]], target: RestoreTarget
+) -> None:
+    """Raises BackupError if the data limit of a server is too low. Each may become the leader."""
+    answers = target.ask_diagnosis(
+        [address for _, address in expected], timeout=DIAGNOSIS_TIMEOUT_S
+    )
+    for name, address in expected:
+        use = data_use(answers.get(address))
+        if use is not None and etcd.memory_bytes + _LOCK_BYTES > use.data_bytes_maximum:
+            raise BackupError(
+                f"No key was restored: the keys of {backup} need {size_text(etcd.memory_bytes)},"
+                f" and the data limit of {name} is {size_text(use.data_bytes_maximum)}. The largest"
+                f" keys are {', '.join(etcd.largest_keys)}. Give the replicas more memory: see"
+                " raftudp/docs/replicas.md#the-data-limit."
+            )
+
+
+def _write(
+    backup: Backup,
+    created: CreatedCluster,
+    target: RestoreTarget,
+    settings: CommandSettings,
+    *,
+    replacement: Replacement,
+    machine: MachineSlice | None,
+) -> None:
+    """Write a backup into a cluster that is empty, partly restored or in use."""
     timeout, progress = settings.timeout_s, settings.progress
-    created = create_cluster(expected, marker, target, settings)
-    _ClusterCheck(expected, marker, target, settings).require(created.cluster)
-    loader = Loader(facts, created.cluster.cluster_id, target, settings)
+    loader = Loader(backup.facts, created.cluster.cluster_id, target, settings)
     try:
         # Even the lock gets a high revision, unless the administrator may still refuse the restore.
-        if created.is_new or (machine is None and _held(path, loader, target, timeout) is not None):
+        if created.is_new or (
+            machine is None and _held(backup, loader, target, timeout) is not None
+        ):
             loader.raise_revisions()
         with _without_other_restores(target, progress) as has_waited:
             is_empty = created.is_new and not has_waited
-            held = _Held() if is_empty else _held(path, loader, target, timeout)
+            held = _Held() if is_empty else _held(backup, loader, target, timeout)
             if held is not None and (machine is None or _restore_machine(machine, target, timeout)):
                 if held.keys:
                     progress(f"{held.keys} keys are already restored; continuing")
-                _load(path, loader, held)
+                _load(backup, loader, held)
             else:
-                replace(path, loader, target, settings, replacement=replacement, machine=machine)
+                replace(backup, loader, target, settings, replacement=replacement, machine=machine)
     except LockLost:
         raise BackupError(
-            f"{path} is restored, but another restore may have run at the same time. To check the"
+            f"{backup} is restored, but another restore may have run at the same time. To check the"
             " data, run the same command again."
         ) from None
     except ClientError as error:
         if isinstance(error, BackupError):
             raise
         raise BackupError(
-            f"Only a part of {path} is restored ({error.without_advice}). Clients can see this"
+            f"Only a part of {backup} is restored ({error.without_advice}). Clients can see this"
             " part. To continue, run the same command again."
         ) from None
-    return Restored(created, facts)
 
 
 @contextmanager
@@ -175,26 +221,26 @@ class _ClusterCheck(AdministrativeCommand):
                 raise self._refusal(advice.RESTORE_SILENT, cluster_id=cluster_id)
 
 
-def _held(
-    path: BackupSource, loader: Loader, target: RestoreTarget, timeout_s: float
-) -> _Held | None:
+def _held(backup: Backup, loader: Loader, target: RestoreTarget, timeout_s: float) -> _Held | None:
     """None if the cluster has any data that is not in the backup. Locks and the records of
     running servers are not data.
     """
     if loader.is_same_cluster:
         return None  # keys that are missing in the cluster were deleted since the backup
-    wanted = (saved.item for saved in backup_file.restored_keys(path, loader.facts))
+    wanted = (saved.item for saved in backup.restored_keys())
     count, outdated = 0, set()
     after: bytes | None = None
     while page := target.list_page(after, LONG_PAGE_ITEMS, timeout=timeout_s):
         for item in page:
             if item.key.startswith((LOCK_PREFIX, *PROCESS_RECORD_PREFIXES)):
                 continue
+            if not loader.facts.is_replaced(item.key):
+                continue
             same = next((one for one in wanted if one.key >= item.key), None)
             if same is None or (same.key, same.value) != (item.key, item.value):
                 return None
             count += 1
-            if item.revision < loader.revision_minimum:
+            if loader.is_outdated(item, same):
                 outdated.add(item.key)
         after = page[-1].key
     return _Held(count, outdated)
@@ -211,13 +257,16 @@ def _restore_machine(machine: MachineSlice, target: RestoreTarget, timeout_s: fl
         ) from None
 
 
-def _load(path: BackupSource, loader: Loader, held: _Held) -> None:
+def _load(backup: Backup, loader: Loader, held: _Held) -> None:
     """Write every key; raises BackupError if other clients wrote some of them."""
     facts = loader.facts
 
     def pairs() -> Iterator[Pair]:
-        for saved in backup_file.restored_keys(path, facts):
-            yield (saved if saved.item.key in held.outdated else None), saved
+        for saved in backup.restored_keys():
+            present = None
+            if saved.item.key in held.outdated:
+                present = saved._replace(item=saved.item._replace(mod_revision=0))
+            yield present, saved
 
     others = sum(1 for _ in loader.write(pairs))
     if others:

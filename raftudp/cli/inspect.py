@@ -5,17 +5,20 @@ from __future__ import annotations
 import json
 import sys
 from collections.abc import Callable, Iterable
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
+from textwrap import wrap
 from typing import Any, Final, NoReturn
 
 import click
 
-from raftudp.administration import backup_file
-from raftudp.administration.backup_file import BackupFacts
+from raftudp.administration.backup_file import BackupFacts, EtcdFacts
+from raftudp.administration.backup_formats import open_backup
 from raftudp.administration.backup_places import STANDARD_STREAM, source_at
 from raftudp.client.inspection.json_fields import item_fields
 from raftudp.common.program import FAILED, WRONG_SETTINGS, examples, json_option, option
+from raftudp.common.sizes import size_text
 from raftudp.disk.disk_log import SET_ASIDE
 from raftudp.disk.files import ReadOnlyFiles
 from raftudp.disk.inspection import Inspection, SegmentFacts, SnapshotFacts, inspect, read_items
@@ -62,9 +65,10 @@ _FACTS: Final = (
 def inspect_command(directory: Path, with_keys: bool, as_json: bool) -> None:
     """Show what the data directory DIR contains: log segments, terms, snapshots, damage.
 
-    DIR can also be a folder `set-aside-...` in a data directory, a backup, or `-` for a backup on
-    standard input. Nothing is changed. While a replica uses the directory, the end of its log may
-    look incomplete. Exit status: 0 in order, 1 damaged, 2 wrong usage.
+    DIR can also be a folder `set-aside-...` in a data directory, a backup, a snapshot of etcd, or
+    `-` for one of the two on standard input. Nothing is changed. While a replica uses the
+    directory, the end of its log may look incomplete. Exit status: 0 in order, 1 damaged or not
+    restorable, 2 wrong usage.
     """
     if directory.is_file() or str(directory) == STANDARD_STREAM:
         _inspect_backup(directory, with_keys=with_keys, as_json=as_json)
@@ -106,16 +110,80 @@ def _show_keys(read: Callable[[], Iterable[Item]], *, as_json: bool) -> None:
 
 def _inspect_backup(path: Path, *, with_keys: bool, as_json: bool) -> None:
     """Check all of a backup, and print facts about it."""
-    try:
-        source = source_at(path, lambda: sys.stdin.buffer)
-        facts = backup_file.verify(source)
-    except BackupError as error:
-        if as_json:
-            click.echo(json.dumps({"kind": "backup", **dict.fromkeys(_FACTS), "error": str(error)}))
-        _refuse(str(error), FAILED)
-    _show_facts(facts, as_json=as_json)
-    if with_keys:
-        _show_keys(lambda: backup_file.items(source), as_json=as_json)
+    with ExitStack() as stack:
+        try:
+            backup = stack.enter_context(open_backup(source_at(path, lambda: sys.stdin.buffer)))
+        except BackupError as error:
+            if as_json:
+                click.echo(
+                    json.dumps({"kind": "backup", **dict.fromkeys(_FACTS), "error": str(error)})
+                )
+            _refuse(str(error), FAILED)
+        if (etcd := backup.facts.etcd) is None:
+            _show_facts(backup.facts, as_json=as_json)
+        elif as_json:
+            click.echo(json.dumps(_etcd_object(backup.facts, etcd)))
+        else:
+            click.echo("\n".join(_etcd_lines(backup.facts, etcd)))
+        if with_keys:
+            _show_keys(backup.items, as_json=as_json)
+    if etcd is not None and etcd.refusal:
+        _refuse(etcd.refusal, FAILED)
+
+
+def _etcd_object(facts: BackupFacts, etcd: EtcdFacts) -> dict[str, Any]:
+    return {
+        "kind": "etcd_snapshot",
+        "etcd_version": facts.made_by or None,
+        "has_checksum": etcd.has_checksum,
+        "size_bytes": facts.size_bytes,
+        "revision": facts.revision,
+        "keys": facts.keys,
+        "data_memory_bytes": etcd.memory_bytes,
+        "leases": len(facts.leases),
+        "keys_with_lease": etcd.keys_with_lease,
+        "keys_with_missing_lease": etcd.keys_with_missing_lease,
+        "not_restored": {
+            "earlier_changes": etcd.earlier_changes,
+            "is_auth_enabled": etcd.is_auth_enabled,
+            "users": etcd.users,
+            "roles": etcd.roles,
+            "members": etcd.members,
+            "alarms": etcd.alarms,
+        },
+        "warnings": etcd.warnings,
+        "error": etcd.refusal or None,
+    }
+
+
+def _etcd_lines(facts: BackupFacts, etcd: EtcdFacts) -> list[str]:
+    checksum = "checksum correct" if etcd.has_checksum else "no checksum"
+    lines = [
+        f"snapshot     of etcd {facts.made_by or '3'}; {checksum}; {facts.size_text}",
+        f"revision     {facts.revision}",
+        f"memory       {size_text(etcd.memory_bytes)} of each replica's data limit",
+    ]
+    if facts.leases:
+        leases = f"{len(facts.leases):,} with {counted(etcd.keys_with_lease)}"
+        lines.append(f"leases       {leases}; a restore starts their time again")
+    left_out = {
+        "earlier values and deletions": etcd.earlier_changes,
+        "members": etcd.members,
+        "authentication": "enabled" if etcd.is_auth_enabled else "",
+        "users": ", ".join(etcd.users),
+        "roles": ", ".join(etcd.roles),
+        "alarms": ", ".join(etcd.alarms),
+    }
+    lines += [f"not restored {what}: {found}" for what, found in left_out.items() if found]
+    for warning in etcd.warnings:
+        lines += wrap(
+            warning,
+            80,
+            initial_indent="warning      ",
+            subsequent_indent=" " * 13,
+            break_on_hyphens=False,
+        )
+    return lines
 
 
 def _show_facts(facts: BackupFacts, *, as_json: bool) -> None:

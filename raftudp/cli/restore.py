@@ -73,6 +73,8 @@ def restore_command(
 ) -> None:
     """Load the backup FILE into a cluster; `-` is standard input.
 
+    FILE can also be a snapshot of etcd 3.4 or later, or the file member/snap/db of a stopped etcd.
+
     If the cluster does not exist yet, this creates it, like `raftudp init`. If the cluster has
     other data, this shows what will change, asks for the cluster ID, and saves the present data
     first. FILE is checked before anything is changed. You can interrupt this command and run it

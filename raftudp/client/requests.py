@@ -104,6 +104,8 @@ class ConditionalChange(NamedTuple):
     """The key in a backup, if it must also get its create revision, version and lease."""
     ttl_ms: int = 0
     """The key's own time to live. It starts again if the key has the value `after` already."""
+    keeps_revision: bool = False
+    """Whether it must get the revision of `restored` too."""
 
     @property
     def size_bytes(self) -> int:

@@ -80,7 +80,13 @@ from raftudp.store.commands import (
     RestoreMachine,
     Transaction,
 )
-from raftudp.store.keys.commands import AdvanceRevision, GrantLease, KeepLease, RestoreKey
+from raftudp.store.keys.commands import (
+    AdvanceRevision,
+    FinishRestore,
+    GrantLease,
+    KeepLease,
+    RestoreKey,
+)
 from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import (
     Backup,
@@ -113,7 +119,7 @@ ADMINISTRATION_STEPS: Final = (
     *("create_cluster", "found_cluster", "recover_epoch", "open_cluster", "skip_command"),
     *("fetch_backup", "restore_machine", "raise_token", "create_all", "change_all"),
     "ask_for_block",
-    *("advance_revision", "grant_leases"),
+    *("advance_revision", "finish_restore", "grant_leases"),
 )
 """Methods of `Client` that are not for applications. `raftudp.administration` calls them."""
 ONLY_BLOCKING: Final = ("lifetimes", "list_page")
@@ -855,11 +861,15 @@ class Client(ClientBase):
         advance = AdvanceRevision(min(minimum, REVISION_MINIMUM_MAXIMUM))
         return self._call(advance, Executed, timeout).receipt.revision
 
+    def finish_restore(self, revision: int, keys: int, *, timeout: float) -> None:
+        """All keys of etcd's snapshot with this revision are written."""
+        self._call(FinishRestore(revision, keys), Executed, timeout)
+
     def grant_leases(self, ttls_ms: Mapping[int, int], *, timeout: float) -> None:
         """Create leases with these IDs. Those that exist are renewed."""
-        grants = [GrantLease(*lease) for lease in ttls_ms.items()]
-        for first in range(0, len(grants), CHANGES_AT_A_TIME):
-            existing = self._try_all(grants[first : first + CHANGES_AT_A_TIME], timeout)
+        grants = (GrantLease(*lease) for lease in ttls_ms.items())
+        while some := [*islice(grants, CHANGES_AT_A_TIME)]:
+            existing = self._try_all(some, timeout)
             expired = self._try_all([KeepLease(grant.lease) for grant in existing], timeout)
             self._try_all([GrantLease(one.lease, ttls_ms[one.lease]) for one in expired], timeout)
 
@@ -961,12 +971,13 @@ class Client(ClientBase):
 
 
 def _command_for(change: ConditionalChange, has_transactions: bool | None) -> Operation:
-    key, before, after, restored, ttl_ms = change
+    key, before, after, restored, ttl_ms, keeps_revision = change
     if after is None:
         return calls.transact({key: before}, delete=[key]) if has_transactions else Delete(key)
     if restored is not None:
-        _, _, created, _, version, lease = restored
-        return RestoreKey(key, before, after, created, version, lease, ttl_ms)
+        _, _, created, modified, version, lease = restored
+        kept = modified if keeps_revision else 0
+        return RestoreKey(key, before, after, created, version, lease, ttl_ms, kept)
     if ttl_ms:
         return PutLeased(key, after, ttl_ms, 0 if before is None else before, None)
     return CompareAndSet(key, before, after)

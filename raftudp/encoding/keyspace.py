@@ -92,6 +92,10 @@ def _positive(value: object) -> int:
     return integer(value, REVISION_MINIMUM_MAXIMUM, minimum=1)
 
 
+def _own_ttl_ms(value: object) -> int:
+    return integer(value) and integer(value, LEASE_MS_MAXIMUM, LEASE_MS_MINIMUM)
+
+
 def _operand(value: object) -> int | bytes:
     return signed(value) if type(value) is int else value_from(value)
 
@@ -122,14 +126,18 @@ _FIELDS: Final[dict[type[Any], _Checks]] = {
         _positive,
         _positive,
         signed,
-        lambda value: integer(value, LEASE_MS_MAXIMUM, LEASE_MS_MINIMUM),
+        _own_ttl_ms,
+        _revision,
     ),
+    commands.FinishRestore: (_positive, integer),
 }
-_LAST_OMITTED: Final[dict[type[Any], object]] = {
-    commands.RestoreKey: 0,
-    commands.AdvanceEpoch: None,
+_OPTIONAL_FIELDS: Final[dict[type[Any], tuple[int, object]]] = {
+    commands.RestoreKey: (2, 0),
+    commands.AdvanceEpoch: (1, None),
 }
-"""The last field of these commands is new in level 6. With this value it is left out."""
+"""So many last fields of these commands are new in level 6. At the end of a command, they are left
+out if they have this value.
+"""
 _KINDS: Final = (
     Txn,
     Compare,
@@ -150,9 +158,18 @@ def encode_operation(operation: KeyspaceOperation) -> bytes:
         return cbor.encode(tuple(_elements_of(operation)))
     if isinstance(operation, RevokeLease):
         return cbor.encode((operation.lease, *_optional(operation.within)))
-    if type(operation) in _LAST_OMITTED and operation[-1] == _LAST_OMITTED[type(operation)]:
-        return cbor.encode(operation[:-1])  # as in version 0.5.0
+    if type(operation) in _OPTIONAL_FIELDS:
+        return cbor.encode(_without_defaults(operation))
     return cbor.encode(operation)
+
+
+def _without_defaults(operation: tuple[object, ...]) -> tuple[object, ...]:
+    """Without any of its new fields, a command is as in version 0.5.0."""
+    count, default = _OPTIONAL_FIELDS[type(operation)]
+    end = len(operation)
+    while end > len(operation) - count and operation[end - 1] == default:
+        end -= 1
+    return operation[:end]
 
 
 def _optional(within: Prefixes | None) -> tuple[Prefixes, ...]:
@@ -214,9 +231,13 @@ def decode_reading(data: bytes) -> Txn:
 
 def _checked(kind: type[Any], fields: object) -> Any:
     checks = _FIELDS[kind]
-    if kind in _LAST_OMITTED and len(array_up_to(fields, len(checks))) < len(checks):
-        checks = checks[:-1]
-    return kind(*map(call, checks, array(fields, len(checks))))
+    if kind not in _OPTIONAL_FIELDS:
+        return kind(*map(call, checks, array(fields, len(checks))))
+    count = max(len(array_up_to(fields, len(checks))), len(checks) - _OPTIONAL_FIELDS[kind][0])
+    operation = kind(*map(call, checks, array(fields, count)))
+    if len(_without_defaults(operation)) != count:
+        raise DecodeError("a command with a longer encoding than necessary")
+    return operation
 
 
 def _element_from(elements: Iterator[object], kinds: Sequence[type[Any]], depth_left: int) -> Any:

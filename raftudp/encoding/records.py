@@ -116,6 +116,7 @@ _KEYSPACE_KINDS: dict[int, type[Operation]] = {
     20: keyspace.AdvanceRevision,
     21: keyspace.AdvanceEpoch,
     22: keyspace.RestoreKey,
+    23: keyspace.FinishRestore,
 }
 _OPERATION_CODES: dict[type[Operation], int] = {
     OpenSession: _OPEN_SESSION,

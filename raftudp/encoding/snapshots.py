@@ -350,8 +350,9 @@ def _head_from(fields: tuple[object, ...]) -> SnapshotHead:
 def _revisions_from(value: object, head: SnapshotHead) -> Revisions:
     if head.level < ONE_REVISION:
         return Revisions.from_numbers([*map(integer, array(value, 4))])
-    numbers = each(integer, value, 5 + 2 * ADVANCES_KEPT)
-    if len(numbers) < 5 or not len(numbers) % 2 or not 1 <= numbers[4] <= head.index:
+    numbers = each(integer, value, 6 + 2 * ADVANCES_KEPT)
+    has_needless_end = not len(numbers) % 2 and numbers[-1:] == (0,)
+    if len(numbers) < 5 or has_needless_end or not 1 <= numbers[4] <= head.index:
         raise DecodeError("invalid record of revisions")
     return Revisions.from_numbers(numbers)
 

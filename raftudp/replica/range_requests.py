@@ -149,13 +149,14 @@ def _read(
 ) -> Steps[RangePage]:
     store, fetch, page = state.store, wanted.fetch, _NO_PAGE
     revisions, (current, revision, offset) = store.revisions, _numbers(state, wanted)
-    has_indexes, index = offset != revisions.offset, revision - offset
+    own = revisions.continued(revision) if wanted.for_etcd else revision
+    has_indexes, index = offset != revisions.offset, own - offset
     failure = Failure.NONE
     if wanted.for_etcd and not store.counts_versions:
         failure = Failure.NOT_ENABLED
     elif revision > current:
         failure = Failure.FUTURE_REVISION
-    elif (offset and revision <= revisions.floor) or (
+    elif (offset and own <= revisions.floor) or (
         wanted.entries is None and index + revisions.offset < revisions.compacted
     ):
         failure = Failure.COMPACTED

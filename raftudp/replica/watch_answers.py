@@ -66,7 +66,7 @@ def index_after(request: ChangesRequest, revisions: Revisions) -> int:
     """The log index of that place. If this replica is behind, it may still change."""
     after = place_of(request).after
     is_etcd = isinstance(request, EventsRequest)
-    return after - revisions.offset if is_etcd else revisions.index_of(after)
+    return revisions.continued(after) - revisions.offset if is_etcd else revisions.index_of(after)
 
 
 def search_of(
@@ -94,7 +94,8 @@ def failure_of(machine: ReplicatedState, request: ChangesRequest, search: Search
     if not machine.store.counts_versions:
         return Found(EventsAnswer(0, Failure.NOT_ENABLED, 0, place, ()))
     is_new = request.is_new and search.place.after == index_after(request, revisions)
-    if (is_new and place.after + 1 < revisions.compacted) or place.after < revisions.floor:
+    after = revisions.continued(place.after)
+    if (is_new and after + 1 < revisions.compacted) or after < revisions.floor:
         return Found(EventsAnswer(0, Failure.COMPACTED, revisions.compacted, place, ()))
     return None
 

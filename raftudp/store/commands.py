@@ -15,6 +15,7 @@ from raftudp.store.keys.commands import (
     KEYSPACE_OPERATIONS,
     AdvanceEpoch,
     ExpireSharedLease,
+    FinishRestore,
     KeyspaceOperation,
     RestoreKey,
     RevokeLease,
@@ -162,6 +163,7 @@ _LEVELS: Final[dict[type[Operation], int]] = {
     **dict.fromkeys(LEASE_OPERATIONS, LEASES),
     **dict.fromkeys((Call, UseMachine, CompareMachines, RestoreMachine), MACHINES),
     **dict.fromkeys(KEYSPACE_OPERATIONS, KEYSPACE),
+    FinishRestore: ONE_REVISION,
 }
 
 
@@ -169,7 +171,7 @@ def level_of(operation: Operation) -> int:
     """The feature level that the log needs for this operation, unless it `exceeds_old_limits`."""
     if (type(operation) is Txn or type(operation) is RevokeLease) and operation.within is not None:
         return ONE_REVISION
-    if type(operation) is RestoreKey and operation.ttl_ms:
+    if type(operation) is RestoreKey and (operation.ttl_ms or operation.mod_revision):
         return ONE_REVISION
     if type(operation) is AdvanceEpoch and operation.confirmed is not None:
         return ONE_REVISION

@@ -354,7 +354,7 @@ def test_impossible_results_leases_and_revisions_are_refused(records: list[objec
         (ONE_REVISION, (1, 0, 0, 0)),
         (ONE_REVISION, (1, 0, 0, 0, 0)),
         (ONE_REVISION, (1, 0, 0, 0, INDEX + 1)),
-        (ONE_REVISION, (1, 0, 0, 0, 1, 2)),
+        (ONE_REVISION, (1, 0, 0, 0, 1, 0)),
         (ONE_REVISION, (1, 0, 0, 0, 1, *(2, 3) * (ADVANCES_KEPT + 1))),
     ],
 )

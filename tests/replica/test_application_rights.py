@@ -48,6 +48,7 @@ def application(cluster: InMemoryCluster, client: InMemoryClient) -> InMemoryCli
         k.DeletePrefix(LOCK_PREFIX),
         k.RestoreKey(b"k", None, b"x", 1, 1, 0),
         k.AdvanceRevision(5),
+        k.FinishRestore(5, 0),
         c.CompareAndSet(SECRET, b"v", b"x"),
         c.PutLeased(SECRET, b"x", 1000, None, None),
         c.RenewLease(SECRET, b"v", 1000),

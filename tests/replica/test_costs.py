@@ -664,6 +664,15 @@ def test_a_recovery_that_has_no_confirmed_key(start: Start) -> None:
     assert min(item.revision for item in cluster.store.items()) > cluster.store.revisions.floor > 0
 
 
+@row(k.FinishRestore)
+def test_the_end_of_a_restore(start: Start) -> None:
+    """It looks at all keys."""
+    cluster = start(2)
+    cluster.add_keys(names(b"n", MANY))
+    results = cluster.execute([k.FinishRestore(1 << 40, 0)] * 2)
+    assert receipts(results)[-1].revision == cluster.store.revisions.compacted
+
+
 # ---- the replica's own work
 
 

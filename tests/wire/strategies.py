@@ -258,7 +258,9 @@ keyspace_writes = st.one_of(
         revisions,
         signed,
         st.sampled_from([0, LEASE_MS_MINIMUM, LEASE_MS_MAXIMUM]),
+        st.just(0) | revisions,
     ),
+    st.builds(k.FinishRestore, revisions, st.integers(0, 2**63 - 1)),
 )
 writes = st.one_of(
     keyspace_writes,

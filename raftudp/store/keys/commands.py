@@ -246,6 +246,20 @@ class RestoreKey(NamedTuple):
     lease: int
     ttl_ms: int = 0
     """The key's own time to live, from the feature level `ONE_REVISION` on; 0 if it has none."""
+    mod_revision: int = 0
+    """The revision that the key had in etcd, from the same level on. With 0 it gets a new one."""
+
+
+class FinishRestore(NamedTuple):
+    """The end of a restore of etcd's snapshot, from the level `ONE_REVISION` on.
+
+    Earlier revisions count as compacted. If the store has exactly the snapshot's keys, etcd's
+    callers can continue from the snapshot's revision.
+    """
+
+    revision: int
+    keys: int
+    """How many keys the snapshot has."""
 
 
 _OfClients: TypeAlias = (
@@ -257,6 +271,7 @@ _OfClients: TypeAlias = (
     | Compact
     | AdvanceRevision
     | RestoreKey
+    | FinishRestore
 )
 KeyspaceWrite: TypeAlias = _OfClients | PlainPut
 """What clients send."""

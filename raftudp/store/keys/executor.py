@@ -32,6 +32,7 @@ from raftudp.store.keys.commands import (
     DeleteRange,
     ExpireSharedLease,
     Failure,
+    FinishRestore,
     GrantLease,
     KeepLease,
     Prefixes,
@@ -48,7 +49,14 @@ from raftudp.store.keys.commands import (
 from raftudp.store.keys.intervals import Interval
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.range_reads import SEEK_WORK, window_at
-from raftudp.store.keys.records import KeyValue, head_bytes, index_of, key_value_of, lease_of
+from raftudp.store.keys.records import (
+    KeyValue,
+    head_bytes,
+    index_of,
+    key_value_of,
+    lease_of,
+    revision_of,
+)
 from raftudp.store.keys.shared_leases import FIND_WORK, lease_name
 from raftudp.store.keys.visibility import USER_KEYS, deletable_intervals
 from raftudp.store.work import BYTES_PER_KEY, CHANGE_WORK, STEP_WORK, Steps, finish, work_of
@@ -208,6 +216,8 @@ class KeyspaceExecutor:
                 return self._work_of_deletion(deletable_intervals(operation.prefix))
             case RevokeLease(lease) | ExpireSharedLease(lease):
                 return 2 * SEEK_WORK + LEASED_KEY_WORK * self.store.shared_leases.count_keys(lease)
+            case FinishRestore():
+                return CHANGE_WORK + len(self.store)
             case _:
                 return CHANGE_WORK
 
@@ -384,6 +394,8 @@ class KeyspaceExecutor:
                 yield from self._advance_epoch(operation, index)
             case RestoreKey():
                 return self._restore(operation, index), 0
+            case FinishRestore():
+                yield from self._finish_restore(operation, index)
             case Txn():
                 raise AssertionError("`execute` handles it")
             case _:
@@ -436,15 +448,30 @@ class KeyspaceExecutor:
         store.revisions = store.revisions._replace(compacted=revision)
         return Failure.NONE
 
+    def _finish_restore(self, operation: FinishRestore, index: int) -> Steps[None]:
+        """Other clients may have written during the restore, or a lease may have ended."""
+        store, count, latest = self.store, 0, 0
+        after, more = None, True
+        while more:
+            keys, records, more = store.records.page(after)
+            for after, record in zip(keys, records, strict=True):
+                if USER_KEYS.shows(after):
+                    count, latest = count + 1, max(latest, revision_of(record))
+            yield SEEK_WORK + len(keys)
+        is_same = count == operation.keys and latest <= operation.revision
+        store.revisions = store.revisions.after_restore(index, operation.revision if is_same else 0)
+        store.changed_at = index
+
     def _restore(self, operation: RestoreKey, index: int) -> Failure:
         store = self.store
-        key, expected, value, create_revision, version, lease, ttl_ms = operation
+        key, expected, value, create_revision, version, lease, ttl_ms, kept = operation
         if not store.has_value(key, expected):
             return Failure.DIFFERENT
         if lease and store.shared_leases.get(lease) is None:
             store.delete(key, index)  # the lease has expired during the restore
             return Failure.NONE
         revision = index + store.revisions.offset
+        revision = min(kept or revision, revision)
         item = KeyValue(key, value, min(create_revision, revision), revision, version, lease)
         store.write(item, index)
         if ttl_ms:

@@ -39,6 +39,8 @@ class Revisions(NamedTuple):
     """The log index of the entry that raised the level to `ONE_REVISION`; 0 before."""
     advances: tuple[tuple[int, int], ...] = ()
     """From that level on: the log index and the new offset of the latest advances, oldest first."""
+    restored: int = 0
+    """A revision of etcd at which the keys were the same as at the one after `floor`; or 0."""
 
     def advanced(self, index: int, minimum: int, epoch: int) -> Revisions:
         """After an advance at this log index. Its own revision is at least `minimum`."""
@@ -49,6 +51,19 @@ class Revisions(NamedTuple):
         return Revisions(
             max(epoch, self.epoch), offset, revision - 1, revision, self.since, advances
         )
+
+    def after_restore(self, index: int, restored: int) -> Revisions:
+        """After the end of a restore at this log index. The keys are now as etcd had them at the
+        revision `restored`, unless that is 0.
+        """
+        revision = index + self.offset
+        if self.of_index(self.index_of(restored)) == restored:
+            restored = 0  # a caller may have got this number from this cluster, for other keys
+        return self._replace(floor=revision - 1, compacted=revision, restored=restored)
+
+    def continued(self, revision: int) -> int:
+        """The revision of this cluster that stands for one that a caller of etcd's API names."""
+        return self.floor + 1 if revision == self.restored != 0 else revision
 
     def unified(self, index: int) -> Revisions:
         """After the entry at this log index has raised the level to `ONE_REVISION`."""
@@ -104,14 +119,16 @@ class Revisions(NamedTuple):
     def numbers(self) -> tuple[int, ...]:
         """All fields in a row. Below `ONE_REVISION` these are the four of version 0.5.0."""
         first = (self.epoch, self.offset, self.floor, self.compacted)
-        return (*first, self.since, *chain(*self.advances)) if self.since else first
+        last = (self.restored,) if self.restored else ()
+        return (*first, self.since, *chain(*self.advances), *last) if self.since else first
 
     @classmethod
     def from_numbers(cls, numbers: Sequence[int]) -> Revisions:
         """The reverse of `numbers`."""
         epoch, offset, floor, compacted, *rest = numbers
+        restored = rest.pop() if rest and not len(rest) % 2 else 0
         advances = tuple(zip(rest[1::2], rest[2::2], strict=True))
-        return cls(epoch, offset, floor, compacted, rest[0] if rest else 0, advances)
+        return cls(epoch, offset, floor, compacted, rest[0] if rest else 0, advances, restored)
 
 
 def revision_by_clock(time_of_day_us: int, *, steps: int = 0) -> int:

@@ -1,0 +1,54 @@
+"""Opens a backup, which is one of raftudp or a snapshot of etcd."""
+
+from __future__ import annotations
+
+import fcntl
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import IO
+
+from raftudp.administration.backup_file import FIRST_BYTES, Backup, OwnBackup
+from raftudp.administration.backup_places import BackupSource, ReadOnce
+from raftudp.administration.etcd_files.bolt import RECOGNISED_BYTES, is_bolt
+from raftudp.administration.etcd_files.snapshot import open_snapshot
+from raftudp.errors import BackupError
+
+
+@contextmanager
+def open_backup(source: BackupSource) -> Iterator[Backup]:
+    """Read and check all of it. Raises BackupError if it is incomplete or damaged."""
+    with ExitStack() as stack:
+        if not _is_from_etcd(source):
+            yield OwnBackup(source)
+            return
+        opened = source.with_random_access() if isinstance(source, ReadOnce) else source.open("rb")
+        file = stack.enter_context(opened)
+        if isinstance(source, Path):
+            _exclude_etcd(source, file)
+        yield stack.enter_context(open_snapshot(str(source), file))
+
+
+def _is_from_etcd(source: BackupSource) -> bool:
+    try:
+        if isinstance(source, ReadOnce):
+            first_bytes = source.peek(RECOGNISED_BYTES)
+        else:
+            with source.open("rb") as file:
+                first_bytes = file.read(RECOGNISED_BYTES)
+    except OSError:
+        return False  # the next reader says why
+    return is_bolt(first_bytes) and not first_bytes.startswith(FIRST_BYTES)
+
+
+def _exclude_etcd(path: Path, file: IO[bytes]) -> None:
+    """A running etcd has a lock on its file, and writes new pages over those that it has freed."""
+    try:
+        fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        raise BackupError(
+            f"{path} can't be read, because a running etcd is changing it. Stop that etcd, or use"
+            " the file that this command makes:\netcdctl snapshot save FILE"
+        ) from None
+    except OSError:
+        pass  # this file system has no locks

@@ -1,0 +1,1 @@
+"""Reads etcd's snapshots. See raftudp/administration/README.md#etcds-snapshots."""

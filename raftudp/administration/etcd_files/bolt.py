@@ -1,0 +1,177 @@
+"""Reads the buckets of a file of bbolt, the database in which etcd keeps its data.
+
+The file consists of pages. The first two are meta pages, and the newer one names the root of a B+
+tree. Its values are buckets, and each bucket is such a tree too. Numbers are little-endian.
+
+    page            ID 8 | kind 2 | elements 2 | further pages 4 | the elements | keys and values
+    branch element  distance to its key 4 | key size 4 | ID of the child 8
+    leaf element    flags 4 | distance to its key 4 | key size 4 | value size 4
+    bucket          ID of its root 8 | sequence 8 | its only page, if that ID is 0
+
+Pages have no checksums, so each number is checked before it is used. The file is not mapped into
+memory, because that would count for a container's limit.
+"""
+
+from __future__ import annotations
+
+import os
+import struct
+from collections.abc import Iterator
+from typing import IO, Final, NamedTuple
+
+from raftudp.errors import DecodeError
+from raftudp.limits import ETCD_RECORD_BYTES_MAXIMUM, KIB
+
+_MAGIC: Final = (0xED0CDAED).to_bytes(4, "little")
+_VERSION: Final = 2
+_PAGE: Final = struct.Struct("<QHHI")
+_META: Final = struct.Struct("<4sII4xQ16xQQQ")
+"""Magic, version, page size, root, number of pages, transaction and checksum."""
+_BRANCH_ELEMENT: Final = struct.Struct("<IIQ")
+_LEAF_ELEMENT: Final = struct.Struct("<IIII")
+_BUCKET: Final = struct.Struct("<Q8x")
+_BRANCH, _LEAF = 1, 2
+_IS_BUCKET: Final = 1
+_PAGE_SIZES: Final = [KIB << shift for shift in range(7)]
+_USUAL_PAGE_BYTES: Final = 4 * KIB
+_KEY_BYTES_MAXIMUM: Final = 32 * KIB
+_DEPTH_MAXIMUM: Final = 32
+RECOGNISED_BYTES: Final = _USUAL_PAGE_BYTES + _PAGE.size + len(_MAGIC)
+"""So many of a file's first bytes tell whether it is one of these."""
+
+
+def is_bolt(first_bytes: bytes) -> bool:
+    """Whether a file begins like one of bbolt, even if one of its meta pages is damaged."""
+    return any(first_bytes.startswith(_MAGIC, at + _PAGE.size) for at in (0, _USUAL_PAGE_BYTES))
+
+
+class Extent(NamedTuple):
+    """Some bytes of the file."""
+
+    offset: int
+    size_bytes: int
+
+
+class _Meta(NamedTuple):
+    transaction: int
+    page_bytes: int
+    root: int
+    pages: int
+
+
+class BoltFile:
+    """One file. All methods raise DecodeError if it is damaged, and OSError."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._file = file
+        self.size_bytes: Final = file.seek(0, os.SEEK_END)
+        first = self._meta_at(0)
+        second = self._meta_at(first.page_bytes)
+        if first.page_bytes != second.page_bytes:
+            raise DecodeError("its meta pages disagree")
+        self._meta: Final = max(first, second)
+        needed_bytes = self._meta.pages * self._meta.page_bytes
+        if self.size_bytes < needed_bytes:
+            raise DecodeError(
+                f"its end is missing: it has {self.size_bytes} of {needed_bytes} bytes"
+            )
+
+    def read(self, offset: int, size_bytes: int) -> bytes:
+        """Exactly these bytes."""
+        if size_bytes > ETCD_RECORD_BYTES_MAXIMUM:
+            raise DecodeError(f"the record at byte {offset} has {size_bytes} bytes")
+        self._file.seek(offset)
+        data = self._file.read(size_bytes)
+        if len(data) < size_bytes:
+            raise DecodeError("its end is missing")
+        return data
+
+    def _meta_at(self, offset: int) -> _Meta:
+        data = self.read(offset + _PAGE.size, _META.size)
+        magic, version, page_bytes, root, pages, transaction, checksum = _META.unpack(data)
+        if magic != _MAGIC or checksum != fnv_1a(data[:-8]):
+            raise DecodeError(f"the meta page at byte {offset} has a wrong checksum")
+        if version != _VERSION or page_bytes not in _PAGE_SIZES:
+            raise DecodeError(f"the meta page at byte {offset} has an unknown format")
+        return _Meta(transaction, page_bytes, root, pages)
+
+    def bucket(self, name: bytes) -> Extent | None:
+        """Where a bucket of the top level is; None if there is none with this name."""
+        leaves = _Walk(self, self._meta).leaves(self._meta.root)
+        found = [value for key, value, flags in leaves if key == name and flags == _IS_BUCKET]
+        return found[0] if found else None
+
+    def items(self, name: bytes) -> Iterator[tuple[bytes, Extent]]:
+        """The keys of a bucket in order, each with the place of its value."""
+        if (bucket := self.bucket(name)) is None:
+            return
+        offset, size_bytes = bucket
+        if size_bytes < _BUCKET.size:
+            raise DecodeError(f"the bucket at byte {offset} is too short")
+        (root,) = _BUCKET.unpack(self.read(offset, _BUCKET.size))
+        walk, inline = _Walk(self, self._meta), (offset + _BUCKET.size, offset + size_bytes)
+        for key, value, flags in walk.leaves(root) if root else walk.elements(*inline):
+            if flags:
+                raise DecodeError(f"the record at byte {value.offset} has unknown flags")
+            yield key, value
+
+
+class _Walk:
+    """Visits one tree in the order of its keys. It ends also if pages refer to each other."""
+
+    def __init__(self, file: BoltFile, meta: _Meta) -> None:
+        self._read = file.read
+        self._meta = meta
+        self._pages_left = meta.pages
+        self._last_key = b""
+        self._key_minimum = b""
+        """The key by which the latest branch names its child."""
+
+    def leaves(self, page: int, depth: int = 0) -> Iterator[tuple[bytes, Extent, int]]:
+        """The key, the value and the flags of each element below a page."""
+        _, page_bytes, _, pages = self._meta
+        if not 2 <= page < pages:
+            raise DecodeError(f"it refers to page {page}, which does not exist")
+        start = page * page_bytes
+        own_id, _, _, further = _PAGE.unpack(self._read(start, _PAGE.size))
+        if own_id != page or page + further >= pages:
+            raise DecodeError(f"page {page} has a wrong header")
+        self._pages_left -= 1 + further
+        if self._pages_left < 0 or depth > _DEPTH_MAXIMUM:
+            raise DecodeError(f"its pages form a loop at page {page}")
+        return self.elements(start, start + (1 + further) * page_bytes, depth)
+
+    def elements(self, start: int, end: int, depth: int = 0) -> Iterator[tuple[bytes, Extent, int]]:
+        """The same for the page between two offsets."""
+        _, kind, count, _ = _PAGE.unpack(self._read(start, _PAGE.size))
+        at, table_bytes = start + _PAGE.size, count * _LEAF_ELEMENT.size
+        invalid = DecodeError(f"the page at byte {start} is invalid")
+        free = at + table_bytes
+        if kind not in (_BRANCH, _LEAF) or free > end or (depth and not count):
+            raise invalid
+        form = _LEAF_ELEMENT if kind == _LEAF else _BRANCH_ELEMENT
+        for fields in form.iter_unpack(self._read(at, table_bytes)):
+            flags, distance, key_bytes, value_bytes = (
+                fields if kind == _LEAF else (0, *fields[:2], 0)
+            )
+            # Keys and values follow the elements without gaps. So a wrong count or size shows.
+            key_at, free = free, free + key_bytes + value_bytes
+            if at + distance != key_at or free > end or key_bytes > _KEY_BYTES_MAXIMUM:
+                raise invalid
+            key, at = self._read(key_at, key_bytes), at + form.size
+            if key <= self._last_key or key < self._key_minimum:
+                raise DecodeError(f"the keys of the page at byte {start} are out of order")
+            if kind == _LEAF:
+                self._last_key = key
+                yield key, Extent(key_at + key_bytes, value_bytes), flags
+            else:
+                self._key_minimum = key
+                yield from self.leaves(fields[2], depth + 1)
+
+
+def fnv_1a(data: bytes) -> int:
+    """The checksum of a meta page: FNV-1a with 64 bits."""
+    value = 0xCBF29CE484222325
+    for byte in data:
+        value = (value ^ byte) * 0x100000001B3 % 2**64
+    return value
