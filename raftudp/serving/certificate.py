@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import ssl
-import time
 import warnings
 from collections.abc import Iterable
 from contextlib import suppress
@@ -84,13 +83,13 @@ class Certificate:
         """Those for new connections."""
         return self.context.latest.authorities
 
-    def accepts(self, connection: ssl.SSLObject) -> bool:
+    def accepts(self, connection: ssl.SSLObject, now_s: float) -> bool:
         """Checks what the handshake that has just ended may not have checked.
 
         It can have begun before the files changed. If it resumed a session, it checked nothing.
         """
         if connection.session_reused and (peer := connection.getpeercert()):
-            has_expired = ssl.cert_time_to_seconds(str(peer["notAfter"])) < time.time()
+            has_expired = ssl.cert_time_to_seconds(str(peer["notAfter"])) < now_s
             return not has_expired and self.still_trusts(connection)
         return self.still_trusts(connection)
 

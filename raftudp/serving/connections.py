@@ -172,7 +172,7 @@ class Connection(asyncio.Protocol):
         self._check_later()
         self.tls: ssl.SSLObject | None = transport.get_extra_info("ssl_object")
         certificate = self._connections.application.server.certificate
-        if certificate and self.tls and not certificate.accepts(self.tls):
+        if certificate and self.tls and not certificate.accepts(self.tls, time.time()):
             self._parser = None
             self.transport.abort()
         elif self._connections.is_closing:

@@ -32,7 +32,9 @@ class Authority:
             x509.Name.from_rfc4514_string(f"CN={one}" if one else "O=nameless")
             for one in (signer._name, name)
         )
-        start, end = (datetime.now(UTC) + timedelta(each) for each in days)
+        now = datetime.now(UTC)  # OpenSSL checks certificates by the real clock
+        self.issued_s = now.timestamp()
+        start, end = (now + timedelta(each) for each in days)
         loopback = x509.IPAddress(ipaddress.ip_address("127.0.0.1"))
         certificate = (
             x509.CertificateBuilder(

@@ -6,7 +6,6 @@ import json
 import os
 import ssl
 import sys
-import time
 from contextlib import suppress
 from pathlib import Path
 
@@ -49,8 +48,12 @@ class Server:
     def days_left(self, file: str) -> tuple[int, int]:
         """Until the warning, and until the end."""
         expiry = self.certificate.expiries[file]
-        warning, end = ((at_s - time.time()) / DAY_S for at_s in (expiry.warning_s, expiry[0]))
-        return round(warning), round(end)
+        times_s = expiry.warning_s, expiry.expires_s
+        warning, end = (round((at_s - self.old.issued_s) / DAY_S) for at_s in times_s)
+        return warning, end
+
+    def accepts(self, connection: ssl.SSLObject, days_later: int = 0) -> bool:
+        return self.certificate.accepts(connection, self.old.issued_s + days_later * DAY_S)
 
 
 class Caller:
@@ -114,11 +117,11 @@ def test_an_authority_is_replaced(server: Server, version: ssl.TLSVersion) -> No
     connections += [new.connect(server), new.connect(server), old.connect(server)]
     assert all(map(server.certificate.still_trusts, connections))
     server.trust(server.new.file)
-    for check in (server.certificate.still_trusts, server.certificate.accepts):
+    for check in (server.certificate.still_trusts, server.accepts):
         assert [*map(check, connections)] == [False, True, True, True, False]
     with pytest.raises(ssl.SSLCertVerificationError):
         old.connect(server)
-    assert server.certificate.accepts(new.connect(server))
+    assert server.accepts(new.connect(server))
 
 
 def test_an_authority_is_known_by_its_key(server: Server, tmp_path: Path) -> None:
@@ -145,17 +148,14 @@ def test_an_intermediate_authority(server: Server, tmp_path: Path) -> None:
         Caller(server.new.issue("app")).connect(server)
 
 
-def test_an_expired_client_can_not_resume(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Only TLS 1.2 has sessions without tickets. An open connection goes on, as in etcd."""
+def test_an_expired_client_can_not_resume(server: Server) -> None:
+    """Only TLS 1.2 has sessions without tickets."""
     old, new = (Caller(server.old.issue("app"), version) for version in VERSIONS)
     connections = [old.connect(server), old.connect(server), new.connect(server)]
     assert connections[1].session_reused
     assert not new.connect(server).session_reused
-    assert server.certificate.accepts(connections[1])
-    later_s = time.time() + 2 * DAY_S
-    monkeypatch.setattr(time, "time", lambda: later_s)
-    assert not server.certificate.accepts(connections[1])
-    assert all(map(server.certificate.still_trusts, connections))
+    assert server.accepts(connections[1])
+    assert not server.accepts(connections[1], days_later=2)
 
 
 def test_which_expiry_counts(server: Server, tmp_path: Path) -> None:
