@@ -455,6 +455,11 @@ SYSTEM_RESERVE_BYTES = 2 * MIB
 HTTP_CODES_MAXIMUM = 100
 """Unused sign-in codes of one token."""
 TOKEN_PREFIXES_MAXIMUM = 64
+USERS_FILE_BYTES_MAXIMUM = 1 * MIB
+"""As large as a Secret of Kubernetes: about 5,000 users."""
+USER_NAME_BYTES_MAXIMUM = 256
+"""The common name of a certificate has up to 64 characters."""
+PASSWORD_BYTES_MAXIMUM = 1 * KIB
 
 # The load generator.
 BENCHMARK_CLIENTS_MAXIMUM = 8_192

@@ -1,12 +1,13 @@
-"""`raftudp access`: manage the tokens of the HTTP gateway."""
+"""`raftudp access`: manage tokens, and help with the file of users."""
 
 from __future__ import annotations
 
 import json
 import math
 import shlex
+import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
@@ -25,13 +26,17 @@ from raftudp.common.program import (
     some_servers_option,
     together,
 )
-from raftudp.errors import OutcomeUnknown
+from raftudp.common.user_text import decode
+from raftudp.errors import ConfigurationError, OutcomeUnknown, TextError
 from raftudp.gateway.gateway_settings import PORT
 from raftudp.gateway.sign_in_link import request_link
+from raftudp.limits import PASSWORD_BYTES_MAXIMUM
 from raftudp.serving.access import management
-from raftudp.serving.access.rights import GRANTABLE, Right
+from raftudp.serving.access.passwords import new_hash
+from raftudp.serving.access.rights import GRANTABLE, Right, Rights
 from raftudp.serving.access.token_file import read_token_file
 from raftudp.serving.access.tokens import TokenHash, TokenRecord
+from raftudp.serving.access.users_file import read_users_file
 from raftudp_shell.entry import client_addresses
 from raftudp_shell.texts import visible
 
@@ -88,7 +93,7 @@ def _connected(
 
 @click.group(epilog=examples("raftudp access add reports --read settings/ --write reports/"))
 def access() -> None:
-    """Manage the tokens of the HTTP gateway."""
+    """Manage tokens and users, for HTTP and for etcd's API."""
 
 
 @access.command(epilog=examples("raftudp access add reports --read settings/ --write reports/"))
@@ -181,11 +186,19 @@ def list_command(*, servers: str, key_file: Path | None, as_json: bool) -> None:
     elif not records:
         click.echo("There are no tokens. To add one:\nraftudp access add NAME --read PREFIX")
     else:
-        rows = [["NAME", "READ", "WRITE", "ALLOW", "EXPIRES"]]
-        rows += ([*map(visible, (name, *_cells(record)))] for name, record in records.items())
-        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-        for row in rows:
-            click.echo("  ".join(map(str.ljust, row, widths)).rstrip())
+        rows = ([name, *_cells(record)] for name, record in records.items())
+        _print_table(["NAME", "READ", "WRITE", "ALLOW", "EXPIRES"], rows)
+
+
+def _print_table(titles: list[str], rows: Iterable[list[str]]) -> None:
+    lines = [titles, *([*map(visible, row)] for row in rows)]
+    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
+    for line in lines:
+        click.echo("  ".join(map(str.ljust, line, widths)).rstrip())
+
+
+def _right_cells(rights: Rights) -> list[str]:
+    return [shlex.join(words) or "-" for words in rights.fields().values()]
 
 
 def _fields(record: TokenRecord | None) -> dict[str, object]:
@@ -197,7 +210,7 @@ def _fields(record: TokenRecord | None) -> dict[str, object]:
 def _cells(record: TokenRecord | None) -> list[str]:
     if record is None:
         return ["-", "-", "-", "the record can't be read"]
-    rights = [shlex.join(words) or "-" for words in record.rights.fields().values()]
+    rights = _right_cells(record.rights)
     ends = [*map(_end, record.hashes)]
     return [*rights, f"old: {ends[0]}, new: {ends[-1]}" if len(ends) > 1 else "".join(ends)]
 
@@ -205,6 +218,42 @@ def _cells(record: TokenRecord | None) -> list[str]:
 def _end(token: TokenHash) -> str:
     remark = " (expired)" if token.has_expired(time.time()) else ""
     return f"{token.expires or 'never'}{remark}"
+
+
+@access.command("hash", epilog=examples("raftudp access hash", "raftudp access hash < password"))
+def hash_command() -> None:
+    """Print the hash of a password, for a users file.
+
+    The command asks for the password, or reads it from standard input. Write the result into the
+    field password_hash.
+    """
+    with explaining("raftudp access hash", (), as_json=False):
+        click.echo(new_hash(_read_password()))
+
+
+def _read_password() -> str:
+    if sys.stdin is None or sys.stdin.isatty():
+        return str(click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
+    try:
+        return decode(sys.stdin.buffer.read(4 * PASSWORD_BYTES_MAXIMUM)).rstrip("\r\n")
+    except TextError:
+        raise ConfigurationError("the password is not text: give it in UTF-8") from None
+
+
+@access.command(epilog=examples("raftudp access check users.toml"))
+@click.argument("file", type=click.Path(path_type=Path))
+def check(*, file: Path) -> None:
+    """Check a users file, and show its users.
+
+    This needs no cluster. The password files that FILE names must be there.
+    """
+    with explaining("raftudp access check", (), as_json=False):
+        users = read_users_file(file)
+    rows = (
+        [name, *_right_cells(user.rights), "yes" if user.password else "no"]
+        for name, user in users.items()
+    )
+    _print_table(["NAME", "READ", "WRITE", "ALLOW", "PASSWORD"], rows)
 
 
 @access.command("sign-in", epilog=examples("raftudp access sign-in --token-file token"))

@@ -25,20 +25,21 @@ from raftudp_shell.entry import WrongSettings
 @option(
     "--anonymous-token",
     metavar="NAME",
-    help="Callers without credentials get the rights of the token with this name."
+    help="Callers without credentials get the rights of the user or token with this name."
     "  [default: they are refused]",
 )
 @option(
     "--tls-client-ca-file",
     type=FILE,
     help="Accept client certificates of these authorities (PEM). The common name of such a"
-    " certificate is the name of a token.",
+    " certificate is the name of a user or token.",
 )
 @option(
     "--client-cert-auth",
     is_flag=True,
-    help="Let in every certificate of these authorities, and nobody else. One that names no token"
-    " has all rights, or those of --anonymous-token. Probes and metrics need none.",
+    help="Let in every certificate of these authorities, and nobody else. One that names no user"
+    " or token has the rights of --anonymous-token; else all rights, or none with --users-file."
+    " Probes and metrics need no certificate.",
 )
 @option(
     "--advertise-urls",

@@ -47,6 +47,12 @@ _OPTIONS: Final = (
     some_servers_option,
     key_file_option,
     option("--token-file", type=FILE, help="The file with the administrator's token.  [required]"),
+    option(
+        "--users-file",
+        type=FILE,
+        help="A TOML file that declares users with their passwords and prefixes. Changes take"
+        " effect without a restart.",
+    ),
     option("--tls-certificate-file", type=FILE, help="Serve HTTPS with this certificate (PEM)."),
     option("--tls-key-file", type=FILE, help="The private key of the certificate (PEM)."),
     option(
@@ -127,6 +133,7 @@ def server_settings(options: dict[str, Any]) -> ServerSettings:
         options["tls_key_file"],
         parse_networks("--trusted-proxies", options["trusted_proxies"]),
         parse_token_limits("--watches-per-token", options["watches_per_token"]),
+        users_file=options["users_file"],
     )
 
 

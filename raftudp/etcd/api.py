@@ -188,7 +188,10 @@ class EtcdApi(Application):
             return EtcdError(Code.INTERNAL, "raftudp: a bug. Report it with the server's log")
         if failure.is_worth_logging:
             reason = str(error.__cause__ or error)
-            self.log_refusal(state, address, HttpError(failure.http_status, reason))
+            refusal = HttpError(failure.http_status, reason)
+            if isinstance(error.__cause__, HttpError):
+                refusal.log_fields = error.__cause__.log_fields
+            self.log_refusal(state, address, refusal)
         return failure
 
     def response_to(self, request: Request, error: Exception) -> Response:

@@ -11,21 +11,25 @@ from raftudp.serving.responses import HttpError
 
 
 async def authenticate(caller: EtcdCaller, request: Proto) -> Proto:
-    """The password is a token. It is also the answer, so every server accepts it without state."""
-    token = None
+    """Auth.Authenticate. Every server accepts the answer without state: it is a signed login of a
+    user, or the token that was given as the password.
+    """
+    authenticator, origin = caller.server.authenticator, caller.origin
+    name, password = request.name, request.password
+    is_user = authenticator.users.has_password(name)
+    if caller.default_name and not (is_user or name == ADMINISTRATOR or name_in(password)):
+        raise EtcdError(*failures.NOT_ENABLED)
+    source = origin.connection.source(origin.address)
     try:
-        token = await caller.server.authenticator.identify(request.password)
+        identity = await authenticator.log_in(name, password, source)
     except HttpError as error:
         if error.status != 401:
             raise
-    if token is None or token.name != request.name:
-        is_ours = token is not None or request.name == ADMINISTRATOR or name_in(request.password)
-        is_leftover = caller.default_name is not None and not is_ours
-        raise EtcdError(*(failures.NOT_ENABLED if is_leftover else failures.WRONG_PASSWORD))
-    caller.accept(token)
+        raise EtcdError(*failures.WRONG_PASSWORD) from error
+    caller.accept(identity)
     caller.known.audit("sign-in")
     response = caller.response(pb.AuthenticateResponse, 0)
-    response.token = request.password
+    response.token = authenticator.login_of(identity) if is_user else password
     return response
 
 

@@ -91,7 +91,8 @@ class EtcdCaller:
     def default_name(self) -> str | None:
         """Whose rights a caller gets that has no others. None if each caller needs its own."""
         settings = self.shared.settings
-        return settings.anonymous_token or (ADMINISTRATOR if settings.client_cert_auth else None)
+        has_all = settings.client_cert_auth and not self.server.authenticator.has_users_file
+        return settings.anonymous_token or (ADMINISTRATOR if has_all else None)
 
     def require_certificate(self) -> None:
         """Refuse the call if the server needs a certificate. TLS can't: probes have none."""
@@ -118,6 +119,11 @@ class EtcdCaller:
     async def confirm(self) -> None:
         """Refuse the call if its token has ended since it began. New rights apply from now on."""
         self.known.identity = await self.server.authenticator.confirm(self.token)
+
+    async def take_new_rights(self) -> None:
+        """A user can get further rights while its stream is open. This needs no quorum."""
+        if self.token.name in self.server.authenticator.users.by_name:
+            await self.confirm()
 
     def audited(
         self, operation: str, *keys: bytes, size_bytes: int = 0

@@ -104,7 +104,7 @@ BY_JSON_PATH: Final = {
 }
 
 _ADVICE: Final = (
-    ("auth", "tokens replace users and roles. Use `raftudp access`"),
+    ("auth", "declare users in the server's --users-file, or create tokens with `raftudp access`"),
     ("member", "use `raftudp member add` and `raftudp member remove`"),
     ("snapshot", "use `raftudp backup`"),
     ("defragment", "the store needs no defragmentation"),

@@ -247,6 +247,7 @@ class _Watches:
                 case "create_request":
                     if not is_recent:
                         await self._latest.refresh(requires_leader=self._open.requires_leader)
+                    await self.caller.take_new_rights()
                     is_recent, self._burst_ends_s = True, time.monotonic() + BURST_S
                     response = self._create(request.create_request, self._latest.revision)
                     if len(requests) == 1:  # the caller probably waits for it

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from base64 import b64decode
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
@@ -104,12 +105,31 @@ def cookie_names(request: Request) -> tuple[str, str]:
 
 
 async def identify(request: Request) -> ValidToken:
-    """Check the token of a request, or else its cookie. Raises HttpError."""
+    """Check the token or password of a request, or else its cookie. Raises HttpError."""
     gateway = gateway_of(request)
-    scheme, _, token = (header(request, b"authorization") or "").partition(" ")
-    if scheme.lower() == "bearer":
-        return await gateway.server.authenticator.identify(token.strip())
+    if (identity := await identify_by_header(request)) is not None:
+        return identity
     for name in cookie_names(request):
         if cookie := request.cookies.get(name):
             return await gateway.sign_in.identify(cookie)
     raise HttpError(401, "the request has no token: add the header 'Authorization: Bearer TOKEN'")
+
+
+async def identify_by_header(request: Request) -> ValidToken | None:
+    """Check `Authorization`. Without a users file, a password in it is meant for a proxy."""
+    authenticator = gateway_of(request).server.authenticator
+    scheme, _, text = (header(request, b"authorization") or "").partition(" ")
+    if scheme.lower() == "bearer":
+        return await authenticator.identify(text.strip())
+    if scheme.lower() != "basic" or not authenticator.has_users_file:
+        return None
+    try:
+        pair = b64decode(text.strip(), validate=True)
+    except ValueError:
+        raise HttpError(401, "'Authorization: Basic' needs USER:PASSWORD in base64") from None
+    try:
+        name, _, password = pair.decode().partition(":")
+    except UnicodeDecodeError:  # Python's package `requests` sends Latin-1
+        name, _, password = pair.decode("latin-1").partition(":")
+    source = request.scope[CONNECTION].source(address_of(request))
+    return await authenticator.log_in(name, password, source)

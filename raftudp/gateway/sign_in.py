@@ -7,6 +7,7 @@ import re
 import secrets
 import time
 from typing import Final, NamedTuple
+from urllib.parse import quote, unquote
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.errors import ClientError
@@ -19,7 +20,7 @@ CODE_S: Final = 300
 SESSION_S: Final = 12 * 3_600
 STORE_TIMEOUT_S: Final = 2.0
 """If the cluster does not store a code within this time, the gateway keeps one in its memory."""
-_SIGNED: Final = re.compile(rf"({NAME.pattern}):([0-9]{{1,12}}):[0-9a-f]{{64}}")
+_SIGNED: Final = re.compile(r"([A-Za-z0-9._~%-]+):([0-9]{1,12}):[0-9a-f]{64}")
 _COOKIE: Final = "cookie"
 _CODE_INVALID: Final = (
     "the code was used already, or has expired. For a new link, run: raftudp access sign-in"
@@ -114,13 +115,16 @@ class SignIn:
         """The key is not in the cluster, so the hashes in a backup are not enough to sign."""
         key = self._authenticator.administrator.sha256
         message = f"{purpose}:{name}:{expires_s}:{sha256.hex()}".encode()
-        return f"{name}:{expires_s}:{hmac.digest(key, message, 'sha256').hex()}"
+        return f"{quote(name, safe='')}:{expires_s}:{hmac.digest(key, message, 'sha256').hex()}"
 
     async def _verify(self, signed: str, purpose: str, refusal: str) -> ValidToken:
         match = _SIGNED.fullmatch(signed)
         if match is None or int(match[2]) <= time.time():
             raise HttpError(401, refusal)
-        name, expires_s = match[1], int(match[2])
+        name, expires_s = unquote(match[1]), int(match[2])
+
+        if not (NAME.fullmatch(name) or name in self._authenticator.users.by_name):
+            raise HttpError(401, refusal)
 
         def matches(sha256: bytes) -> bool:
             return hmac.compare_digest(signed, self._signed(name, sha256, purpose, expires_s))

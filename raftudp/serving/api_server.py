@@ -5,14 +5,17 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Coroutine, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
 from raftudp.client.async_client import AsyncClient
+from raftudp.errors import ClientError
 from raftudp.limits import (
     HTTP_BUFFER_BYTES_MAXIMUM,
+    TOKEN_RECORD_PREFIX,
 )
-from raftudp.serving.authentication import Authenticator
+from raftudp.serving.authentication import Authenticator, name_conflict
 from raftudp.serving.certificate import Certificate
 from raftudp.serving.quota import Memory
 from raftudp.serving.server_log import ServerLog
@@ -31,7 +34,7 @@ class ApiServer:
         self.settings = settings
         self.client = client
         self.log = log
-        self.authenticator = Authenticator(client, settings.token_file, settings.timeout_s)
+        self.authenticator = Authenticator(client, settings)
         self._watched: list[WatchedFiles] = []
         self.watch_files("token_file", [settings.token_file], self.authenticator.read_token_file)
         self.certificate = None
@@ -50,6 +53,10 @@ class ApiServer:
         self.is_ready = False
         """Whether any replica answers. Without a quorum, the server still says what is wrong."""
         self._tasks: set[asyncio.Task[None]] = set()
+        if settings.users_file is not None:
+            users = self.authenticator.users
+            self.watch_files("users_file", users.files, users.read)
+            self.start_task(self._warn_of_hidden_tokens())
         self.start_task(self._monitor())
         self.start_task(self._check_files())
 
@@ -82,6 +89,23 @@ class ApiServer:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    async def _warn_of_hidden_tokens(self) -> None:
+        """Once for each users file. The file can't be refused for this: it must hold without a
+        cluster, and after a restore has brought back old tokens.
+        """
+        checked = None
+        while True:
+            if (users := self.authenticator.users.by_name) is not checked:
+                with suppress(ClientError):
+                    for item in await self.client.list(TOKEN_RECORD_PREFIX):
+                        name = item.key.removeprefix(TOKEN_RECORD_PREFIX).decode(errors="replace")
+                        if name in users:
+                            message = "A user has the name of a token."
+                            error = name_conflict(name)
+                            self.log.warning("user_hides_token", message=message, error=error)
+                    checked = users
+            await asyncio.sleep(MONITOR_INTERVAL_S)
 
     async def _monitor(self) -> None:
         while True:

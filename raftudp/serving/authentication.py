@@ -1,12 +1,12 @@
-"""Finds out whose token a request has, and whether the token is still valid."""
+"""Finds out who a caller is, by token, password or certificate, and whether that still holds."""
 
 from __future__ import annotations
 
 import asyncio
 import hmac
+import shlex
 import time
 from collections.abc import Callable
-from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftudp.client.async_client import AsyncClient
@@ -24,7 +24,11 @@ from raftudp.serving.access.tokens import (
     name_in,
     record_key,
 )
+from raftudp.serving.access.users_file import User
+from raftudp.serving.password_checks import Source
 from raftudp.serving.responses import HttpError
+from raftudp.serving.settings import ServerSettings
+from raftudp.serving.users import Users, name_in_login
 
 RECORD_AGE_US_MAXIMUM: Final = 500_000
 """A check uses a record that was asked for at most this long before the check began."""
@@ -37,6 +41,10 @@ READS_MAXIMUM: Final = 65_536
 _INVALID: Final = (
     "the token is not valid: it is incomplete, was removed, or belongs to another cluster. Ask the"
     " administrator for a new one"
+)
+_LOGIN_ENDED: Final = (
+    "the login has ended, because the user, its password or the cluster key has changed: log in"
+    " again"
 )
 
 
@@ -55,6 +63,7 @@ class ValidToken(NamedTuple):
     name: str
     rights: Rights
     sha256: bytes
+    """Of the token, or of the slow hash of a user's password."""
     names: Names | None = None
     """How it was found, if the caller has sent no token."""
 
@@ -69,13 +78,17 @@ class _Read(NamedTuple):
 
 
 class Authenticator:
-    """Knows the administrator's token, and reads the records of other tokens when they are used."""
+    """Knows the administrator's token and the users. It reads the records of other tokens when they
+    are used. A user hides the token with its name.
+    """
 
-    def __init__(self, client: AsyncClient, token_file: Path, timeout_s: float) -> None:
+    def __init__(self, client: AsyncClient, settings: ServerSettings) -> None:
         """The administrator has no token before `read_token_file`."""
         self._client = client
-        self._token_file = token_file
-        self._timeout_s = timeout_s
+        self._token_file = settings.token_file
+        self._timeout_s = settings.timeout_s
+        self.has_users_file: Final = settings.users_file is not None
+        self.users: Final = Users(settings.users_file, settings.key_file)
         self._latest: dict[str, _Read] = {}
         """By name. Invented names take no memory: each has a record, or a verified certificate."""
         self._reading: dict[str, asyncio.Task[_Read | ClientError]] = {}
@@ -92,27 +105,79 @@ class Authenticator:
         return ValidToken(ADMINISTRATOR, ALL_RIGHTS, self._administrator.hashes[0].sha256)
 
     async def identify(self, token: str) -> ValidToken:
-        """Check the text of a token. Raises HttpError."""
+        """Check the text of a token, or one that `login_of` has returned. Raises HttpError."""
+        if (user := name_in_login(token)) is not None:
+            return await self._find_login(user, token)
         matches = _equal_to(hash_of(token))
-        return _matching(self._administrator, matches) or await self.find(
-            name_in(token) or ADMINISTRATOR, matches
-        )
+        if administrator := _matching(self._administrator, matches):
+            return administrator
+        name = name_in(token) or ADMINISTRATOR
+        if name in self.users.by_name:
+            raise HttpError(401, name_conflict(name))
+        return await self.find(name, matches)
+
+    async def log_in(self, name: str, password: str, source: Source) -> ValidToken:
+        """Check the password of a user, or a token with its name. Raises HttpError."""
+        user = self.users.by_name.get(name)
+        # The log gets this text. An unknown name may be a password in the wrong field.
+        refusal = HttpError(401, "the user or the password is wrong")
+        if user is None:
+            try:
+                if (identity := await self.identify(password)).name == name:
+                    return identity
+            except HttpError as error:
+                if error.status != 401:
+                    raise
+        else:
+            refusal.log_fields = {"user": name}
+        declared, checks = None if user is None else user.password, self.users.checks
+        text = password.encode(errors="surrogatepass")
+        if self.has_users_file and await checks.is_right(declared, text, source):
+            found = await self.users.fingerprint(name)
+            if found is not None and found[0].password == declared:  # the file may have changed
+                return ValidToken(name, found[0].rights, found[1])
+        raise refusal
+
+    def login_of(self, user: ValidToken) -> str:
+        """What a user sends in place of its password. It ends when the password changes."""
+        return self._logins(user.name, user.sha256)[0]
+
+    def _logins(self, name: str, fingerprint: bytes) -> list[str]:
+        return self.users.logins(name, fingerprint, self.administrator.sha256)
+
+    async def _find_login(self, name: str, login: str) -> ValidToken:
+        def matches(fingerprint: bytes) -> bool:
+            return any(hmac.compare_digest(login, one) for one in self._logins(name, fingerprint))
+
+        return await self._find_user(name, matches)
+
+    async def _find_user(self, name: str, matches: Callable[[bytes], bool]) -> ValidToken:
+        found = await self.users.fingerprint(name)
+        if found is None or not matches(found[1]):
+            raise HttpError(401, _LOGIN_ENDED)
+        return ValidToken(name, found[0].rights, found[1])
 
     async def identify_by_name(self, names: Names) -> ValidToken:
         """Find the rights of a caller that has sent no token. Raises HttpError."""
         name = names.common_name
         if names.default is not None and not await self._is_known(name):
             name = names.default
-        if name != ADMINISTRATOR and not NAME.fullmatch(name):
-            raise HttpError(401, _INVALID)
-        found = await self.find(name, lambda _: True)
+        found: User | ValidToken | None = self.users.by_name.get(name)
+        if found is None and NAME.fullmatch(name):
+            found = await self._find_token(name, lambda _: True)
+        if found is None:
+            raise HttpError(
+                401,
+                f"no user or token has the name {name!r}, which the certificate or"
+                " --anonymous-token gives. Declare it in --users-file, or use `raftudp access add`",
+            )
         return ValidToken(names.common_name or name, found.rights, b"", names)
 
     async def _is_known(self, common_name: str) -> bool:
         """Whether a certificate has rights of its own. An expired or damaged token counts, so that
         it does not get the default rights.
         """
-        if common_name == ADMINISTRATOR:
+        if common_name == ADMINISTRATOR or common_name in self.users.by_name:
             return True
         if not NAME.fullmatch(common_name):
             return False
@@ -135,17 +200,21 @@ class Authenticator:
 
     async def find(self, name: str, matches: Callable[[bytes], bool]) -> ValidToken:
         """The valid token of this name whose hash `matches`. Raises HttpError."""
-        if name == ADMINISTRATOR:
-            identity = _matching(self._administrator, matches)
-        else:
-            began_us = boot_us()
-            # The limit must not move with the clock: no slow read could ever meet it.
-            read = await self._recent(name, began_us - RECORD_AGE_US_MAXIMUM)
-            identity = _matching(read.record, matches)
-            if identity is None and read.asked_us < began_us:  # the token may be newer
-                identity = _matching((await self._recent(name, began_us)).record, matches)
-        if identity is None:
+        if name in self.users.by_name:
+            return await self._find_user(name, matches)
+        if (identity := await self._find_token(name, matches)) is None:
             raise HttpError(401, _INVALID)
+        return identity
+
+    async def _find_token(self, name: str, matches: Callable[[bytes], bool]) -> ValidToken | None:
+        if name == ADMINISTRATOR:
+            return _matching(self._administrator, matches)
+        began_us = boot_us()
+        # The limit must not move with the clock: no slow read could ever meet it.
+        read = await self._recent(name, began_us - RECORD_AGE_US_MAXIMUM)
+        identity = _matching(read.record, matches)
+        if identity is None and read.asked_us < began_us:  # the token may be newer
+            identity = _matching((await self._recent(name, began_us)).record, matches)
         return identity
 
     async def _recent(self, name: str, since_us: int) -> _Read:
@@ -179,6 +248,14 @@ class Authenticator:
         else:
             self._latest[name] = read
         return read
+
+
+def name_conflict(name: str) -> str:
+    """Why a token does not work."""
+    return (
+        f"the token {name!r} is refused, because the users file has a user with this name. Rename"
+        f" the user, or remove the token:\nraftudp access remove {shlex.quote(name)}"
+    )
 
 
 def _equal_to(sha256: bytes) -> Callable[[bytes], bool]:

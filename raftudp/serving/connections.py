@@ -31,6 +31,7 @@ from raftudp.limits import (
 )
 from raftudp.serving.application import Application
 from raftudp.serving.certificate import Certificate
+from raftudp.serving.password_checks import Source
 from raftudp.serving.request_heads import (
     check_head,
     head_too_large,
@@ -315,6 +316,10 @@ class Connection(asyncio.Protocol):
             self._receiving, self._framing_bytes = None, 0
 
     # -- state ------------------------------------------------------------------------------------
+
+    def source(self, address: str) -> Source:
+        """For the limits on passwords. `address` is the caller's, which a proxy may have told."""
+        return Source(address, self.common_scope["client"], self.is_connected)
 
     def is_connected(self) -> bool:
         """Whether the caller still waits. This asks the kernel: after a pause of this process, the

@@ -56,6 +56,7 @@ class ServerSettings:
     tls_client_ca_file: Path | None = None
     """Callers may show a certificate that one of these authorities has signed."""
     has_http2: bool = False
+    users_file: Path | None = None
 
 
 def parse_token_limits(option: str, text: str) -> TokenLimits:

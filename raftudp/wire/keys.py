@@ -147,6 +147,10 @@ class KeyRing:
             "# but no administration.\n"
         ) + "".join(f"{key.hex()}\n" for key in self.application_keys())
 
+    def keys_for(self, purpose: bytes) -> list[bytes]:
+        """A key for another purpose from each key, which it does not reveal."""
+        return [_derive(key, b"", purpose) for key in self._by_id.values()]
+
     def key_ids_hex(self) -> list[str]:
         """IDs of the keys, which don't reveal them. The encrypting key is first."""
         return [key_id.hex() for key_id in self._by_id]

@@ -446,7 +446,7 @@ _PATHS: Final = {
                 body=_json(_closed(_object({"code": _TEXT}))),
                 errors=_OF_BODIES,
             ),
-            "security": [{}, {"token": []}],
+            "security": [{}, {"token": []}, {"user": []}],
         },
         "delete": {**_operation("signOut", "Delete the cookie", _done()), "security": []},
     },
@@ -454,7 +454,7 @@ _PATHS: Final = {
 DESCRIPTION: Final[JsonObject] = {
     "openapi": "3.1.0",
     "info": {"title": "raftudp", "summary": "A replicated key/value store", "version": __version__},
-    "security": [{"token": []}],
+    "security": [{"token": []}, {"user": []}],
     "paths": _PATHS,
     "components": {
         "schemas": _SCHEMAS,
@@ -462,7 +462,10 @@ DESCRIPTION: Final[JsonObject] = {
             f"Error{status}": {"description": text, "content": _json(_named("Error"))}
             for status, text in _ERRORS.items()
         },
-        "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
+        "securitySchemes": {
+            "token": {"type": "http", "scheme": "bearer"},
+            "user": {"type": "http", "scheme": "basic"},
+        },
     },
 }
 

@@ -22,6 +22,7 @@ from raftudp.gateway.sign_in import CODE_S, SESSION_S
 from raftudp.limits import KIB
 from raftudp.serving.access.rights import Right
 from raftudp.serving.proxies import is_https, public_path, public_url
+from raftudp.serving.requests import header
 from raftudp.serving.responses import DONE, HttpError, json_response
 
 
@@ -62,7 +63,9 @@ async def _sign_in(request: Request) -> Response:
 
 def _require_token(request: Request) -> None:
     """A cookie can't be exchanged for a newer one. Otherwise it would never end."""
-    if not request.headers.get("authorization", "").lower().startswith("bearer "):
+    has_users = gateway_of(request).server.authenticator.has_users_file
+    schemes = ("bearer ", "basic ") if has_users else ("bearer ",)
+    if not (header(request, b"authorization") or "").lower().startswith(schemes):
         raise HttpError(401, "this needs a token: add the header 'Authorization: Bearer TOKEN'")
 
 

@@ -1,0 +1,72 @@
+"""The password of a user, and its slow, salted hash (scrypt, RFC 7914)."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import secrets
+from base64 import b64decode, b64encode
+from dataclasses import dataclass, field
+from typing import Final
+
+from raftudp.errors import ConfigurationError
+from raftudp.limits import PASSWORD_BYTES_MAXIMUM
+
+_SALT_BYTES: Final = 16
+_DIGEST_BYTES: Final = 32
+_START: Final = "$scrypt$ln=14,r=8,p=1$"
+"""It names the cost: 16 MiB, and about 50 ms."""
+_HASH: Final = re.compile(re.escape(_START) + r"([A-Za-z0-9+/]{22})\$([A-Za-z0-9+/]{43})")
+_OF_ANY_HASH: Final = re.compile(r"\$(scrypt|2[aby]|argon2\w+)\$")
+
+
+@dataclass(frozen=True, slots=True)
+class Password:
+    """A password as the users file declares it."""
+
+    salt: bytes
+    secret: bytes = field(repr=False)
+    """The slow hash, or the password itself."""
+    is_plain: bool
+
+
+def slow_hash(text: bytes, salt: bytes) -> bytes:
+    """Other threads run meanwhile. Don't call this in an event loop."""
+    return hashlib.scrypt(text, salt=salt, n=1 << 14, r=8, p=1, dklen=_DIGEST_BYTES)
+
+
+def new_hash(text: str) -> str:
+    """The value of `password_hash`, with a random salt. Raises ConfigurationError."""
+    salt = secrets.token_bytes(_SALT_BYTES)
+    parts = (salt, slow_hash(_checked(text), salt))
+    return _START + "$".join(b64encode(part).decode().rstrip("=") for part in parts)
+
+
+def hashed_password(text: str) -> Password:
+    """Read what `new_hash` has returned. Raises ConfigurationError."""
+    if (match := _HASH.fullmatch(text.strip())) is None:
+        raise ConfigurationError(
+            "password_hash is not a whole hash of raftudp. A shell may have replaced its parts"
+            " after `$`. To make one:\nraftudp access hash"
+        )
+    return Password(b64decode(f"{match[1]}=="), b64decode(f"{match[2]}="), is_plain=False)
+
+
+def plain_password(name: str, text: str) -> Password:
+    """The salt is the same at all servers, so that they accept each other's logins. The hash is
+    never stored or sent. Raises ConfigurationError.
+    """
+    return Password(f"raftudp user {name}".encode(), _checked(text), is_plain=True)
+
+
+def _checked(text: str) -> bytes:
+    if _OF_ANY_HASH.match(text):
+        raise ConfigurationError(
+            "the password looks like a hash. Give the password itself. A hash from `raftudp access"
+            " hash` belongs in password_hash"
+        )
+    if not 0 < len(text.encode()) <= PASSWORD_BYTES_MAXIMUM or "\n" in text or "\r" in text:
+        raise ConfigurationError(
+            f"the password must be one line with 1 to {PASSWORD_BYTES_MAXIMUM:,} bytes"
+        )
+    return text.encode()

@@ -1,0 +1,144 @@
+"""Guessers are slowed down, and real users get through. The clock moves only when a test says."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import Iterable
+
+import pytest
+
+from raftudp.serving import password_checks
+from raftudp.serving.access.passwords import Password
+from raftudp.serving.password_checks import (
+    FREE_FAILURES,
+    PAUSE_S,
+    REMEMBERED_S,
+    WAITING_MAXIMUM,
+    PasswordChecks,
+    Source,
+)
+from raftudp.serving.responses import HttpError
+from tests.gateway.world import World
+
+RIGHT = b"right"
+PASSWORD = Password(b"", hashlib.sha256(RIGHT).digest(), is_plain=False)
+
+
+class Callers:
+    """Attempts for one user. The slow hash is a quick one, which runs in the event loop."""
+
+    def __init__(self, world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.world, self.checks = world, PasswordChecks()
+        self.hashed: list[bytes] = []
+        self._tasks: list[asyncio.Task[bool]] = []
+        world.loop.time = lambda: world.skipped_s
+        monkeypatch.setattr(password_checks, "slow_hash", self._hash)
+        monkeypatch.setattr(world.loop, "run_in_executor", self._soon)
+        world.stack.callback(self._end)
+
+    def _hash(self, text: bytes, _salt: bytes) -> bytes:
+        self.hashed.append(text)
+        return hashlib.sha256(text).digest()
+
+    def _soon(self, _pool: None, work: object, *arguments: bytes) -> asyncio.Task[bytes]:
+        return self.world.loop.create_task(asyncio.sleep(0, work(*arguments)))
+
+    def _end(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        self.settle()
+
+    def begin(self, text: bytes, address: str = "a", port: int = 0) -> asyncio.Task[bool]:
+        work = self.checks.is_right(PASSWORD, text, Source(address, port, lambda: True))
+        self._tasks.append(self.world.loop.create_task(work))
+        return self._tasks[-1]
+
+    def guess(self, ports: Iterable[int]) -> list[asyncio.Task[bool]]:
+        return [self.begin(b"guess %d" % len(self._tasks), port=port) for port in ports]
+
+    def settle(self, pauses: int = 0, turns: int = 200) -> None:
+        async def run() -> None:
+            for _ in range(turns):
+                await asyncio.sleep(0)
+
+        self.world.run(run())
+        for _ in range(pauses):
+            self.world.skip(PAUSE_S)
+            self.world.run(run())
+
+
+@pytest.fixture
+def callers(world: World, monkeypatch: pytest.MonkeyPatch) -> Callers:
+    return Callers(world, monkeypatch)
+
+
+@pytest.mark.parametrize("addresses", [1, 1_000])
+def test_a_thousand_logins_cost_few_hashes(callers: Callers, addresses: int) -> None:
+    """None of them waits for the clock."""
+    tasks = [callers.begin(RIGHT, str(port % addresses), port) for port in range(1_000)]
+    callers.settle(turns=2_000)
+    assert all(task.result() for task in tasks) and len(callers.hashed) <= 2
+
+
+def test_an_address_is_slowed_down_and_others_are_not(callers: Callers) -> None:
+    """More connections don't help it. After some time, nothing is left of it."""
+    guesses = callers.guess(range(20))
+    callers.settle()
+    assert len(callers.hashed) == FREE_FAILURES
+    callers.settle(pauses=3)
+    assert len(callers.hashed) == FREE_FAILURES + 3
+    real = callers.begin(RIGHT, "b")
+    callers.settle()
+    assert real.result()
+    callers.settle(pauses=12)
+    assert not any(task.result() for task in guesses)
+    callers.world.skip(REMEMBERED_S)
+    callers.begin(b"late", "c")
+    callers.settle()
+    checks = callers.checks
+    assert not (checks._queues or checks._recent) and len(checks._due_s) == len(checks._failed) == 1
+
+
+def test_a_guesser_learns_nothing_from_giving_up_early(callers: Callers) -> None:
+    """A password that was right a moment ago is accepted quickly, but not after failures."""
+    callers.begin(RIGHT, "b")
+    callers.settle()
+    for port in range(FREE_FAILURES):
+        (task,) = callers.guess([port])
+        callers.world.loop.call_soon(task.cancel)
+        callers.settle()
+        assert task.cancelled()
+    lucky = callers.begin(RIGHT, port=100)
+    callers.settle()
+    assert not lucky.done()
+    callers.settle(pauses=1)
+    assert lucky.result()
+
+
+def test_a_real_user_passes_guessers_at_its_own_address(callers: Callers) -> None:
+    """Their connections have failed before."""
+    callers.guess(range(10))
+    callers.settle(pauses=5)
+    callers.guess(range(10))
+    callers.settle()
+    real = callers.begin(RIGHT, port=100)
+    callers.settle(pauses=2)
+    assert real.result()
+
+
+def test_a_flood_on_one_connection_is_refused(callers: Callers) -> None:
+    """Otherwise it would keep the server's places for calls."""
+    tasks = callers.guess([0] * 50)
+    callers.settle()
+    refused = [task for task in tasks if isinstance(task.exception(), HttpError)]
+    assert len(refused) == 50 - 1 - WAITING_MAXIMUM
+
+
+def test_programs_with_one_outdated_password_are_one_guess(callers: Callers) -> None:
+    """They don't delay a program at their address that has the new one."""
+    for port in range(50):
+        callers.begin(b"old", port=port)
+    real = callers.begin(RIGHT, port=100)
+    callers.settle()
+    assert real.result() and callers.hashed == [b"old", RIGHT]
