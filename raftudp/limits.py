@@ -407,6 +407,8 @@ ETCD_WAITING_BYTES_MAXIMUM = 96 * MIB
 """The memory of those calls: enough for over 16,000 small ones. Further ones are refused."""
 ETCD_STREAMS_MAXIMUM = 16_384
 """Calls of Watch and LeaseKeepAlive at one server."""
+ETCD_SERVER_PREFIX = SYSTEM_PREFIX + b"etcd-servers/"
+"""The keys in which these servers announce their addresses begin with this."""
 ETCD_WATCHES_MAXIMUM = 262_144
 """At one server. One token gets half of them, unless it has a limit of its own."""
 
@@ -447,7 +449,12 @@ CERTIFICATE_REPORT_S = 60
 """How long such a report outlasts its server."""
 CERTIFICATE_REPORTS_MAXIMUM = 100
 """How many of them `why` reads."""
-PROCESS_RECORD_PREFIXES = (CODE_PREFIX, REQUEST_RECORD_PREFIX, CERTIFICATE_REPORT_PREFIX)
+PROCESS_RECORD_PREFIXES = (
+    CODE_PREFIX,
+    REQUEST_RECORD_PREFIX,
+    CERTIFICATE_REPORT_PREFIX,
+    ETCD_SERVER_PREFIX,
+)
 """Running servers write these keys for themselves. A restore does not take them for data."""
 HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM = 255
 SYSTEM_RESERVE_BYTES = 2 * MIB

@@ -14,6 +14,7 @@ from raftudp.common.start import loading
 from raftudp.errors import ConfigurationError
 from raftudp.etcd.etcd_settings import PORT, parse_etcd_settings
 from raftudp.etcd.loading import etcd_api
+from raftudp.network.addresses import parse_host_port
 from raftudp_shell.entry import WrongSettings
 
 
@@ -47,7 +48,8 @@ from raftudp_shell.entry import WrongSettings
     show_default=False,
     metavar="URL,...",
     help="The addresses of all these servers, for clients that ask for the members."
-    "  [default: the address that the client has used]",
+    "  [default: the servers find each other; behind a proxy, the address that the client has"
+    " used]",
 )
 @option(
     "--answer-bytes-maximum",
@@ -81,6 +83,7 @@ def etcd(
         )
     try:
         own = parse_etcd_settings(anonymous_token, advertise_urls, answer_bytes_maximum)
+        own = replace(own, listen=parse_host_port(options["listen"]))
         settings = server_settings(options)
         with loading():
             api = etcd_api(replace(own, client_cert_auth=client_cert_auth))

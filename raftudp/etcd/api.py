@@ -20,9 +20,11 @@ from raftudp.errors import ClientError
 from raftudp.etcd import failures
 from raftudp.etcd.cluster_service import CLUSTER_VERSION, VERSION
 from raftudp.etcd.etcd_caller import EtcdCaller, Origin
+from raftudp.etcd.etcd_metrics import EtcdMetrics
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.failures import Code, EtcdError, etcd_error
 from raftudp.etcd.grpc_call import GrpcCall
+from raftudp.etcd.http2_request import Http2Request
 from raftudp.etcd.json_call import JsonCall, error_response
 from raftudp.etcd.messages import Proto
 from raftudp.etcd.methods import BY_JSON_PATH, Method, grpc_method, unimplemented
@@ -70,11 +72,18 @@ class EtcdApi(Application):
         self._streams = Quota(
             ETCD_STREAMS_MAXIMUM, "streams", token_maximum=ETCD_STREAMS_MAXIMUM * 3 // 4
         )
+        self._open_streams = Quota(ETCD_STREAMS_MAXIMUM // 4, "streams without a token")
+        self._metrics = EtcdMetrics(server)
         routes = [Route(path, _JsonEndpoint(self), methods=["POST"]) for path in BY_JSON_PATH]
         routes.append(open_route("/version", GET=self._version))
         routes.append(open_route("/health", GET=self._health_of_cluster))
         shared = self.shared
-        gauges = Gauges(lambda: shared.watch_quota.used, answer_memory=shared.answer_memory)
+        gauges = Gauges(
+            lambda: shared.watch_quota.used,
+            waiting_locks=lambda: shared.lock_queues.waiting_count,
+            answer_memory=shared.answer_memory,
+            others=self._metrics,
+        )
         super().__init__(server, routes, gauges)
 
     def is_urgent(self, scope: Scope) -> bool:
@@ -87,13 +96,13 @@ class EtcdApi(Application):
         state: dict[str, Any] = {"route": "other", "token_name": None}
         try:
             method = grpc_method(path)
-            call.request_class, call.is_stream = method.request, method.stream is not None
+            call.request_class, call.is_stream = method.request, method.is_lasting
             await self._answer(method, call, origin, state)
         except ClientDisconnect:
             return EtcdError(*failures.TIMED_OUT)
         except Exception as error:
             failure = self._failure(error, state, origin.address)
-        self.count(state, "POST", failure.http_status if failure else 200, began_s)
+        self.count(state, "POST", failure.counted_status if failure else 200, began_s)
         return failure
 
     async def answer_json(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -109,10 +118,14 @@ class EtcdApi(Application):
             is_grpc=False,
         )
         call = JsonCall(request, send, method.request, is_stream=method.stream is not None)
-        if method.stream is None:  # nobody would read the answer
+        if not method.is_lasting:  # nobody would read the answer
             origin.connection.task_to_cancel = asyncio.current_task()
+        elif isinstance(scope[CONNECTION], Http2Request):
+            scope[CONNECTION].keep()
         try:
-            await call.run(self._answer(method, call, origin, scope["state"]))
+            await call.run(
+                self._answer(method, call, origin, scope["state"]), is_lasting=method.is_lasting
+            )
         except (EtcdError, ClientError, HttpError) as error:
             if not call.has_sent:
                 raise
@@ -129,19 +142,31 @@ class EtcdApi(Application):
         if method.needs_token:
             await caller.identify()
             state["token_name"] = call.token_name = caller.token.name
-        if method.stream is not None:
-            with self._streams.use(1, call.token_name):
-                await origin.connection.urgent_share.take(CALL_WORK)
-                await method.stream(caller, call)
+        if method.is_lasting:
+            streams = self._streams if method.needs_token else self._open_streams
+            with streams.use(1, call.token_name):
+                await self._answer_lasting(method, caller, call)
             return
-        requests = await call.receive()
-        if len(requests) != 1:
-            raise EtcdError(Code.INVALID_ARGUMENT, "raftudp: this call takes one request")
+        request = _only(await call.receive())
         try:
-            await call.send(await self._response(method, caller, call, requests[0]))
+            await call.send(await self._response(method, caller, call, request))
         finally:
             if caller.has_reservation:
                 caller.reservation.release()
+
+    async def _answer_lasting(
+        self, method: Method, caller: EtcdCaller, call: MessageStream
+    ) -> None:
+        """Such a call takes no slot, so it can't keep out the call for which it waits."""
+        if method.stream is not None:
+            await caller.origin.connection.urgent_share.take(CALL_WORK)
+            await method.stream(caller, call)
+            return
+        assert method.answer is not None, "a method has one of the two"
+        request = _only(await call.receive())
+        await caller.share.take(CALL_WORK)
+        await caller.known.confirm()
+        await call.send(await method.answer(caller, request))
 
     async def _response(
         self, method: Method, caller: EtcdCaller, call: MessageStream, request: Proto
@@ -200,19 +225,22 @@ class EtcdApi(Application):
             return super().response_to(request, error)
         if isinstance(error, HTTPException):
             error = unimplemented(request.scope["path"])
-        return error_response(self._failure(error, request.scope["state"], address_of(request)))
+        failure = self._failure(error, request.scope["state"], address_of(request))
+        request.scope["state"]["counted_status"] = failure.counted_status
+        return error_response(failure)
 
     async def _version(self, _request: Request) -> Response:
         return json_response({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION})
 
-    async def _health_of_cluster(self, _request: Request) -> Response:
+    async def _health_of_cluster(self, request: Request) -> Response:
+        stale = request.query_params.get("serializable") == "true"
         try:
-            await self._space.revision(timeout=HEALTH_TIMEOUT_S)
+            await self._space.revision(stale=stale, timeout=HEALTH_TIMEOUT_S)
         except ClientError:
             return json_response({"health": "false", "reason": "RAFT NO LEADER"}, 503)
         return json_response({"health": "true", "reason": ""})
 
-    async def enable(self) -> None:
+    async def _enable(self) -> None:
         """Raise the feature level now. It needs all members, and one may be missing later."""
         told = ""
         while True:
@@ -227,9 +255,18 @@ class EtcdApi(Application):
             else:
                 return
 
-    async def follow_leader(self) -> None:
-        """See `OpenStreams.follow_leader`."""
-        await self.shared.streams.follow_leader()
+    def start_tasks(self) -> None:
+        """Start the work in the background."""
+        self.server.start_task(self._enable())
+        self.server.start_task(self.shared.streams.follow_leader())
+        self.server.start_task(self.shared.member_urls.follow())
+        self.server.start_task(self._metrics.follow())
+
+
+def _only(requests: list[Proto]) -> Proto:
+    if len(requests) != 1:
+        raise EtcdError(Code.INVALID_ARGUMENT, "raftudp: this call takes one request")
+    return requests[0]
 
 
 class _JsonEndpoint:

@@ -8,6 +8,7 @@ from raftudp.client.inspection.data_use import data_use
 from raftudp.diagnosis.advice import STORE_FULL
 from raftudp.etcd.etcd_caller import MEMBER_ID, EtcdCaller
 from raftudp.etcd.failures import Code, EtcdError
+from raftudp.etcd.key_ranges import NO_END
 from raftudp.etcd.messages import Proto, pb
 from raftudp.serving.access.rights import Right
 
@@ -19,10 +20,10 @@ CLUSTER_VERSION: Final = "3.5.0"
 async def list_members(caller: EtcdCaller, _request: Proto) -> Proto:
     """Cluster.MemberList. Clients connect to these addresses, so they are not the replicas'.
 
-    Patroni asks before it authenticates. The answer says nothing about the cluster but its ID.
+    Patroni asks before it authenticates. The answer has only these addresses and the cluster's ID.
     """
+    urls = await caller.shared.member_urls.for_caller(caller.origin.url)
     response = caller.response(pb.MemberListResponse, 0)
-    urls = caller.shared.settings.advertise_urls or [caller.origin.url]
     response.members.add(ID=MEMBER_ID, name="raftudp", peerURLs=urls, clientURLs=urls)
     return response
 
@@ -55,4 +56,28 @@ async def alarm(caller: EtcdCaller, request: Proto) -> Proto:
     if request.action == pb.AlarmAction.GET:
         if (await caller.server.client.explain()).cause == STORE_FULL.cause:
             response.alarms.add(memberID=MEMBER_ID, alarm=pb.AlarmType.NOSPACE)
+    return response
+
+
+async def defragment(caller: EtcdCaller, _request: Proto) -> Proto:
+    """Maintenance.Defragment. The store has nothing to defragment, but jobs expect a success."""
+    return caller.response(pb.DefragmentResponse, await caller.space.revision(stale=True))
+
+
+async def hash_keys(caller: EtcdCaller, request: Proto) -> Proto:
+    """Maintenance.HashKV. Unlike etcd's, the hash has no history, so compactions don't matter."""
+    caller.may_read(b"", NO_END)
+    found, current = await caller.shared.key_hashes.at(max(request.revision, 0))
+    response = caller.response(pb.HashKVResponse, current)
+    response.hash, response.hash_revision = found.value, found.revision
+    response.compact_revision = -1
+    return response
+
+
+async def hash_all(caller: EtcdCaller, _request: Proto) -> Proto:
+    """Maintenance.Hash. It is the same hash at the current revision."""
+    caller.may_read(b"", NO_END)
+    found, _ = await caller.shared.key_hashes.at(0)
+    response = caller.response(pb.HashResponse, found.revision)
+    response.hash = found.value
     return response

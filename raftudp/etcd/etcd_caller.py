@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from dataclasses import dataclass
@@ -13,13 +14,16 @@ from raftudp.etcd import failures
 from raftudp.etcd.failures import EtcdError
 from raftudp.etcd.key_ranges import covers
 from raftudp.etcd.messages import Proto, pb
+from raftudp.etcd.open_streams import is_unchecked
 from raftudp.etcd.shared_state import SharedState
+from raftudp.etcd.watch_sources import RETRY_S
 from raftudp.serving.access.tokens import ADMINISTRATOR
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.authentication import Names, ValidToken
 from raftudp.serving.connections import Connection
 from raftudp.serving.known_caller import KnownCaller
 from raftudp.serving.quota import Reservation
+from raftudp.serving.responses import HttpError
 from raftudp.serving.turns import Share
 from raftudp.store.keys.commands import Prefixes
 
@@ -124,6 +128,16 @@ class EtcdCaller:
         """A user can get further rights while its stream is open. This needs no quorum."""
         if self.token.name in self.server.authenticator.users.by_name:
             await self.confirm()
+
+    async def confirm_with_patience(self) -> None:
+        """The same. Without a quorum, this waits until the token can be checked again."""
+        while True:
+            try:
+                return await self.confirm()
+            except HttpError as error:
+                if not is_unchecked(error):
+                    raise
+            await asyncio.sleep(RETRY_S)
 
     def audited(
         self, operation: str, *keys: bytes, size_bytes: int = 0

@@ -42,8 +42,7 @@ class EtcdConnections(Connections):
     def __init__(self, settings: EtcdSettings, server: ApiServer) -> None:
         self.api = EtcdApi(server, settings)
         super().__init__(self.api)
-        server.start_task(self.api.enable())
-        server.start_task(self.api.follow_leader())
+        self.api.start_tasks()
 
     def new(self) -> Connection:
         """The protocol for a new connection."""

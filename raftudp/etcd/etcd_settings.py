@@ -10,6 +10,7 @@ from raftudp.common.sizes import parse_size, size_text
 from raftudp.common.user_text import split_list
 from raftudp.errors import ConfigurationError
 from raftudp.limits import ETCD_ANSWER_BYTES_MAXIMUM, MIB
+from raftudp.network.addresses import HostPort
 from raftudp.runtime.machine_memory import RESERVED_BYTES, memory_maximum
 from raftudp.serving.access.tokens import NAME, name_in
 
@@ -34,9 +35,11 @@ class EtcdSettings:
     anonymous_token: str | None = None
     """The name of the token whose rights callers without credentials have."""
     advertise_urls: tuple[str, ...] = ()
-    """For the list of members. Without any, each caller gets the address that it has used."""
+    """For the list of members, in place of the addresses that the servers announce."""
     answer_bytes_maximum: int = field(default_factory=default_answer_bytes)
     """For all large answers that are being built or sent."""
+    listen: HostPort | None = None
+    """Where the server listens, if it is to announce that to the others."""
     client_cert_auth: bool = False
     """Whether each call needs a client certificate."""
 

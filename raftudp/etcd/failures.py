@@ -29,6 +29,7 @@ from raftudp.serving.responses import HttpError
 class Code(IntEnum):
     """The status codes of gRPC that are used here."""
 
+    UNKNOWN = 2
     INVALID_ARGUMENT = 3
     DEADLINE_EXCEEDED = 4
     NOT_FOUND = 5
@@ -43,6 +44,7 @@ class Code(IntEnum):
 
 
 _IN_HTTP: Final = {
+    Code.UNKNOWN: ("Unknown", 500),
     Code.INVALID_ARGUMENT: ("InvalidArgument", 400),
     Code.DEADLINE_EXCEEDED: ("DeadlineExceeded", 504),
     Code.NOT_FOUND: ("NotFound", 404),
@@ -70,10 +72,18 @@ class EtcdError(RaftudpError):
         return _IN_HTTP[self.code][1]
 
     @property
+    def counted_status(self) -> int:
+        """The status for metrics and the log. etcd's code `Unknown` is for ordinary answers, such
+        as that an election has no leader. They must not look like failures of the server.
+        """
+        return 409 if self.code is Code.UNKNOWN else self.http_status
+
+    @property
     def is_worth_logging(self) -> bool:
         """Whether it is about a token, a limit or the cluster, and not only about its request."""
         is_about_token = (self.code, str(self)) in (NO_USER, WRONG_PASSWORD)
-        return is_about_token or self.http_status in (401, 403, 429) or self.http_status >= 500
+        status = self.counted_status
+        return is_about_token or status in (401, 403, 429) or status >= 500
 
     @property
     def cancel_reason(self) -> str:
@@ -118,6 +128,10 @@ INVALID_TOKEN: Final = Code.UNAUTHENTICATED, "etcdserver: invalid auth token"
 DENIED: Final = Code.PERMISSION_DENIED, "etcdserver: permission denied"
 NO_LEADER: Final = Code.UNAVAILABLE, "etcdserver: no leader"
 STOPPED: Final = Code.UNAVAILABLE, "etcdserver: server stopped"
+SESSION_EXPIRED: Final = Code.UNKNOWN, "mutex: session is expired"
+NOT_ELECTED: Final = Code.UNKNOWN, "election: not leader"
+NOBODY_ELECTED: Final = Code.UNKNOWN, "election: no leader"
+NO_LEADER_FIELD: Final = Code.UNKNOWN, '"leader" field must be provided'
 TIMED_OUT: Final = Code.UNAVAILABLE, "etcdserver: request timed out"
 """In etcd too, a write may have been executed after this error."""
 

@@ -34,6 +34,7 @@ from raftudp.serving.turns import Share, work_of
 TIMER_ERROR_S: Final = 0.002
 """Timers round to milliseconds. A client must see its own deadline pass before the server's."""
 _TXN_PATH: Final = b"/etcdserverpb.KV/Txn"
+_PACKAGES: Final = (b"/etcdserverpb.", b"/v3lockpb.", b"/v3electionpb.", b"/grpc.health.")
 _PREFIX: Final = struct.Struct(">BI")
 """Before each message: whether it is compressed, and its length."""
 _CONTENT_TYPE: Final = re.compile(rb"application/grpc([+;].*)?", re.IGNORECASE)
@@ -47,7 +48,7 @@ _UNESCAPED: Final = bytes(range(0x20, 0x7F)).replace(b"%", b"")
 
 def is_grpc(headers: dict[bytes, bytes]) -> bool:
     """Whether a request is meant for gRPC. `application/grpc-web` is another protocol."""
-    if headers[b":path"].startswith(b"/etcdserverpb."):
+    if headers[b":path"].startswith(_PACKAGES):
         return True
     return _CONTENT_TYPE.fullmatch(headers.get(b"content-type", b"")) is not None
 
@@ -122,8 +123,8 @@ class GrpcCall(Call):
     async def receive(self) -> list[Proto]:
         """Wait for messages. The list is empty when the caller has sent its last one."""
         self._release()
-        if self.is_stream and not self.is_lasting and self._stream in self._socket.calls:
-            self._socket.keep(self)
+        if self.is_stream:
+            self.keep()
         received = self._stream.received
         while len(received) < _PREFIX.size:
             if self._stream.has_all and not received:

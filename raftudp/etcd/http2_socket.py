@@ -55,6 +55,11 @@ class Call(ABC):
             self._http2.reset(self._stream, Reason.CANCEL)
             self._socket.remove(self._stream)
 
+    def keep(self) -> None:
+        """It may stay open for ever. See `Http2Socket.keep`."""
+        if not self.is_lasting and self._stream in self._socket.calls:
+            self._socket.keep(self)
+
     def abandon(self) -> None:
         """The caller has reset the stream, or has gone."""
         assert self.task is not None, "it is created with the call"

@@ -59,11 +59,11 @@ class JsonCall:
         self._unparsed = ""
         self._has_all = False
 
-    async def run(self, work: Coroutine[Any, Any, None]) -> None:
-        """Do the work. It ends at its deadline, and a stream also when its caller has gone."""
+    async def run(self, work: Coroutine[Any, Any, None], *, is_lasting: bool) -> None:
+        """Do the work. It ends at its deadline, and if it is lasting, when its caller has gone."""
         timeout = self._request.scope["state"]["headers"].get(b"grpc-timeout")
         if timeout is None:
-            await (self._run_stream(work) if self._is_stream else work)
+            await (self._run_lasting(work) if is_lasting else work)
             return
         if not (timeout_s := seconds_of(timeout)):
             work.close()
@@ -71,13 +71,13 @@ class JsonCall:
             raise EtcdError(*(invalid if timeout_s is None else TOO_LATE))
         try:
             async with asyncio.timeout(timeout_s):
-                await (self._run_stream(work) if self._is_stream else work)
+                await (self._run_lasting(work) if is_lasting else work)
         except TimeoutError:
             if self.has_sent and not self._is_stream:  # an error can't follow half an answer
                 raise ClientDisconnect from None
             raise EtcdError(*TOO_LATE) from None
 
-    async def _run_stream(self, work: Coroutine[Any, Any, None]) -> None:
+    async def _run_lasting(self, work: Coroutine[Any, Any, None]) -> None:
         await until_first_ends(work, self._wait_for_disconnect())
 
     async def _wait_for_disconnect(self) -> None:

@@ -113,6 +113,7 @@ def _reader(field: FieldDescriptor) -> Callable[[object], object]:
         field.TYPE_BYTES: _bytes,
         field.TYPE_INT64: partial(_integer, range(-(2**63), 2**63)),
         field.TYPE_UINT64: partial(_integer, range(2**64)),
+        field.TYPE_UINT32: partial(_integer, range(2**32)),
         field.TYPE_BOOL: partial(_plain, bool, "true or false"),
         field.TYPE_STRING: partial(_plain, str, "a string"),
     }
@@ -175,6 +176,7 @@ def _writer(field: FieldDescriptor) -> tuple[str, Callable[[Any], object]]:
             field.TYPE_MESSAGE: fields_of,
             field.TYPE_BYTES: _base64,
             field.TYPE_BOOL: bool,
+            field.TYPE_UINT32: int,
         }
         write = others.get(field.type, str)  # integers of 64 bits are strings too
     return field.name, (lambda values: [*map(write, values)]) if field.is_repeated else write

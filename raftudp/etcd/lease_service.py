@@ -65,9 +65,8 @@ async def keep_alive(caller: EtcdCaller, stream: MessageStream) -> None:
                 await stream.send(
                     *[kind(header=header, ID=one, TTL=renewed[one].ttl) for one in piece]
                 )
-        running.end()
 
-    running.start(answer_all())
+    running.start(answer_all(), is_last=True)
     await caller.shared.streams.serve(running)
 
 

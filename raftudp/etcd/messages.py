@@ -23,6 +23,7 @@ _ENUMS: Final = {
     "FilterType": "NOPUT NODELETE",
     "AlarmAction": "GET ACTIVATE DEACTIVATE",
     "AlarmType": "NONE NOSPACE CORRUPT",
+    "ServingStatus": "UNKNOWN SERVING NOT_SERVING SERVICE_UNKNOWN",
 }
 """The values are numbered from 0."""
 
@@ -91,6 +92,29 @@ _MESSAGES: Final = {
     "AlarmRequest": "1 AlarmAction action, 2 uint64 memberID, 3 AlarmType alarm",
     "AlarmMember": "1 uint64 memberID, 2 AlarmType alarm",
     "AlarmResponse": f"{_HEADER}, 2 repeated AlarmMember alarms",
+    "DefragmentRequest": "",
+    "DefragmentResponse": _HEADER,
+    "HashRequest": "",
+    "HashResponse": f"{_HEADER}, 2 uint32 hash",
+    "HashKVRequest": "1 int64 revision",
+    "HashKVResponse": f"{_HEADER}, 2 uint32 hash, 3 int64 compact_revision, 4 int64 hash_revision",
+    # Lock and Election
+    "LockRequest": "1 bytes name, 2 int64 lease",
+    "LockResponse": f"{_HEADER}, 2 bytes key",
+    "UnlockRequest": "1 bytes key",
+    "UnlockResponse": _HEADER,
+    "LeaderKey": "1 bytes name, 2 bytes key, 3 int64 rev, 4 int64 lease",
+    "CampaignRequest": "1 bytes name, 2 int64 lease, 3 bytes value",
+    "CampaignResponse": f"{_HEADER}, 2 LeaderKey leader",
+    "ProclaimRequest": "1 LeaderKey leader, 2 bytes value",
+    "ProclaimResponse": _HEADER,
+    "LeaderRequest": "1 bytes name",
+    "LeaderResponse": f"{_HEADER}, 2 KeyValue kv",
+    "ResignRequest": "1 LeaderKey leader",
+    "ResignResponse": _HEADER,
+    # gRPC's Health
+    "HealthCheckRequest": "1 string service",
+    "HealthCheckResponse": "1 ServingStatus status",
     # Auth
     "AuthStatusRequest": "",
     "AuthStatusResponse": f"{_HEADER}, 2 bool enabled, 3 uint64 authRevision",

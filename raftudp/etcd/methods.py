@@ -5,11 +5,22 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
-from raftudp.etcd import auth_service, cluster_service, kv_service, lease_service, watch_service
+from raftudp.etcd import (
+    auth_service,
+    cluster_service,
+    health_service,
+    kv_service,
+    lease_service,
+    lock_service,
+    watch_service,
+)
 from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.streams import MessageStream
+
+_PACKAGES: Final = {"Lock": "v3lockpb", "Election": "v3electionpb", "Health": "grpc.health.v1"}
+"""Of the services that are not in `etcdserverpb`."""
 
 
 class Method(NamedTuple):
@@ -26,11 +37,18 @@ class Method(NamedTuple):
     needs_token: bool = True
     is_plain: Callable[[Proto], bool] = lambda _request: False
     """Whether a request is much less work than most."""
+    waits: bool = False
+    """Whether its one answer may take for ever. Then it counts as a stream."""
+
+    @property
+    def is_lasting(self) -> bool:
+        """Whether it may stay open for ever."""
+        return self.waits or self.stream is not None
 
     @property
     def path(self) -> str:
         """The path in gRPC. It also names the call in metrics and log lines."""
-        return f"/etcdserverpb.{self.name}"
+        return f"/{_PACKAGES.get(self.name.partition('/')[0], 'etcdserverpb')}.{self.name}"
 
 
 METHODS: Final = (
@@ -81,6 +99,31 @@ METHODS: Final = (
     Method("Maintenance/Status", "maintenance/status", pb.StatusRequest, cluster_service.status),
     Method("Maintenance/Alarm", "maintenance/alarm", pb.AlarmRequest, cluster_service.alarm),
     Method(
+        "Maintenance/Defragment",
+        "maintenance/defragment",
+        pb.DefragmentRequest,
+        cluster_service.defragment,
+    ),
+    Method("Maintenance/Hash", "maintenance/hash", pb.HashRequest, cluster_service.hash_all),
+    Method("Maintenance/HashKV", "maintenance/hashkv", pb.HashKVRequest, cluster_service.hash_keys),
+    Method("Lock/Lock", "lock/lock", pb.LockRequest, lock_service.lock, waits=True),
+    Method("Lock/Unlock", "lock/unlock", pb.UnlockRequest, lock_service.unlock),
+    Method(
+        "Election/Campaign",
+        "election/campaign",
+        pb.CampaignRequest,
+        lock_service.campaign,
+        waits=True,
+    ),
+    Method("Election/Proclaim", "election/proclaim", pb.ProclaimRequest, lock_service.proclaim),
+    Method("Election/Leader", "election/leader", pb.LeaderRequest, lock_service.read_leader),
+    Method("Election/Observe", "election/observe", pb.LeaderRequest, stream=lock_service.observe),
+    Method("Election/Resign", "election/resign", pb.ResignRequest, lock_service.resign),
+    Method("Health/Check", "", pb.HealthCheckRequest, health_service.check, needs_token=False),
+    Method(
+        "Health/Watch", "", pb.HealthCheckRequest, stream=health_service.watch, needs_token=False
+    ),
+    Method(
         "Auth/Authenticate",
         "auth/authenticate",
         pb.AuthenticateRequest,
@@ -107,12 +150,8 @@ _ADVICE: Final = (
     ("auth", "declare users in the server's --users-file, or create tokens with `raftudp access`"),
     ("member", "use `raftudp member add` and `raftudp member remove`"),
     ("snapshot", "use `raftudp backup`"),
-    ("defragment", "the store needs no defragmentation"),
-    ("hash", "use `raftudp compare`"),
     ("leader", "use `raftudp leader transfer`"),
     ("downgrade", "see the page on upgrades in raftudp's manual"),
-    ("lock", "use the locks of your etcd client, or `raftudp lock`"),
-    ("election", "use the elections of your etcd client, or `raftudp lock`"),
     ("/v2", "only etcd's v3 API is served. Set the client to version 3"),
 )
 """By a word in the path, which is the same in gRPC and JSON."""

@@ -1,5 +1,5 @@
-"""Ends streams of watches and renewals when their token ends, the leader is lost, or the server
-stops. The checks are made once for all streams, so a quiet stream takes no processor time.
+"""Ends watches, renewals and waits for locks when their token ends, the leader is lost, or the
+server stops. The checks are made once for all, so a quiet stream takes no processor time.
 """
 
 from __future__ import annotations
@@ -31,14 +31,16 @@ class OpenStream:
         self._tasks: set[asyncio.Task[None]] = set()
         self._ended: asyncio.Future[BaseException | None] = asyncio.Future()
 
-    def start(self, work: Coroutine[Any, Any, None]) -> None:
-        """Run this until the stream ends at the latest."""
+    def start(self, work: Coroutine[Any, Any, None], *, is_last: bool = False) -> None:
+        """Run this until the stream ends at the latest. With `is_last`, the stream ends with it."""
         if self._ended.done():
             work.close()
             return
         task = asyncio.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._task_ended)
+        if is_last:
+            task.add_done_callback(lambda _: self.end())
 
     def _task_ended(self, task: asyncio.Task[None]) -> None:
         self._tasks.remove(task)

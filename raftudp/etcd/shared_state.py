@@ -8,7 +8,10 @@ from typing import Final
 from raftudp.client.keys import Range, RangeResult
 from raftudp.client.keys.renewals import Renewals
 from raftudp.etcd.etcd_settings import EtcdSettings
+from raftudp.etcd.key_hashes import KeyHashes
 from raftudp.etcd.lease_rights import LeaseRights
+from raftudp.etcd.lock_queues import LockQueues
+from raftudp.etcd.member_urls import MemberUrls
 from raftudp.etcd.open_streams import OpenStreams
 from raftudp.etcd.watch_sources import AllChanges, CatchUps
 from raftudp.limits import ETCD_WATCHES_MAXIMUM
@@ -43,6 +46,9 @@ class SharedState:
         )
         """The changes of all keys, for all watches."""
         self.catch_ups = CatchUps(server.client)
+        self.lock_queues = LockQueues(server, self.feed, self.catch_ups)
+        self.key_hashes = KeyHashes(server.client)
+        self.member_urls = MemberUrls(server, settings)
         self.watch_quota = Quota(
             ETCD_WATCHES_MAXIMUM,
             "watches",

@@ -13,10 +13,10 @@ from raftudp.etcd import failures
 from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import EtcdError, etcd_error
 from raftudp.etcd.messages import Proto, pb
-from raftudp.etcd.open_streams import OpenStream, is_unchecked
+from raftudp.etcd.open_streams import OpenStream
 from raftudp.etcd.streams import MessageStream
 from raftudp.etcd.watch_events import events_of, form_of, with_events
-from raftudp.etcd.watch_sources import RETRY_S, Missing
+from raftudp.etcd.watch_sources import JOIN_RETRY_S, RETRY_S, Missing
 from raftudp.limits import KEY_BYTES_MAXIMUM, KIB, MIB
 from raftudp.serving.change_feed import OVERHEAD_BYTES, Batch, FeedReader, Reading
 from raftudp.serving.key_ranges import KeyRange
@@ -40,8 +40,6 @@ READERS_MAXIMUM: Final = 64
 """So many watches of one stream read by themselves at a time."""
 PROGRESS_INTERVAL_S: Final = 10.0
 """How often a quiet watch gets its revision, if it has asked for that."""
-JOIN_RETRY_S: Final = 0.005
-"""The pause of a watch that has all events of its replica, if the feed is further already."""
 
 
 async def watch(caller: EtcdCaller, stream: MessageStream) -> None:
@@ -181,21 +179,11 @@ class _Outbox:
                 event_bytes += events.size_bytes
                 running.was_quiet = False
         if event_bytes:
-            await self._confirm_token()
+            await caller.confirm_with_patience()
         if responses:
             await self._stream.send(*responses)
         self.room_bytes += freed_bytes
         self._sent.set()
-
-    async def _confirm_token(self) -> None:
-        """Without a quorum, events wait until the token can be checked again."""
-        while True:
-            try:
-                return await self._caller.confirm()
-            except HttpError as error:
-                if not is_unchecked(error):
-                    raise
-            await asyncio.sleep(RETRY_S)
 
 
 class _Watches:

@@ -22,6 +22,7 @@ from raftudp.serving.server_log import ServerLog
 from raftudp.serving.settings import ServerSettings
 from raftudp.serving.turns import Turns
 from raftudp.serving.watched_files import CHECK_INTERVAL_S, WatchedFiles
+from raftudp.wire.client_messages import StatusAnswer
 
 MONITOR_INTERVAL_S: Final = 1.0
 
@@ -52,6 +53,9 @@ class ApiServer:
         self.stopping = asyncio.Event()
         self.is_ready = False
         """Whether any replica answers. Without a quorum, the server still says what is wrong."""
+        self.readiness_changed = asyncio.Event()
+        self.statuses: dict[str, StatusAnswer] = {}
+        """Of the replicas that have answered the latest check, by address."""
         self._tasks: set[asyncio.Task[None]] = set()
         if settings.users_file is not None:
             users = self.authenticator.users
@@ -114,8 +118,12 @@ class ApiServer:
 
     async def _check_servers(self) -> None:
         """A client stays with its first cluster. A server must follow when that is replaced."""
-        answers = [report.answer for report in await self.client.status() if report.answer]
-        self.is_ready = bool(answers)
+        self.statuses = {one.server: one.answer for one in await self.client.status() if one.answer}
+        answers = self.statuses.values()
+        if self.is_ready != bool(answers):
+            self.is_ready = bool(answers)
+            self.readiness_changed.set()
+            self.readiness_changed.clear()
         found = {answer.cluster.cluster_id for answer in answers if answer.cluster}
         if found and self.client.cluster_id not in {None, *found}:
             self.log.warning(

@@ -43,13 +43,14 @@ class Application:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Answer one request."""
         scope["app"] = self
-        state = scope["state"] = {
+        state: dict[str, Any] = {
             "server": self.server,
             "headers": dict(scope["headers"]),
             "route": "other",
             "token_name": None,
             "body_memory": None,
         }
+        scope["state"] = state
         request, began_s, has_started = Request(scope, receive), time.monotonic(), False
 
         async def send_with_headers(message: Message) -> None:
@@ -57,7 +58,8 @@ class Application:
             if message["type"] == "http.response.start":
                 has_started = True
                 message["headers"] = _with_default_headers(message["headers"])
-                self.count(state, scope["method"], message["status"], began_s)
+                status = state.get("counted_status") or message["status"]
+                self.count(state, scope["method"], status, began_s)
             await send(message)
 
         try:

@@ -42,6 +42,8 @@ class Gauges(NamedTuple):
     shared_watches: Callable[[], int] = int
     waiting_locks: Callable[[], int] = int
     answer_memory: Memory | None = None
+    others: Collector | None = None
+    """Metrics that only this API has."""
 
 
 class _Durations:
@@ -120,6 +122,8 @@ class Probes:
         registry.register(self.answers)
         if server.certificate is not None:
             registry.register(_Expiries(server.certificate))
+        if gauges.others is not None:
+            registry.register(gauges.others)
         pools = [each for each in (server.body_memory, gauges.answer_memory) if each is not None]
         for name, text, read in (
             ("ready", "1 if a replica answers.", lambda: server.is_ready),

@@ -126,6 +126,7 @@ def messages(kind: Any, depth: int = 0) -> st.SearchStrategy[dict[str, Any]]:
             field.TYPE_BOOL: st.booleans(),
             field.TYPE_ENUM: st.integers(0, 5),
             field.TYPE_INT64: st.integers(-(2**63), 2**63 - 1),
+            field.TYPE_UINT32: st.integers(0, 2**32 - 1),
             field.TYPE_UINT64: st.integers(0, 2**64 - 1),
         }
         one = messages(field.message_type, depth + 1) if field.message_type else values[field.type]

@@ -16,7 +16,8 @@ from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.methods import METHODS
 from tests.integration.gateway.callers import TIMEOUT_S
 
-BY_NAME = {method.name.partition("/")[2]: method for method in METHODS}
+BY_NAME = {one.name.partition("/")[2]: one for one in METHODS if one.json_paths}
+BY_NAME |= {one.name: one for one in METHODS if not one.json_paths}
 
 
 def as_fields(message: Proto) -> dict[str, Any]:
@@ -81,12 +82,20 @@ class Grpc:
 
     def _stub(self, kind: Any, name: str) -> Any:
         method = BY_NAME[name]
-        path = f"/etcdserverpb.{method.name}"
-        return kind(path, method.request.SerializeToString, _response_class(name).FromString)
+        return kind(method.path, method.request.SerializeToString, _response_class(name).FromString)
 
     def __call__(self, name: str, /, **fields: Any) -> Proto:
         stub = self._stub(self.channel.unary_unary, name)
         return stub(BY_NAME[name].request(**fields), self.timeout_s, self.metadata)
+
+    def begin(self, name: str, /, **fields: Any) -> Any:
+        """The future of a call, or the iterator of its responses."""
+        request = BY_NAME[name].request(**fields)
+        if BY_NAME[name].stream is not None:
+            stub = self._stub(self.channel.unary_stream, name)
+        else:
+            stub = self._stub(self.channel.unary_unary, name).future
+        return stub(request, self.timeout_s, self.metadata)
 
     def fields(self, name: str, /, **fields: Any) -> dict[str, Any]:
         """The response or the error, in the form of JSON."""

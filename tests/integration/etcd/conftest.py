@@ -8,7 +8,7 @@ import pytest
 
 from raftudp import LocalCluster
 from tests.integration.etcd.clients import Grpc
-from tests.integration.etcd.servers import OPEN, server
+from tests.integration.etcd.servers import OPEN, server_process, tcp_ports
 
 
 @pytest.fixture(scope="module")
@@ -19,7 +19,9 @@ def cluster() -> Iterator[LocalCluster]:
 
 @pytest.fixture(scope="module")
 def port(cluster: LocalCluster) -> Iterator[int]:
-    with server(cluster, *OPEN) as port:
+    """It announces no address, so only the tests change the revision."""
+    (port,) = tcp_ports(1)
+    with server_process(cluster, port, *OPEN, "--advertise-urls", f"http://127.0.0.1:{port}"):
         yield port
 
 

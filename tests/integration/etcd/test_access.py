@@ -53,9 +53,10 @@ def administrator(cluster: LocalCluster, port: int) -> Iterator[Grpc]:
         yield client
 
 
-@pytest.mark.parametrize(
-    "name", sorted(BY_NAME.keys() - {"Authenticate", "AuthStatus", "MemberList"})
-)
+OPEN_CALLS = {"Authenticate", "AuthStatus", "MemberList", "Health/Check", "Health/Watch"}
+
+
+@pytest.mark.parametrize("name", sorted(BY_NAME.keys() - OPEN_CALLS))
 def test_each_call_needs_a_valid_token(port: int, name: str) -> None:
     """In gRPC and in JSON."""
     for token, text in ((None, NO_USER), ("wrong", "etcdserver: invalid auth token")):

@@ -209,7 +209,9 @@ def test_histories_are_linearizable(faults: Faults) -> None:
 
 @pytest.mark.timeout(400)
 def test_etcdctl_lock_never_has_two_holders(faults: Faults, tmp_path: Path) -> None:
-    """Each holder writes two lines. They are never apart, and the fencing tokens rise."""
+    """Each holder writes two lines. They are never apart, and the fencing tokens rise. Two of the
+    callers use the service Lock.
+    """
     record = tmp_path / "holders"
     record.touch()
     line = f"echo $ETCD_LOCK_REV $ETCD_LOCK_KEY >> {record}"
@@ -217,7 +219,18 @@ def test_etcdctl_lock_never_has_two_holders(faults: Faults, tmp_path: Path) -> N
     words = ("lock", "--ttl=10", "mutex", "--", "sh", "-c", f"{line}; sleep 0.05; {line}")
     command = etcdctl_command(faults.ports, *words)
     hold = partial(subprocess.run, command, capture_output=True, timeout=120)
-    with repeating(hold, hold, hold):
+
+    def hold_by_service(port: int) -> None:
+        with Grpc(port) as client, suppress(grpc.RpcError):
+            held = client("Lock", name=b"mutex", lease=client("LeaseGrant", TTL=10).ID)
+            for _ in range(2):
+                with record.open("a") as file:
+                    file.write(f"{held.header.revision} {held.key.decode()}\n")
+                time.sleep(0.02)
+            until(lambda: client.error("Unlock", key=held.key) is None)
+        time.sleep(0.02)
+
+    with repeating(hold, hold, hold, *(partial(hold_by_service, port) for port in faults.ports)):
         faults.cause_all(lambda: record.read_text().count("\n"), 6)
 
     lines = record.read_text().splitlines()

@@ -1,0 +1,67 @@
+"""Those of etcd's metrics that usual alerts read, and that mean the same in raftudp."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from typing import Final
+
+from prometheus_client import Metric
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
+from prometheus_client.registry import Collector
+
+from raftudp.client.inspection.data_use import DataUse, data_use
+from raftudp.serving.api_server import ApiServer
+
+INTERVAL_S: Final = 1.0
+
+
+class EtcdMetrics(Collector):
+    """What a server knows about the cluster. A scrape sends nothing to the replicas."""
+
+    def __init__(self, server: ApiServer) -> None:
+        self._server = server
+        self._has_leader = False
+        self._leader_changes = 0
+        self._leader: object = None
+        """The cluster and the term of the latest leader."""
+        self._use: DataUse | None = None
+
+    async def follow(self) -> None:
+        """Keep the figures up to date, until this is cancelled."""
+        while True:
+            await self._update()
+            await asyncio.sleep(INTERVAL_S)
+
+    async def _update(self) -> None:
+        statuses = self._server.statuses
+        leaders = [address for address, status in statuses.items() if status.role == "leader"]
+        self._has_leader = bool(leaders)
+        if not leaders:
+            return
+        address = max(leaders, key=lambda each: statuses[each].term)
+        leader = statuses[address].cluster, statuses[address].term
+        self._leader_changes += leader != self._leader
+        self._leader = leader
+        diagnoses = await self._server.client.ask_diagnosis([address])
+        self._use = data_use(diagnoses.get(address)) or self._use
+
+    def collect(self) -> Iterator[Metric]:
+        """The sizes are missing until a leader has told them."""
+        yield GaugeMetricFamily(
+            "etcd_server_has_leader", "1 if this server reaches a leader.", self._has_leader
+        )
+        yield CounterMetricFamily(
+            "etcd_server_leader_changes_seen",
+            "Leaders that this server has seen.",
+            self._leader_changes,
+        )
+        if (use := self._use) is not None:
+            for name in ("size", "size_in_use"):
+                text = "The memory of the data, as it counts for the data limit."
+                yield GaugeMetricFamily(
+                    f"etcd_mvcc_db_total_{name}_in_bytes", text, use.data_memory_bytes
+                )
+            yield GaugeMetricFamily(
+                "etcd_server_quota_backend_bytes", "The data limit.", use.data_bytes_maximum
+            )

@@ -1,0 +1,275 @@
+"""The services Lock and Election. They use the same keys as `etcdctl lock` and `etcdctl elect`."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from raftudp.client.keys import Compacted, KeyValue, LeaseNotFound, Range, TxnResult
+from raftudp.client.keys.calls import new_lease_id
+from raftudp.errors import ClientError
+from raftudp.etcd import failures
+from raftudp.etcd.answer_formats import fill_item
+from raftudp.etcd.etcd_caller import EtcdCaller
+from raftudp.etcd.failures import Code, EtcdError
+from raftudp.etcd.key_ranges import prefix_end
+from raftudp.etcd.lock_queues import Place, Places
+from raftudp.etcd.messages import Proto, pb
+from raftudp.etcd.open_streams import OpenStream
+from raftudp.etcd.streams import MessageStream
+from raftudp.etcd.watch_sources import RETRY_S
+from raftudp.limits import KEY_BYTES_MAXIMUM
+from raftudp.serving.responses import DONE
+from raftudp.serving.turns import CALL_WORK, work_of
+from raftudp.store.keys import commands
+from raftudp.store.keys.commands import Compare, DeleteRange, PutKey, Relation, Target, Txn
+
+DEFAULT_TTL_S: Final = 60
+"""A request without a lease gets a new one. As in etcd, nobody renews it."""
+LEAVE_S: Final = 3.0
+"""The error of a wait is delayed for so long at most, until its key is deleted."""
+
+
+class _Entry(NamedTuple):
+    """The key of a caller, just after it was written."""
+
+    item: KeyValue
+    is_alone: bool
+    """Whether the queue had no other key."""
+
+    @property
+    def place(self) -> Place:
+        return Place(self.item.create_revision, self.item.key)
+
+
+async def lock(caller: EtcdCaller, request: Proto) -> Proto:
+    """Lock.Lock."""
+    item, revision = await _acquire(caller, "lock", request.name, request.lease, b"")
+    response = caller.response(pb.LockResponse, revision)
+    response.key = item.key
+    return response
+
+
+async def unlock(caller: EtcdCaller, request: Proto) -> Proto:
+    """Lock.Unlock."""
+    _check_key(caller, request.key)
+    with caller.audited("release", request.key):
+        deleted = await caller.space.delete(DeleteRange(request.key))
+    return caller.response(pb.UnlockResponse, deleted.revision)
+
+
+async def campaign(caller: EtcdCaller, request: Proto) -> Proto:
+    """Election.Campaign."""
+    item, _ = await _acquire(caller, "campaign", request.name, request.lease, request.value)
+    response = caller.response(pb.CampaignResponse, item.mod_revision)
+    leader = response.leader
+    leader.name, leader.key = request.name, item.key
+    leader.rev, leader.lease = item.create_revision, item.lease
+    return response
+
+
+async def proclaim(caller: EtcdCaller, request: Proto) -> Proto:
+    """Election.Proclaim."""
+    is_leader, leader = _leader_test(caller, request), request.leader
+    put = PutKey(leader.key, request.value, leader.lease or await _grant(caller, new_lease_id()))
+    result = await _write(caller, "proclaim", put, Txn((is_leader,), (put,)))
+    if not result.outcomes[0]:
+        raise EtcdError(*failures.NOT_ELECTED)
+    return caller.response(pb.ProclaimResponse, result.revision)
+
+
+async def resign(caller: EtcdCaller, request: Proto) -> Proto:
+    """Election.Resign."""
+    is_leader = _leader_test(caller, request)
+    with caller.audited("resign", is_leader.key):
+        result = await caller.space.txn(Txn((is_leader,), (DeleteRange(is_leader.key),)))
+    return caller.response(pb.ResignResponse, result.revision)
+
+
+async def read_leader(caller: EtcdCaller, request: Proto) -> Proto:
+    """Election.Leader."""
+    prefix, places = _prefix_of(caller, request.name), Places()
+    async with caller.origin.large_calls:
+        while True:
+            await places.read(caller.space, prefix)
+            if (first := places.first) is None:
+                raise EtcdError(*failures.NOBODY_ELECTED)
+            item, revision = await _read(caller, first)
+            if item is not None:
+                return _leader_response(caller, item, revision)
+            places.begin()
+
+
+async def observe(caller: EtcdCaller, stream: MessageStream) -> None:
+    """Election.Observe."""
+    requests = await stream.receive()
+    prefix = _prefix_of(caller, requests[0].name if requests else b"")
+
+    async def send_all() -> None:
+        latest = caller.shared.streams.latest
+        await latest.refresh(requires_leader=caller.origin.requires_leader)
+        start, sent = latest.revision, (b"", 0)  # the queue may be behind this revision
+        with caller.shared.lock_queues.use(prefix) as queue, queue.observe() as observer:
+            while True:
+                first, revision = await observer.next()
+                await caller.share.take(CALL_WORK)
+                item, revision = await _read_with_patience(caller, first, max(revision, start))
+                if item is not None and (item.key != sent[0] or item.mod_revision > sent[1]):
+                    sent = item.key, item.mod_revision
+                    await caller.share.take(work_of(len(item.value)))
+                    await caller.confirm_with_patience()
+                    caller.may_read(item.key, b"")
+                    await stream.send(_leader_response(caller, item, revision))
+
+    await _as_stream(caller, send_all())
+
+
+# -- waiting --------------------------------------------------------------------------------------
+
+
+async def _acquire(
+    caller: EtcdCaller, operation: str, name: bytes, lease: int, value: bytes
+) -> tuple[KeyValue, int]:
+    """Write the caller's key, and wait until it is the first one. Returns the key as it was
+    written, and a revision at which it was the first.
+    """
+    prefix, chosen = _prefix_of(caller, name), lease or new_lease_id()
+    put = PutKey(b"%s%x" % (prefix, chosen), value, chosen)
+    _check_key(caller, put.key)
+    caller.known.finishes_changes = True  # only its result tells which key must be deleted
+    if not lease:
+        await _grant(caller, chosen)
+    entering = asyncio.create_task(_enter(caller, operation, prefix, put))
+    try:
+        entry = await asyncio.shield(entering)
+        if entry.is_alone:
+            return entry.item, entry.item.mod_revision
+        await _as_stream(caller, caller.shared.lock_queues.wait_for_turn(prefix, entry.place))
+        await caller.share.take(CALL_WORK)
+        await caller.confirm()
+        caller.may_write(put.key, b"")
+        item, revision = await _read(caller, entry.place)  # the queue may be behind
+    except BaseException:
+        leaving = caller.server.start_task(_leave(caller, prefix, entering))
+        await asyncio.wait([leaving], timeout=LEAVE_S)
+        raise
+    if item is None:
+        raise EtcdError(*failures.SESSION_EXPIRED)
+    return entry.item, revision
+
+
+async def _enter(caller: EtcdCaller, operation: str, prefix: bytes, put: PutKey) -> _Entry:
+    """A key that exists keeps its place. It is written anyway: see `_leave`."""
+    own = commands.Range(put.key, keys_only=True)
+    count = commands.Range(prefix, prefix_end(prefix), 0)
+    result = await _write(caller, operation, put, Txn((), (put, own, count)))
+    return _Entry(result.steps[1].items[0], result.steps[2].total == 1)
+
+
+async def _leave(caller: EtcdCaller, prefix: bytes, entering: asyncio.Task[_Entry]) -> None:
+    """Delete the key of a wait that has ended without the lock, as soon as the cluster answers.
+
+    The caller may have repeated its call meanwhile, and may hold the lock with the same key. So the
+    key stays if it was written again. It also stays if it holds the lock for an earlier call.
+    """
+    await asyncio.wait([entering])
+    if entering.cancelled() or entering.exception() is not None:
+        return
+    entry, server = entering.result(), caller.server
+    key, cluster_id = entry.item.key, server.client.cluster_id
+    is_unchanged = Compare(key, b"", Target.MOD, Relation.EQUAL, entry.item.mod_revision)
+    while server.client.cluster_id == cluster_id:
+        try:
+            if entry.item.version > 1:
+                await (places := Places()).read(caller.space, prefix)
+                if places.first == entry.place:
+                    return
+            result = await caller.space.txn(Txn((is_unchanged,), (DeleteRange(key),)))
+        except ClientError:
+            await asyncio.sleep(RETRY_S)
+        else:
+            if result.outcomes[0]:
+                change = (caller.token.name, caller.origin.address, "delete", DONE)
+                server.log.audit_change(change, [key], 0)
+            return
+
+
+async def _as_stream(caller: EtcdCaller, work: Coroutine[Any, Any, None]) -> None:
+    """Do the work, unless the token ends, the server stops, or the cluster is replaced."""
+    running = OpenStream(caller.token, requires_leader=caller.origin.requires_leader)
+    running.on_new_cluster = partial(running.end, EtcdError(*failures.STOPPED))
+    running.start(work, is_last=True)
+    try:
+        await caller.shared.streams.serve(running)
+    finally:
+        running.on_new_cluster = None
+
+
+# -- keys -----------------------------------------------------------------------------------------
+
+
+def _prefix_of(caller: EtcdCaller, name: bytes) -> bytes:
+    """The prefix of a name's keys. The caller must be able to read them all."""
+    if len(name) >= KEY_BYTES_MAXIMUM:
+        raise EtcdError(*failures.TOO_LARGE)
+    prefix = name + b"/"
+    caller.may_read(prefix, prefix_end(prefix))
+    return prefix
+
+
+def _check_key(caller: EtcdCaller, key: bytes) -> None:
+    if not key:
+        raise EtcdError(Code.UNKNOWN, failures.EMPTY_KEY[1])
+    if len(key) > KEY_BYTES_MAXIMUM:
+        raise EtcdError(*failures.TOO_LARGE)
+    caller.may_write(key, b"")
+
+
+def _leader_test(caller: EtcdCaller, request: Proto) -> Compare:
+    if not request.HasField("leader"):
+        raise EtcdError(*failures.NO_LEADER_FIELD)
+    _check_key(caller, key := request.leader.key)
+    caller.may_read(key, b"")
+    return Compare(key, b"", Target.CREATE, Relation.EQUAL, request.leader.rev)
+
+
+async def _grant(caller: EtcdCaller, lease: int) -> int:
+    with caller.audited("grant"):
+        return (await caller.space.grant(DEFAULT_TTL_S, lease)).id
+
+
+async def _write(caller: EtcdCaller, operation: str, put: PutKey, txn: Txn) -> TxnResult:
+    """Execute a transaction whose only change is this put."""
+    try:
+        with caller.audited(operation, put.key, size_bytes=len(put.key) + len(put.value)):
+            return await caller.space.txn(txn, within=caller.lease_prefixes())
+    except LeaseNotFound:
+        raise EtcdError(Code.UNKNOWN, failures.LEASE_NOT_FOUND[1]) from None
+
+
+async def _read(caller: EtcdCaller, place: Place, revision: int = 0) -> tuple[KeyValue | None, int]:
+    """The key of a place, if it has not left. And the revision of that read."""
+    result = await caller.shared.reads.read((Range(place.key, revision=revision), False))
+    items = (item for item in result.items if item.create_revision == place.create_revision)
+    return next(items, None), revision or result.revision
+
+
+async def _read_with_patience(
+    caller: EtcdCaller, place: Place, revision: int
+) -> tuple[KeyValue | None, int]:
+    """The same, whenever the cluster answers. The present replaces a compacted revision."""
+    while True:
+        try:
+            return await _read(caller, place, revision)
+        except Compacted:
+            revision = 0
+        except ClientError:
+            await asyncio.sleep(RETRY_S)
+
+
+def _leader_response(caller: EtcdCaller, item: KeyValue, revision: int) -> Proto:
+    response = caller.response(pb.LeaderResponse, revision)
+    fill_item(response.kv, item)
+    return response

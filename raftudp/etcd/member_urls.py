@@ -1,0 +1,200 @@
+"""The addresses in the list of members. See README.md#the-list-of-members."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import socket
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+from urllib.parse import urlsplit
+
+from cryptography import x509
+
+from raftudp.errors import ClientError
+from raftudp.etcd.etcd_settings import EtcdSettings
+from raftudp.limits import ETCD_SERVER_PREFIX
+from raftudp.network.addresses import HostPort, is_loopback
+from raftudp.serving.api_server import ApiServer
+from raftudp.serving.proxies import ip_address_in
+
+INTERVAL_S: Final = 1.0
+ANNOUNCED_S: Final = 600
+"""A server stays in the list for so long at most after its end. So a restart does not remove it."""
+RENEWAL_S: Final = ANNOUNCED_S / 3
+PATIENCE_S: Final = 0.5
+"""A caller waits for so long for the first list, and for the addresses of its host name."""
+NAMES_MAXIMUM: Final = 16
+NAMES_S: Final = 60.0
+"""Callers need no token. So only `NAMES_MAXIMUM` of their host names are looked up in this time."""
+_NOT_ANNOUNCED: Final = (
+    "Other servers can't list this one as a member: its address is not known, or not in its"
+    " certificate. Set --advertise-urls, unless callers use a proxy or a Service."
+)
+
+
+class Announcement(NamedTuple):
+    """Where a server listens. The store has these fields as JSON."""
+
+    url: str
+    ip: str
+    port: int
+    machine: str
+    """The host name. A loopback address is of use only there."""
+    cluster: str
+    """The ID of the cluster, because a backup may be restored into another one."""
+
+
+class MemberUrls:
+    """Announces this server in the store, and knows the announcements of all."""
+
+    def __init__(self, server: ApiServer, settings: EtcdSettings) -> None:
+        self._server = server
+        self._settings = settings
+        self._machine = socket.gethostname()
+        self._announced: list[Announcement] = []
+        self._has_begun = asyncio.Event()
+        self._was_told = False
+        self._look_ups: dict[str, asyncio.Task[list[str]]] = {}
+        self._look_ups_end_s = 0.0
+
+    async def for_caller(self, used_url: str) -> list[str]:
+        """The list for a caller that has reached this server under a URL."""
+        if self._settings.advertise_urls:
+            return [*self._settings.advertise_urls]
+        if not self._has_begun.is_set():
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._has_begun.wait(), PATIENCE_S)
+        if len(self._announced) < 2:
+            return [used_url]
+        try:
+            used = urlsplit(used_url)
+            host, port = used.hostname or "", used.port
+        except ValueError:
+            return [used_url]
+        ips, announced = await self._ips_of(host), self._announced
+        # Go's client may name its first endpoint in the calls to all others.
+        named = [
+            one
+            for one in announced
+            if one.port == port and (one.ip in ips or host == one.machine.lower())
+        ]
+        is_local = bool(ips) and all(map(is_loopback, ips))
+        if is_local and not named:
+            named = [one for one in announced if (one.machine, one.port) == (self._machine, port)]
+        if ips and not named:
+            return [used_url]  # it is a proxy, which stands for all servers
+        others = [
+            one.url
+            for one in announced
+            if one not in named and one.url.startswith(f"{used.scheme}://")
+            if not is_loopback(one.ip) or (is_local and one.machine == self._machine)
+        ]
+        return sorted({used_url, *others})
+
+    async def _ips_of(self, host: str) -> list[str]:
+        """Empty if they are not known."""
+        if (ip := ip_address_in(host)) is not None:
+            return [str(ip)]
+        if (now_s := asyncio.get_running_loop().time()) >= self._look_ups_end_s:
+            self._look_ups, self._look_ups_end_s = {}, now_s + NAMES_S
+        if host not in self._look_ups:
+            if len(self._look_ups) >= NAMES_MAXIMUM:
+                return []
+            self._look_ups[host] = asyncio.create_task(asyncio.to_thread(look_up, host))
+        done, _ = await asyncio.wait([self._look_ups[host]], timeout=PATIENCE_S)
+        return done.pop().result() if done else []
+
+    async def follow(self) -> None:
+        """Announce this server and read the announcements, until this is cancelled."""
+        listen, clock = self._settings.listen, asyncio.get_running_loop().time
+        if listen is None or self._settings.advertise_urls:
+            self._has_begun.set()
+            return
+        announced_in, renewal_s = None, 0.0
+        if not self._server.is_ready:
+            await self._server.readiness_changed.wait()
+        while True:
+            statuses = [one for one in self._server.statuses.values() if one.cluster]
+            led = next((one.cluster for one in statuses if one.role == "leader"), None)
+            if led is not None and (led != announced_in or clock() >= renewal_s):
+                with suppress(ClientError):
+                    await self._announce(listen, led.cluster_id.hex())
+                    announced_in, renewal_s = led, clock() + RENEWAL_S
+            if statuses:
+                with suppress(ClientError):  # the last list stays in use
+                    await self._read(stale=led is None)
+            self._has_begun.set()
+            await asyncio.sleep(INTERVAL_S)
+
+    async def _announce(self, listen: HostPort, cluster: str) -> None:
+        server, file = self._server, self._server.settings.tls_certificate_file
+        ip = await asyncio.to_thread(own_ip, listen.host, [*server.statuses])
+        host = await asyncio.to_thread(certified_host, file, ip) if ip and file else ip
+        if not (ip and host):
+            if not self._was_told:
+                server.log.info("etcd_not_announced", message=_NOT_ANNOUNCED, address=ip)
+            self._was_told = True
+            return
+        url = f"{'https' if file else 'http'}://{HostPort(host, listen.port)}"
+        own = Announcement(url, ip, listen.port, self._machine, cluster)
+        key = ETCD_SERVER_PREFIX + f"{self._machine}/{HostPort(ip, listen.port)}".encode()
+        await server.client.put(key, json.dumps(own._asdict()), ttl=ANNOUNCED_S)
+
+    async def _read(self, *, stale: bool) -> None:
+        client, announced = self._server.client, []
+        for item in await client.list(ETCD_SERVER_PREFIX, stale=stale):
+            with suppress(ValueError, LookupError, TypeError):  # of a later version
+                fields = json.loads(item.value)
+                announced.append(Announcement(*(fields[name] for name in Announcement._fields)))
+        cluster = (client.cluster_id or b"").hex()
+        self._announced = [one for one in announced if one.cluster == cluster]
+
+
+def look_up(host: str) -> list[str]:
+    """The IP addresses of a host; none if it is unknown. This blocks."""
+    try:
+        found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    except (OSError, UnicodeError):
+        return []
+    return [*dict.fromkeys(str(each[4][0]) for each in found)]
+
+
+def own_ip(listen_host: str, replicas: Iterable[str]) -> str | None:
+    """The address on which a server listens. If it listens on all, the one from which it reaches
+    the replicas. This blocks, and sends nothing to them.
+    """
+    if listen_host not in ("0.0.0.0", "::"):  # noqa: S104  # it binds nothing
+        return next(iter(look_up(listen_host)), None)
+    found = []
+    for replica in replicas:
+        for ip in look_up(replica.rpartition(":")[0].strip("[]")):
+            family = socket.AF_INET6 if ":" in ip else socket.AF_INET
+            with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
+                probe.connect((ip, 1))
+                found.append(probe.getsockname()[0])
+    is_ipv4 = listen_host != "::"
+    return min(found, key=lambda ip: (is_loopback(ip), is_ipv4 and ":" in ip), default=None)
+
+
+def certified_host(certificate_file: Path, ip: str) -> str | None:
+    """An IP address or a name of it, for which the certificate is valid. This blocks."""
+    try:
+        extensions = x509.load_pem_x509_certificate(certificate_file.read_bytes()).extensions
+        alternatives = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except (OSError, ValueError, x509.ExtensionNotFound):
+        return None
+    if ip in map(str, alternatives.get_values_for_type(x509.IPAddress)):
+        return ip
+    machine = socket.gethostname().lower()
+    short = machine.partition(".")[0]
+    names = [name.lower() for name in alternatives.get_values_for_type(x509.DNSName)]
+    for name in [name.replace("*", short, 1) for name in names]:
+        ips = look_up(name)
+        # Debian resolves a machine's own name to a loopback address, but only on that machine.
+        is_own_name = name.partition(".")[0] == short and ips and all(map(is_loopback, ips))
+        if ip in ips or is_own_name:
+            return name
+    return None
