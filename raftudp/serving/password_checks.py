@@ -1,13 +1,12 @@
 """Checks passwords outside the event loop, and slows down callers that guess.
 
-An attempt passes up to four queues, one after the other. Each lets in one attempt at a time:
+An attempt passes up to three queues, one after the other. Each lets in one attempt at a time:
 
-1. Its connection's. So a thousand guesses on one connection take one place in the next queues.
-2. Only if the connection has failed before: that of all such connections of its address. So they
-   take one place together, and a real user at the same address is soon next.
-3. That of its address and user. After some failures, it waits here. The right password waits too,
-   because a quick answer would tell a guesser as much as a slow refusal.
-4. Only if it needs the slow hash: its address's. So addresses take turns at the threads.
+1. Its connection's. So a thousand guesses on one connection take one place in the next queue.
+2. That of its address and user. After some failures, it waits here. The right password waits too,
+   because a quick answer would tell a guesser as much as a slow refusal. After each failure, the
+   newest attempts go first. So a real user passes the guesses that have piled up at its address.
+3. Only if it needs the slow hash: its address's. So addresses take turns at the threads.
 
 Nothing is counted for a user alone, so a guesser can't lock a user out.
 """
@@ -18,8 +17,8 @@ import asyncio
 import hmac
 from collections import OrderedDict, deque
 from collections.abc import AsyncIterator, Callable, Collection, Hashable
-from contextlib import asynccontextmanager, nullcontext
-from dataclasses import dataclass, field
+from contextlib import asynccontextmanager
+from itertools import count
 from typing import Final, NamedTuple
 
 from starlette.requests import ClientDisconnect
@@ -34,6 +33,8 @@ REMEMBERED_S: Final = 60.0
 """For so long, a right password needs no new hash, and a connection counts as having failed."""
 WAITING_MAXIMUM: Final = 4
 """Attempts of a connection that has failed. Further ones are refused."""
+WAIT_S_MAXIMUM: Final = 10.0
+"""An attempt that has waited so long behind wrong passwords is refused."""
 THREADS_MAXIMUM: Final = 2
 _NOBODY: Final = Password(b"", b"", is_plain=False)
 """Nothing matches it. Unknown users take as long as known ones."""
@@ -48,12 +49,57 @@ class Source(NamedTuple):
     is_connected: Callable[[], bool]
 
 
-@dataclass(slots=True)
+class _Waiter(NamedTuple):
+    number: int
+    since_s: float
+    turn: asyncio.Future[bool]
+    """False if it has waited for too long."""
+
+
 class _Queue:
-    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
-    length: int = 0
-    wrong: deque[bytes] = field(default_factory=lambda: deque(maxlen=8))
-    """Its latest failures. Many programs with one outdated password are one guess."""
+    """A lock whose waiters can be put into another order."""
+
+    def __init__(self) -> None:
+        self.length = 0
+        """With the attempt that has its turn."""
+        self.wrong: deque[bytes] = deque(maxlen=8)
+        """Its latest failures. Many programs with one outdated password are one guess."""
+        self._is_taken = False
+        self._waiters: deque[_Waiter] = deque()
+        self._numbers = count()
+
+    async def enter(self) -> None:
+        """Wait for the turn. Raises HttpError."""
+        if not self._is_taken:
+            self._is_taken = True
+            return
+        loop = asyncio.get_running_loop()
+        turn: asyncio.Future[bool] = loop.create_future()
+        self._waiters.append(_Waiter(next(self._numbers), loop.time(), turn))
+        try:
+            if not await turn:
+                raise HttpError(429, "too many wrong passwords come from this address: try again")
+        except asyncio.CancelledError:
+            if not turn.cancelled() and turn.result():
+                self.leave()
+            raise
+
+    def leave(self) -> None:
+        """Give the turn to the next attempt."""
+        while self._waiters:
+            if not (turn := self._waiters.popleft().turn).done():
+                turn.set_result(True)
+                return
+        self._is_taken = False
+
+    def prefer_newest(self) -> None:
+        """Turn the order round, and refuse those that have waited for too long."""
+        oldest_s = asyncio.get_running_loop().time() - WAIT_S_MAXIMUM
+        for waiter in self._waiters:
+            if waiter.since_s <= oldest_s and not waiter.turn.done():
+                waiter.turn.set_result(False)
+        waiters = (waiter for waiter in self._waiters if not waiter.turn.done())
+        self._waiters = deque(sorted(waiters, reverse=True))
 
 
 class PasswordChecks:
@@ -86,13 +132,9 @@ class PasswordChecks:
         """Check one attempt. Raises HttpError or ClientDisconnect."""
         password, connection = password or _NOBODY, (source.address, source.peer)
         async with self._turn(("connection", connection)) as own:
-            has_failed = connection in self._failed
-            if has_failed and own.length > WAITING_MAXIMUM:
+            if connection in self._failed and own.length > WAITING_MAXIMUM:
                 raise HttpError(429, "too many logins after a wrong password: send one at a time")
-            async with (
-                self._turn(("failed", source.address)) if has_failed else nullcontext(),
-                self._turn((source.address, password)) as shared,
-            ):
+            async with self._turn((source.address, password)) as shared:
                 self._mark(connection, has_failed=True)  # now, because the caller may cancel
                 if any(hmac.compare_digest(one, text) for one in shared.wrong):
                     return False
@@ -100,6 +142,7 @@ class PasswordChecks:
                     self._mark(connection, has_failed=False)
                 else:
                     shared.wrong.append(text)
+                    shared.prefer_newest()
                 return is_right
 
     async def _attempt(self, password: Password, text: bytes, source: Source) -> bool:
@@ -156,8 +199,11 @@ class PasswordChecks:
         queue = self._queues.setdefault(key, _Queue())
         queue.length += 1
         try:
-            async with queue.lock:
+            await queue.enter()
+            try:
                 yield queue
+            finally:
+                queue.leave()
         finally:
             queue.length -= 1
             if not queue.length:

@@ -9,12 +9,14 @@ from typing import Any
 
 import pytest
 
+from raftudp.client.connection import key_file
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.loading import etcd_api
 from raftudp.serving import password_checks
 from raftudp.serving.access import passwords
 from raftudp.serving.access.tokens import new_token
 from raftudp.serving.settings import TokenLimits
+from raftudp.serving.users import Users
 from raftudp.serving.watched_files import CHECK_INTERVAL_S
 from tests.etcd_api.raw_http2 import serve
 from tests.etcd_api.test_watches import Watches
@@ -96,6 +98,21 @@ def test_a_login_holds_at_other_servers_until_the_password_changes(
     assert stream.caller.status(stream.call) == (16, INVALID)
     assert log_in(second) == WRONG
     assert error_of_put(first, log_in(second, password="new")) is None
+
+
+def test_logins_follow_a_change_of_the_cluster_key(
+    users: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """While the file has both keys, logins of both hold."""
+    monkeypatch.setattr(key_file, "CHECK_US", 0)
+    keys, old, new = users.with_name("key"), "1" * 64, "2" * 64
+    keys.write_text(old)
+    running = Users(users, keys)
+    (before,) = running.logins("app", b"", b"")
+    keys.write_text(f"{new}\n{old}")
+    after, still = running.logins("app", b"", b"")
+    keys.write_text(new)
+    assert still == before != after and running.logins("app", b"", b"") == [after]
 
 
 @pytest.mark.parametrize("last", [APP, "[users]"], ids=["fewer rights", "no user"])

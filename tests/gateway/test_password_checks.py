@@ -14,6 +14,7 @@ from raftudp.serving.password_checks import (
     FREE_FAILURES,
     PAUSE_S,
     REMEMBERED_S,
+    WAIT_S_MAXIMUM,
     WAITING_MAXIMUM,
     PasswordChecks,
     Source,
@@ -117,14 +118,32 @@ def test_a_guesser_learns_nothing_from_giving_up_early(callers: Callers) -> None
 
 
 def test_a_real_user_passes_guessers_at_its_own_address(callers: Callers) -> None:
-    """Their connections have failed before."""
-    callers.guess(range(10))
-    callers.settle(pauses=5)
-    callers.guess(range(10))
+    """So do many at once, although new guesses follow. The guesses get 429 in the end."""
+    guesses = callers.guess(range(50))
     callers.settle()
-    real = callers.begin(RIGHT, port=100)
-    callers.settle(pauses=2)
-    assert real.result()
+    real = [callers.begin(RIGHT, port=port) for port in range(100, 120)]
+    callers.settle(pauses=1)
+    callers.guess(range(200, 210))
+    callers.settle(pauses=1)
+    assert all(task.result() for task in real)
+    callers.settle(pauses=int(WAIT_S_MAXIMUM / PAUSE_S))
+    assert sum(isinstance(task.exception(), HttpError) for task in guesses) > 25
+
+
+def test_callers_that_give_up_leave_the_queue_free(callers: Callers) -> None:
+    """Also one that does so just when it gets its turn."""
+    first, second, third = (callers.begin(RIGHT, port=port) for port in range(3))
+    leave = password_checks._Queue.leave
+
+    def leave_and_cancel(queue: password_checks._Queue) -> None:
+        leave(queue)
+        if queue.length == 3:
+            second.cancel()
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(password_checks._Queue, "leave", leave_and_cancel)
+        callers.settle()
+    assert first.result() and second.cancelled() and third.result()
 
 
 def test_a_flood_on_one_connection_is_refused(callers: Callers) -> None:
