@@ -5,13 +5,12 @@ from __future__ import annotations
 import fcntl
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from pathlib import Path
+from io import BufferedReader
 from typing import IO
 
 from raftudp.administration.backup_file import FIRST_BYTES, Backup, OwnBackup
 from raftudp.administration.backup_places import BackupSource, ReadOnce
 from raftudp.administration.etcd_files.bolt import RECOGNISED_BYTES, is_bolt
-from raftudp.administration.etcd_files.snapshot import open_snapshot
 from raftudp.errors import BackupError
 
 
@@ -22,9 +21,12 @@ def open_backup(source: BackupSource) -> Iterator[Backup]:
         if not _is_from_etcd(source):
             yield OwnBackup(source)
             return
+        # Some installations of Python lack sqlite3. They can still restore backups of raftudp.
+        from raftudp.administration.etcd_files.snapshot import open_snapshot
+
         opened = source.with_random_access() if isinstance(source, ReadOnce) else source.open("rb")
         file = stack.enter_context(opened)
-        if isinstance(source, Path):
+        if isinstance(file, BufferedReader):  # also `< db`, but not the copy of a pipe
             _exclude_etcd(source, file)
         yield stack.enter_context(open_snapshot(str(source), file))
 
@@ -41,7 +43,7 @@ def _is_from_etcd(source: BackupSource) -> bool:
     return is_bolt(first_bytes) and not first_bytes.startswith(FIRST_BYTES)
 
 
-def _exclude_etcd(path: Path, file: IO[bytes]) -> None:
+def _exclude_etcd(path: BackupSource, file: IO[bytes]) -> None:
     """A running etcd has a lock on its file, and writes new pages over those that it has freed."""
     try:
         fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)

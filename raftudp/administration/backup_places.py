@@ -230,6 +230,8 @@ class ReadOnce:
                 shutil.copyfileobj(stream, copy)
                 copy.flush()
             except OSError as error:
+                with suppress(OSError):
+                    copy.close()  # it would try to write the rest again
                 raise BackupError(
                     f"The snapshot on {self} can't be copied to a temporary file"
                     f" ({error.strerror}). Give the name of a file, or set TMPDIR to a writable"

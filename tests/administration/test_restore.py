@@ -39,7 +39,7 @@ from raftudp.store.keys.revisions import STEP, Revisions
 from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
 from raftudp.store.slices import MachineSlice, PartsSlice, RevisionsSlice, SharedLeasesSlice, Slice
-from raftudp.wire.client_messages import BackupBlock
+from raftudp.wire.client_messages import BackupBlock, DiagnosisAnswer
 from tests.administration.fake_servers import Server
 from tests.administration.test_backup import CLUSTER, ITEMS, Source, backed_up, stream
 
@@ -125,6 +125,14 @@ class Target:
             raise NotDone("ss-2 runs 0.4.0 or older")
         self.steps.append(minimum)
         return minimum
+
+    def finish_restore(self, revision: int, keys: int, *, timeout: float) -> None:
+        self.steps.append(("finish", revision, keys))
+
+    def ask_diagnosis(
+        self, servers: Iterable[str], *, timeout: float
+    ) -> Mapping[str, DiagnosisAnswer]:
+        return {}
 
     def grant_leases(self, ttls_ms: Mapping[int, int], *, timeout: float) -> None:
         self.steps.append(dict(ttls_ms))

@@ -65,11 +65,7 @@ class BoltFile:
     def __init__(self, file: IO[bytes]) -> None:
         self._file = file
         self.size_bytes: Final = file.seek(0, os.SEEK_END)
-        first = self._meta_at(0)
-        second = self._meta_at(first.page_bytes)
-        if first.page_bytes != second.page_bytes:
-            raise DecodeError("its meta pages disagree")
-        self._meta: Final = max(first, second)
+        self._meta: Final = self._newer_meta()
         needed_bytes = self._meta.pages * self._meta.page_bytes
         if self.size_bytes < needed_bytes:
             raise DecodeError(
@@ -85,6 +81,18 @@ class BoltFile:
         if len(data) < size_bytes:
             raise DecodeError("its end is missing")
         return data
+
+    def require_unchanged(self) -> None:
+        """Raise DecodeError if a program has written to the file since it was opened."""
+        if self._newer_meta() != self._meta:
+            raise DecodeError("it has changed while it was read")
+
+    def _newer_meta(self) -> _Meta:
+        first = self._meta_at(0)
+        second = self._meta_at(first.page_bytes)
+        if first.page_bytes != second.page_bytes:
+            raise DecodeError("its meta pages disagree")
+        return max(first, second)
 
     def _meta_at(self, offset: int) -> _Meta:
         data = self.read(offset + _PAGE.size, _META.size)

@@ -15,7 +15,7 @@ from raftudp.store.keys.records import KeyValue
 Fields: TypeAlias = dict[int, int | bytes]
 _NUMBER, _BYTES = 0, 2
 """The wire types of protobuf that etcd's records have."""
-_REVISION: Final = struct.Struct(">q9x")
+_REVISION: Final = struct.Struct(">Q9x")
 """The main revision, an underscore, and the number of the change in that revision."""
 _DELETION_MARK: Final = b"t"
 _LEASE_S_MINIMUM: Final = 2

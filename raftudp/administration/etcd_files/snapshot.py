@@ -125,6 +125,7 @@ class EtcdSnapshot:
             index.execute("INSERT INTO leases VALUES (?, ?)", row)
         index.commit()
         self.facts: Final = self._facts(revision, changes, has_checksum=has_checksum)
+        self._bolt.require_unchanged()
 
     def __str__(self) -> str:
         return self._name

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from raftudp.limits import TOKEN_RECORD_PREFIX
+from tests.administration.etcd_files import member_file, put
 from tests.integration.commands import raftudp
 from tests.integration.etcd.clients import Grpc
 from tests.integration.etcd.servers import (
@@ -21,7 +22,8 @@ from tests.integration.etcd.servers import (
     server,
 )
 from tests.integration.etcd.test_restores import restore, without_cluster
-from tests.integration.replicas import clean_environment
+from tests.integration.gateway.callers import until
+from tests.integration.replicas import RealCluster, clean_environment
 
 pytestmark = pytest.mark.timeout(300)
 LEASES = {7: 600, -5: 700, 2**63 - 1: 800, -(2**63): 9_000_000_000}
@@ -111,3 +113,22 @@ def test_a_snapshot_continues_in_raftudp(tmp_path: Path) -> None:
             assert "may lack the latest writes" in restore(new, db, *refused.stderr.split()[-2:])
             assert state_of(moved, revision=revision) == wanted
             assert client.get(TOKEN_RECORD_PREFIX + b"kept") is not None
+
+
+def test_more_than_the_data_limit_is_refused(tmp_path: Path) -> None:
+    """Not even the cluster is created."""
+    file, cluster = (
+        tmp_path / "db",
+        RealCluster(tmp_path, 1, options=["--data-bytes-maximum", "1MiB"]),
+    )
+    file.write_bytes(member_file([put(2, b"small"), put(3, b"large", bytes(1_200_000))]))
+    cluster.marker_file.unlink(missing_ok=True)
+    try:
+        cluster.start("ss-0")
+        with cluster.client() as client:
+            until(lambda: client.ask_diagnosis(cluster.addresses.values()))
+        refused = raftudp(cluster, "restore", str(file))
+    finally:
+        cluster.end()
+    assert "data limit of ss-0 is 1.00 MiB. The largest keys are large, small" in refused.stderr
+    assert refused.returncode == 1 and not cluster.marker_file.exists()

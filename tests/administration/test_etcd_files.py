@@ -1,0 +1,233 @@
+"""etcd's files are read, or refused with a reason before anything is written."""
+
+from __future__ import annotations
+
+import fcntl
+import io
+import json
+import struct
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+from hypothesis import given
+from hypothesis import strategies as st
+
+from raftudp.administration import backup_places
+from raftudp.administration.backup_file import BackupFacts
+from raftudp.administration.backup_formats import open_backup
+from raftudp.administration.backup_places import BackupSource, InMemory, ReadOnce
+from raftudp.administration.etcd_files.snapshot import NAMES_MAXIMUM
+from raftudp.administration.loading import ETCD_LEAD
+from raftudp.cli.inspect import inspect_command
+from raftudp.client.requests import ConditionalChange
+from raftudp.errors import BackupError
+from raftudp.feature_level import KEYSPACE
+from raftudp.limits import (
+    ETCD_REVISION_MAXIMUM,
+    KEY_BYTES_MAXIMUM,
+    TOKEN_RECORD_PREFIX,
+    VALUE_BYTES_MAXIMUM,
+)
+from raftudp.marker.file_marker import FileMarker
+from raftudp.store.keys.items import Item
+from raftudp.store.keys.records import KeyValue
+from tests.administration.etcd_files import (
+    PAGE_BYTES,
+    Pairs,
+    deletion,
+    lease_record,
+    member_file,
+    message,
+    name_of,
+    put,
+    with_checksum,
+)
+from tests.administration.test_restore import CREATED, Target, run_restore
+
+CHANGES = [
+    put(2, b"z", b"old"),
+    put(3, b"gone"),
+    put(4, b"leased", lease=-1),
+    put(5, b"z", b"new"),
+    put(6, b"orphan", b"", lease=8),
+    deletion(7, b"gone"),
+]
+OTHERS: dict[bytes, Pairs] = {
+    b"lease": [lease_record(-1, 60), lease_record(5, 1)],
+    b"authUsers": [(b"root", b"")],
+    b"alarm": [(message(9, 2), b"")],
+    b"cluster": [(b"clusterVersion", b"3.6.0")],
+}
+FILE = member_file(CHANGES, OTHERS)
+KEYS = [
+    KeyValue(b"leased", b"v", 2, 4, 3, -1),
+    KeyValue(b"orphan", b"", 2, 6, 3, 0),
+    KeyValue(b"z", b"new", 2, 5, 3, 0),
+]
+BRANCH = 5 * PAGE_BYTES
+
+
+def read(source: bytes | BackupSource) -> tuple[BackupFacts, list[KeyValue]]:
+    with open_backup(InMemory("db", source) if isinstance(source, bytes) else source) as backup:
+        facts = backup.facts._replace(leases=dict(backup.facts.leases))
+        return facts, [saved.item for saved in backup.restored_keys()]
+
+
+def changed(offset: int, data: bytes, file: bytes = FILE) -> bytes:
+    return file[:offset] + data + file[offset + len(data) :]
+
+
+def prepare(place: Path, data: bytes = FILE) -> Path:
+    (place / "backup").write_bytes(data)
+    assert FileMarker(place / "marker").create(CREATED)
+    return place
+
+
+class Pipe(io.BytesIO):
+    def seekable(self) -> bool:
+        return False
+
+
+def test_each_key_has_its_latest_state() -> None:
+    """From a file, from `< FILE` and from a pipe. A key whose lease is missing stays."""
+    data = with_checksum(FILE)
+    for source in (data, ReadOnce("input", io.BytesIO(data)), ReadOnce("input", Pipe(data))):
+        facts, keys = read(source)
+        assert keys == KEYS and (facts.revision, facts.leases) == (7, {-1: 60_000, 5: 2_000})
+
+
+@pytest.mark.parametrize(
+    ("changes", "meta", "revision"),
+    [
+        ([], [], 1),
+        ([put(4, b"a")], [(b"finishedCompactRev", name_of(3))], 4),
+        ([put(4, b"a")], [(b"finishedCompactRev", name_of(9))], 9),
+        ([put(4, b"a")], [(b"scheduledCompactRev", name_of(9))], 9),
+        ([put(4, b"a"), (name_of(ETCD_REVISION_MAXIMUM), b"")], [], ETCD_REVISION_MAXIMUM),
+    ],
+)
+def test_the_revision_is_the_highest_one(changes: Pairs, meta: Pairs, revision: int) -> None:
+    """Compactions remove deletions, and `--bump-revision` adds an empty record."""
+    assert read(member_file(changes, {b"meta": meta}))[0].revision == revision
+
+
+DAMAGED = {
+    "SHA-256": changed(3_000, b"\1", with_checksum(FILE)),
+    "neither with a whole page": with_checksum(FILE)[:-1],
+    "end is missing": FILE[:-PAGE_BYTES],
+    "meta page at byte 0": changed(40, b"\1"),
+    "meta page at byte 1024": changed(PAGE_BYTES + 16, b"\1"),
+    "loop": changed(BRANCH + 24, struct.pack("<Q", 5)),
+    "out of order": changed(BRANCH + 40, struct.pack("<Q", 2)),
+    "page 99, which does not exist": changed(BRANCH + 24, struct.pack("<Q", 99)),
+    "page 3 has a wrong header": changed(3 * PAGE_BYTES, bytes(PAGE_BYTES)),
+    "page at byte 5120 is invalid": changed(BRANCH + 10, b"\2"),
+    "page at byte 2048 is invalid": changed(2 * PAGE_BYTES + 10, b"\0"),
+    "buckets are missing": FILE.replace(b"meta", b"mets"),
+    "is not a revision": member_file([(b"short", b"")]),
+    "revision 3, a field is longer": member_file([(name_of(3), b"\n\x09a")]),
+    "the key a has impossible numbers": member_file([(name_of(3), put(4, b"a")[1])]),
+    "lease 0000000000000001 is invalid": member_file([], {b"lease": [lease_record(1, 10**10)]}),
+    "continues only from": member_file([deletion(ETCD_REVISION_MAXIMUM + 1, b"a")]),
+}
+
+
+@pytest.mark.parametrize("reason", DAMAGED)
+def test_a_damaged_file_is_refused(tmp_path: Path, reason: str) -> None:
+    """Nothing is written."""
+    with pytest.raises(BackupError, match=reason):
+        run_restore(prepare(tmp_path, DAMAGED[reason]), target := Target())
+    assert not target.steps
+
+
+@given(st.lists(st.tuples(st.integers(2, 6), st.integers(0, 500), st.binary(max_size=4))))
+def test_any_damage_gives_keys_or_one_error(damage: list[tuple[int, int, bytes]]) -> None:
+    """The keys that it gives can be written."""
+    data = FILE
+    for page, offset, written in damage:
+        data = changed(page * PAGE_BYTES + offset, written, data)
+    try:
+        facts, keys = read(data)
+    except BackupError:
+        return
+    assert len(keys) == facts.keys
+    assert all(1 <= one.create_revision <= one.mod_revision <= facts.revision for one in keys)
+
+
+def test_keys_beyond_the_limits_are_named(tmp_path: Path) -> None:
+    """Keys at the limits are no reason, and neither are those that were replaced or deleted."""
+    large, long = bytes(VALUE_BYTES_MAXIMUM + 1), b"k" * (KEY_BYTES_MAXIMUM + 1)
+    changes = [put(2, b"shrunk", large), put(3, b"shrunk", large[1:]), put(4, long[1:])]
+    changes += [put(5, b"raftudp/a"), deletion(6, b"raftudp/a"), put(7, b"raftudp0")]
+    changes += [put(8, b"large\x1b", large), put(9, long)]
+    changes += [put(10 + n, b"raftudp/%02d" % n) for n in range(NAMES_MAXIMUM + 1)]
+    with pytest.raises(BackupError) as refused:
+        run_restore(prepare(tmp_path, member_file(changes)), target := Target())
+    lines = str(refused.value).splitlines()
+    assert lines[1] == f"- 1 key longer than 4.00 KiB: {'k' * 60}..."
+    assert lines[2] == "- 1 key with a value of more than 1.50 MiB: large\\x1b"
+    assert lines[3].startswith("- 21 keys below") and lines[3].endswith("raftudp/19, ...")
+    shown = CliRunner().invoke(inspect_command, [str(tmp_path / "backup"), "--json"])
+    assert shown.exit_code == 1 and not target.steps
+    assert json.loads(shown.output.splitlines()[0])["error"] == str(refused.value)
+
+
+def test_a_file_that_changes_is_refused(tmp_path: Path) -> None:
+    """etcd holds a lock on it. Without that, the change itself is noticed."""
+    path = prepare(tmp_path) / "backup"
+    with path.open("rb") as of_etcd, path.open("rb") as redirected:
+        fcntl.flock(of_etcd, fcntl.LOCK_EX)
+        for source in (path, ReadOnce("input", redirected)):
+            with pytest.raises(BackupError, match="a running etcd is changing it"):
+                read(source)
+    path.write_bytes(data := member_file([put(2, b"a", b"old" * 100_000)]))
+    with open_backup(path) as backup, pytest.raises(BackupError, match="has changed"):
+        path.write_bytes(data.replace(b"old", b"new"))
+        next(backup.restored_keys())
+
+
+def test_a_large_pipe_needs_a_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A small one works with a read-only file system too."""
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "absent"))
+    assert read(ReadOnce("input", Pipe(FILE)))[1] == KEYS
+    monkeypatch.setattr(backup_places, "ETCD_INPUT_MEMORY_BYTES", len(FILE) - 1)
+    with pytest.raises(BackupError, match="set TMPDIR"):
+        read(ReadOnce("input", Pipe(FILE)))
+
+
+def writes(target: Target) -> Iterator[KeyValue | None]:
+    for step in target.steps:
+        if isinstance(step, ConditionalChange):
+            assert step.keeps_revision
+            yield step.restored
+
+
+def test_a_restore_keeps_tokens_and_corrects_revisions(tmp_path: Path) -> None:
+    """A key that `import` has copied is written again. One of an interrupted restore is not."""
+    held = [Item(b"orphan", b"", 6).with_numbers((2, 3, 0)), Item(b"z", b"new", 99)]
+    target, told = Target([*held, Item(TOKEN_RECORD_PREFIX + b"a", b"", 1)]), list[str]()
+    run_restore(prepare(tmp_path), target, tell=told.append)
+    assert [*writes(target)] == [KEYS[2], KEYS[0]] and len(target.held) == 4
+    assert target.steps[:2] == ["level", 7 + ETCD_LEAD] and target.steps[-1] == ("finish", 7, 3)
+    for warning in ("may lack the latest writes", "CORRUPT", "users and roles", "does not exist"):
+        assert warning in " ".join(told)
+
+
+def test_a_cluster_with_an_old_member_is_refused(tmp_path: Path) -> None:
+    """It could not keep the revisions."""
+    target = Target()
+    target.level = KEYSPACE
+    with pytest.raises(BackupError, match=r"No key was restored: .* level 6 .*ss-2 runs 0.5.0"):
+        run_restore(prepare(tmp_path), target)
+    assert not target.steps
+
+
+def test_inspect_shows_what_is_left_out(tmp_path: Path) -> None:
+    """And the keys."""
+    shown = CliRunner().invoke(inspect_command, [str(prepare(tmp_path) / "backup"), "--keys"])
+    assert shown.exit_code == 0 and "of etcd 3.6; no checksum; 3 keys" in shown.output
+    for text in ("earlier values and deletions: 3", "users: root", "alarms: CORRUPT", "orphan"):
+        assert text in shown.output
