@@ -21,8 +21,7 @@ def open_backup(source: BackupSource) -> Iterator[Backup]:
         if not _is_from_etcd(source):
             yield OwnBackup(source)
             return
-        # Some installations of Python lack sqlite3. They can still restore backups of raftudp.
-        from raftudp.administration.etcd_files.snapshot import open_snapshot
+        from raftudp.administration.etcd_files.snapshot import open_snapshot  # noqa: PLC0415  # some Pythons lack sqlite3
 
         opened = source.with_random_access() if isinstance(source, ReadOnce) else source.open("rb")
         file = stack.enter_context(opened)

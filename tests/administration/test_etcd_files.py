@@ -184,9 +184,10 @@ def test_a_file_that_changes_is_refused(tmp_path: Path) -> None:
             with pytest.raises(BackupError, match="a running etcd is changing it"):
                 read(source)
     path.write_bytes(data := member_file([put(2, b"a", b"old" * 100_000)]))
-    with open_backup(path) as backup, pytest.raises(BackupError, match="has changed"):
+    with open_backup(path) as backup:
         path.write_bytes(data.replace(b"old", b"new"))
-        next(backup.restored_keys())
+        with pytest.raises(BackupError, match="has changed"):
+            next(backup.restored_keys())
 
 
 def test_a_large_pipe_needs_a_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
