@@ -222,12 +222,17 @@ def test_etcdctl_lock_never_has_two_holders(faults: Faults, tmp_path: Path) -> N
 
     def hold_by_service(port: int) -> None:
         with Grpc(port) as client, suppress(grpc.RpcError):
-            held = client("Lock", name=b"mutex", lease=client("LeaseGrant", TTL=10).ID)
-            for _ in range(2):
-                with record.open("a") as file:
-                    file.write(f"{held.header.revision} {held.key.decode()}\n")
-                time.sleep(0.02)
-            until(lambda: client.error("Unlock", key=held.key) is None)
+            lease = client("LeaseGrant", TTL=600).ID  # nobody renews it
+            try:
+                held = client("Lock", name=b"mutex", lease=lease)
+                for _ in range(2):
+                    with record.open("a") as file:
+                        file.write(f"{held.header.revision} service\n")
+                    time.sleep(0.02)
+                client("Unlock", key=held.key)
+            finally:
+                ended = (None, "etcdserver: requested lease not found")
+                until(lambda: client.error("LeaseRevoke", ID=lease) in ended)
         time.sleep(0.02)
 
     with repeating(hold, hold, hold, *(partial(hold_by_service, port) for port in faults.ports)):
@@ -235,5 +240,6 @@ def test_etcdctl_lock_never_has_two_holders(faults: Faults, tmp_path: Path) -> N
 
     lines = record.read_text().splitlines()
     assert lines[::2] == lines[1::2]
+    assert {line.endswith("service") for line in lines} == {True, False}
     tokens = [int(line.split()[0]) for line in lines[::2]]
     assert tokens == sorted(set(tokens))
