@@ -20,7 +20,7 @@ SHELL = ("raftudp-shell", "--timeout", "120")
 Compose: TypeAlias = Callable[..., str]
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def compose(images: None) -> Iterator[Compose]:
     """`docker-compose` for a project of its own, which is removed at the end."""
     if shutil.which("docker-compose") is None:
