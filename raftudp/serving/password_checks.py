@@ -170,9 +170,10 @@ class PasswordChecks:
 
     async def _hash(self, password: Password, text: bytes) -> None:
         """Remember the text if it is right, also if the caller gives up: it will try again."""
-        loop = asyncio.get_running_loop()
+        loop, finished = asyncio.get_running_loop(), asyncio.Event()
 
         def finish(work: asyncio.Future[bytes]) -> None:
+            finished.set()
             self._threads.release()
             if hmac.compare_digest(password.secret, text if password.is_plain else work.result()):
                 self._digests[password] = work.result()
@@ -185,7 +186,8 @@ class PasswordChecks:
             return
         work = loop.run_in_executor(None, slow_hash, text, password.salt)
         work.add_done_callback(finish)
-        await asyncio.shield(work)
+        await finished.wait()  # `work` may be done already, before `finish` has run
+        work.result()
 
     def _mark(self, connection: Hashable, *, has_failed: bool) -> None:
         if (timer := self._failed.pop(connection, None)) is not None:

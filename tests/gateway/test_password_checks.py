@@ -82,6 +82,16 @@ def test_a_thousand_logins_cost_few_hashes(callers: Callers, addresses: int) -> 
     assert all(task.result() for task in tasks) and len(callers.hashed) <= 2
 
 
+def test_a_hash_that_is_finished_at_once(callers: Callers, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A thread can finish before the event loop goes on. Python 3.15 then gives a done future."""
+    done = callers.world.loop.create_future()
+    done.set_result(PASSWORD.secret)
+    monkeypatch.setattr(callers.world.loop, "run_in_executor", lambda *_: done)
+    attempt = callers.begin(RIGHT)
+    callers.settle()
+    assert attempt.result()
+
+
 def test_an_address_is_slowed_down_and_others_are_not(callers: Callers) -> None:
     """More connections don't help it. After some time, nothing is left of it."""
     guesses = callers.guess(range(20))
