@@ -70,7 +70,7 @@ class _EtcdConnection(Connection):
         if certificate := transport.get_extra_info("peercert"):
             subject = certificate.get("subject", ())
             names = [value for part in subject for name, value in part if name == "commonName"]
-            self.certificate_name = names[0] if len(names) == 1 else ""
+            self.certificate_name = names[-1] if names else ""  # the last, as in etcd
         super().connection_made(transport)
 
     def data_received(self, data: bytes) -> None:

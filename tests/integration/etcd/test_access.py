@@ -238,6 +238,9 @@ def test_every_certificate_of_the_authority_and_nobody_else(
                         stream.receive()
                     assert client.error("Put", key=b"other") == DENIED
                     assert client.error("Put", key=b"own/a") is None
+        with caller(*authority.issue("app,CN=Users")) as client:  # the last is written first
+            assert client.error("Put", key=b"other") == DENIED
+            assert client.error("Put", key=b"own/a") is None
         add_token(tokens, "expired", rights_from([""], [], []), expires_s=1)
         with caller(*authority.issue("expired")) as client:
             assert client.error("Range", key=b"a") == "etcdserver: invalid auth token"
