@@ -15,6 +15,7 @@ from raftudp.etcd.http2_socket import Call, Http2Socket
 from raftudp.limits import HTTP_DISCARDED_BYTES_MAXIMUM
 from raftudp.serving.application import Application
 from raftudp.serving.connections import CONNECTION, Connection
+from raftudp.serving.password_checks import Source
 from raftudp.serving.turns import CALL_WORK
 
 DISCARD_S: Final = 5.0
@@ -42,6 +43,10 @@ class Http2Request(Call):
         self.task_to_cancel: asyncio.Task[Any] | None = None
         self._is_body_read = False
         self._may_continue = stream.head.by_name.get(b"expect", b"").lower() == b"100-continue"
+
+    def source(self, address: str) -> Source:
+        """The limits on passwords count all streams of a connection together."""
+        return self._connection.source(address)._replace(is_connected=self.is_connected)
 
     def is_connected(self) -> bool:
         """Whether the caller still waits."""

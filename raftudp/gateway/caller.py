@@ -118,15 +118,21 @@ class Caller(KnownCaller):
             raise self._refusal("read", prefix)
         return keys
 
+    def _kind_and_remedy(self) -> tuple[str, str]:
+        if self.identity.name in self._server.authenticator.users.by_name:
+            return "user", "to add it in the users file"
+        return "token", "for a token that has it"
+
     def _refusal(self, right: str, key: bytes | None) -> HttpError:
         name, reserved = self.identity.name, self._rights.read.excluded
+        kind, remedy = self._kind_and_remedy()
         target = "" if key is None else f" for {quoted(key)}"
-        advice = "Ask the administrator for a token that has it"
+        advice = f"Ask the administrator {remedy}"
         if key is not None and key.startswith(reserved):
             advice = f"Keys that begin with {reserved.decode()} are reserved: use another key"
         return HttpError(
             403,
-            f"the token {name!r} does not have the right '{right}'{target}. {advice}",
+            f"the {kind} {name!r} does not have the right '{right}'{target}. {advice}",
             token_name=name,
             key=text_or_base64(key),
             right=right,
@@ -307,11 +313,11 @@ class Caller(KnownCaller):
 
     def _lease_refusal(self, right: str) -> HttpError:
         """It names no key, because the token may not see them."""
-        name = self.identity.name
+        name, (kind, remedy) = self.identity.name, self._kind_and_remedy()
         return HttpError(
             403,
-            f"the token {name!r} does not have the right '{right}' for all keys of the lease. Use"
-            " a lease of your own, or ask the administrator for a token that has it",
+            f"the {kind} {name!r} does not have the right '{right}' for all keys of the lease. Use"
+            f" a lease of your own, or ask the administrator {remedy}",
             token_name=name,
             key=None,
             right=right,

@@ -112,7 +112,10 @@ async def identify(request: Request) -> ValidToken:
     for name in cookie_names(request):
         if cookie := request.cookies.get(name):
             return await gateway.sign_in.identify(cookie)
-    raise HttpError(401, "the request has no token: add the header 'Authorization: Bearer TOKEN'")
+    advice = "add the header 'Authorization: Bearer TOKEN'"
+    if gateway.server.authenticator.has_users_file:
+        advice += ", or send a user and password, as with `curl --user NAME`"
+    raise HttpError(401, f"the request has no token: {advice}")
 
 
 async def identify_by_header(request: Request) -> ValidToken | None:

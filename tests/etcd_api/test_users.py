@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import json
 from base64 import b64encode
 from pathlib import Path
 from typing import Any
@@ -18,7 +19,7 @@ from raftudp.serving.access.tokens import new_token
 from raftudp.serving.settings import TokenLimits
 from raftudp.serving.users import Users
 from raftudp.serving.watched_files import CHECK_INTERVAL_S
-from tests.etcd_api.raw_http2 import serve
+from tests.etcd_api.raw_http2 import RawClient, json_fields, serve
 from tests.etcd_api.test_watches import Watches
 from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
 
@@ -79,6 +80,16 @@ def test_a_user_logs_in_and_has_its_rights(world: World, users: Path) -> None:
     assert call(server, "auth/status", {})["enabled"]
     assert "--users-file" in call(server, "auth/user/add", {})["error"]
     assert log_in(server, "administrator", ADMINISTRATOR_TOKEN) == ADMINISTRATOR_TOKEN
+
+
+def test_a_login_in_json_over_http2(world: World, users: Path) -> None:
+    """curl and Go's client for HTTP choose that version with TLS."""
+    server = serve(world, users_file=users)
+    client, fields = RawClient(world, server), json_fields("POST /v3/auth/authenticate")
+    for name, password in (("app", "hunter2"), ("administrator", ADMINISTRATOR_TOKEN)):
+        answer = client.call(fields, json.dumps({"name": name, "password": password}).encode())
+        assert error_of_put(server, json.loads(answer.body)["token"]) is None
+    assert json.loads(client.call(fields, b'{"name": "app"}').body)["error"] == WRONG
 
 
 def test_a_login_holds_at_other_servers_until_the_password_changes(
@@ -151,6 +162,14 @@ def test_a_leftover_password_at_an_open_server(world: World, users: Path) -> Non
     assert log_in(server, "app", "wrong") == log_in(server, "other", new_token("other")) == WRONG
     assert error_of_put(server, log_in(server, "other", token), "Yg==") is None
     assert error_of_put(serve(world), "AbCdEfGhIjKlMnOp.12") == INVALID
+
+
+def test_the_gateway_does_not_advise_a_token_to_a_user(world: World, users: Path) -> None:
+    """A token with its name would be refused."""
+    http = world.gateway(users_file=users)
+    error = http("PUT /v1/keys/b", b"", basic("app:hunter2"))["error"]
+    assert error.startswith("the user 'app'") and "users file" in error and "token" not in error
+    assert "password" in http("GET /v1/keys/a", b"", {"Authorization": None})["error"]
 
 
 def test_the_gateway_takes_users(world: World, users: Path) -> None:
