@@ -20,6 +20,8 @@ from raftudp.serving.settings import ServerSettings
 
 WARNING_TIME_MAXIMUM: Final = timedelta(days=30)
 _PEM: Final = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
+_OTHER_KEY: Final = ("KEY_VALUES_MISMATCH", "NO_CERTIFICATE_ASSIGNED")
+"""OpenSSL's reasons for another certificate's key: of the same type, and of another type."""
 
 
 class Expiry(NamedTuple):
@@ -114,10 +116,15 @@ class Certificate:
             # Without a password, OpenSSL would ask for one at the terminal.
             context.load_cert_chain(self._certificate_file, key_file, password="")
         except OSError as error:
+            advice = "give a certificate and its key in PEM format, without a password"
+            if isinstance(error, ssl.SSLError) and error.reason in _OTHER_KEY:
+                advice = (
+                    "the key does not belong to the first certificate in the file. Give the"
+                    " server's certificate, followed by its intermediate ones, and its own key"
+                )
             raise ConfigurationError(
                 f"{self._certificate_file} and {key_file} can't be used for HTTPS"
-                f" ({error.strerror}): give a certificate and its key in PEM format, without a"
-                " password"
+                f" ({error.strerror}): {advice}"
             ) from None
         if self._settings.has_http2:
             # The first that the caller offers is used. A proxy offers both, and needs h2 for gRPC.

@@ -212,3 +212,10 @@ def test_reports_of_other_versions() -> None:
     report = CertificateReport("2030-01-01T00:00:00Z", True, False, "CN=a", "/a", "host:1")
     later = json.dumps({**report._asdict(), "more": 1}).encode()
     assert decode_reports([b"\xff", b"[]", b'{"expires": 1}', later]) == [report]
+
+
+def test_the_key_of_another_certificate_is_explained(server: Server) -> None:
+    """A chain that begins with its authority is the same mistake."""
+    write_bundle(server.pair[0], server.old.file, server.pair[0])
+    with pytest.raises(ConfigurationError, match="the key does not belong to the first cert"):
+        server.certificate.load()
