@@ -1,5 +1,5 @@
-# Lets Prometheus collect /metrics of each replica. Needs the Prometheus Operator, which defines
-# PodMonitor. Apply it in the namespace of the cluster: kubectl apply -f deploy/monitoring.yaml
+# Lets Prometheus collect /metrics of each replica and gateway. Needs the Prometheus Operator.
+# Apply it in the namespace of the cluster: kubectl apply -f deploy/monitoring.yaml
 # Many installations only take a PodMonitor with a certain label, for example `release: prometheus`:
 #   kubectl get prometheus --all-namespaces -o jsonpath='{.items[*].spec.podMonitorSelector}'
 apiVersion: monitoring.coreos.com/v1
@@ -37,3 +37,17 @@ spec:
       ports:
         - protocol: TCP
           port: 8080
+---
+# The gateway is a job of its own.
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: raftudp-http
+spec:
+  selector:
+    matchLabels:
+      app: raftudp-http
+  podMetricsEndpoints:
+    - port: http
+      path: /metrics
+      interval: 15s

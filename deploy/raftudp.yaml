@@ -303,6 +303,21 @@ spec:
         runAsUser: 10001
         seccompProfile:
           type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    app: raftudp-http
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels:
+                    app: raftudp-http
       containers:
         - name: gateway
           image: localhost:5001/servidor:latest
@@ -352,7 +367,7 @@ spec:
                 command: [sleep, "3"]
           resources:
             limits:
-              memory: 512Mi
+              memory: 1Gi
             requests:
               cpu: 20m
               memory: 96Mi
@@ -361,6 +376,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
+          # Whole directories: Kubernetes never updates a file that is mounted with subPath.
           volumeMounts:
             - name: key
               mountPath: /etc/raftudp/key
@@ -463,7 +479,7 @@ spec:
         items:
           - key: key
             path: key
-    # The shell's history, for the arrow keys.
+    # The shell's history, and files that are copied into the pod.
     - name: scratch
       emptyDir:
         sizeLimit: 64Mi

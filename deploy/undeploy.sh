@@ -103,7 +103,7 @@ remove job raftudp-key raftudp-founding raftudp-budget
 remove deployment raftudp-http raftudp-secrets
 remove service ss-service raftudp-http
 remove networkpolicy raftudp
-remove poddisruptionbudget raftudp
+remove poddisruptionbudget raftudp raftudp-http raftudp-etcd
 remove rolebinding raftudp-replica raftudp-operator raftudp-founding raftudp-key raftudp-budget
 remove role raftudp-replica raftudp-operator raftudp-founding raftudp-key raftudp-budget
 remove serviceaccount raftudp-replica raftudp-operator raftudp-key raftudp-budget

@@ -60,7 +60,7 @@ spec:
         items:
           - key: key
             path: key
-    # The shell's history, for the arrow keys.
+    # The shell's history, and files that are copied into the pod.
     - name: scratch
       emptyDir:
         sizeLimit: 64Mi

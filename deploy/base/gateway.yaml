@@ -43,6 +43,21 @@ spec:
         runAsUser: 10001
         seccompProfile:
           type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    app: raftudp-http
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels:
+                    app: raftudp-http
       containers:
         - name: gateway
           image: servidor
@@ -92,7 +107,7 @@ spec:
                 command: [sleep, "3"]
           resources:
             limits:
-              memory: 512Mi
+              memory: 1Gi
             requests:
               cpu: 20m
               memory: 96Mi
@@ -101,6 +116,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
+          # Whole directories: Kubernetes never updates a file that is mounted with subPath.
           volumeMounts:
             - name: key
               mountPath: /etc/raftudp/key

@@ -36,6 +36,7 @@ persistence:
 
 # Of each replica. The data may take 40 % of the memory limit that is left after 160 MiB.
 # There is no CPU limit, because a throttled replica misses heartbeats.
+# The memory limit `auto` of gateway, etcd and shell is the same as this one, and at least 512Mi.
 resources:
   requests:
     cpu: 100m
@@ -96,7 +97,16 @@ gateway:
   # A Secret with the administrator's token in its field `token`. Default: NAME-admin-token.
   existingSecret: ""
   # A Secret of the type kubernetes.io/tls. With it, the gateway serves HTTPS.
+  # The pods use a renewed certificate without a restart.
   tlsSecret: ""
+  # A Secret with declared users in its field `users.toml`, and with the files of their passwords.
+  # The pods follow its changes.
+  usersSecret: ""
+  # With two or more pods: evict one at a time.
+  disruptionBudget: true
+  # By default the pods prefer different nodes and zones.
+  affinity: {}
+  topologySpreadConstraints: []
   extraEnv: []
   extraVolumes: []
   extraVolumeMounts: []
@@ -120,21 +130,29 @@ gateway:
       cpu: 20m
       memory: 96Mi
     limits:
-      memory: 512Mi
+      memory: auto
 
 # etcd's API, for programs such as Patroni: the Deployment and the Service NAME-etcd. It has the
 # tokens of the gateway, also the administrator's in gateway.existingSecret.
 etcd:
   enabled: false
   replicaCount: 2
-  # The name of a token. Callers without user and password get its rights. Default: they are refused.
+  # The name of a token or user. Callers without user and password get its rights. Default: they are refused.
   anonymousToken: ""
   # A Secret of the type kubernetes.io/tls. With it, the server uses TLS.
+  # The pods use a renewed certificate or authority without a restart.
   tlsSecret: ""
   # Accept client certificates that were signed by ca.crt in that Secret. The common name names a token.
   clientCertificates: false
+  # As etcd's --client-cert-auth: admit every certificate that was signed by ca.crt, and nobody else.
+  clientCertAuth: false
+  # As for the gateway. Both can have the same Secret.
+  usersSecret: ""
+  disruptionBudget: true
+  affinity: {}
+  topologySpreadConstraints: []
   # Memory for large answers, such as 200MiB. Further ones wait, and a larger one is refused. Default:
-  # half of the memory limit that is left after 160 MiB. With the replicas' limit, a full store fits.
+  # half of the memory limit that is left after 160 MiB. With the limit `auto`, a full store fits.
   answerMemory: ""
   extraEnv: []
   extraVolumes: []
@@ -151,7 +169,7 @@ etcd:
       cpu: 20m
       memory: 96Mi
     limits:
-      memory: 1Gi
+      memory: auto
 
 # The Secret NAME-application-key, for applications that use the Python client.
 applicationKey:
@@ -162,6 +180,9 @@ applicationKey:
 # It also keeps the application key and the token current. Without it, the Deployment NAME-secrets does.
 shell:
   enabled: true
+  # Room for files in /tmp, such as a snapshot of etcd. It is on the node's disk, and is not reserved.
+  # Default: 10Gi, and 64Mi in plain manifests.
+  temporarySize: ""
   podLabels: {}
   podAnnotations: {}
   resources:
@@ -169,7 +190,7 @@ shell:
       cpu: 10m
       memory: 64Mi
     limits:
-      memory: 512Mi
+      memory: auto
 
 # The Jobs that create the key and the cluster, and the container that keeps the Secrets current.
 setup:
@@ -204,7 +225,7 @@ backup:
     limits:
       memory: 512Mi
 
-# Metrics of replicas and gateways. Needs the Prometheus Operator.
+# Metrics of the replicas, the gateway and etcd's API. Needs the Prometheus Operator.
 serviceMonitor:
   enabled: false
   interval: 15s

@@ -40,12 +40,17 @@ EVERYTHING = (
     "gateway.ingress.enabled=true,gateway.ingress.host=a.example,gateway.ingress.tlsSecret=host",
     "prometheusRule.enabled=true,grafanaDashboard.enabled=true,etcd.enabled=true",
     "commonLabels.team=shop,commonLabels.year=2026,commonAnnotations.owner=me",
+    "gateway.replicaCount=2,gateway.usersSecret=users,etcd.usersSecret=users",
+    "etcd.tlsSecret=tls,etcd.clientCertAuth=true",
 )
 
 
-def templated(*values: str, release: str = "a", chart: Path = CHART) -> list[dict[str, Any]]:
-    """The objects of a release."""
-    done = run("helm", "template", release, str(chart), *(f"--set={each}" for each in values))
+def templated(
+    *values: str, release: str = "a", chart: Path = CHART, version: str = "1.37"
+) -> list[dict[str, Any]]:
+    """The objects of a release, for this version of Kubernetes."""
+    options = (f"--kube-version={version}", *(f"--set={each}" for each in values))
+    done = run("helm", "template", release, str(chart), *options)
     assert done.returncode == 0, done.stderr
     return objects(done.stdout)
 
@@ -79,12 +84,45 @@ def test_the_size_of_the_history_is_a_value() -> None:
     assert setting["name"] not in str(templated())
 
 
+def memory_limits(*values: str) -> dict[str, Any]:
+    """By the name of the container."""
+    pods = (each["spec"] for each in pod_templates(templated(*values)))
+    containers = (container for pod in pods for container in pod["containers"])
+    return {one["name"]: one["resources"].get("limits", {}).get("memory") for one in containers}
+
+
+@pytest.mark.parametrize(
+    ("replicas", "others"), [("4Gi", "4Gi"), ("1.5G", "1.5G"), ("256Mi", "512Mi"), ("null", None)]
+)
+def test_memory_limits_follow_that_of_the_replicas(replicas: str, others: str | None) -> None:
+    """Of all containers that may hold all data."""
+    values = f"etcd.enabled=true,resources.limits.memory={replicas}"
+    limits = memory_limits(values)
+    assert [limits[name] for name in ("gateway", "etcd", "cliente")] == [others] * 3
+
+
+def test_own_memory_limits_stay() -> None:
+    """Also a removed one. Kubernetes refuses a limit below the request."""
+    limits = memory_limits(
+        "etcd.enabled=true,etcd.resources.requests.memory=3Gi",
+        "gateway.resources.limits.memory=300Mi,shell.resources.limits.memory=null",
+    )
+    assert (limits["gateway"], limits["cliente"], limits["etcd"]) == ("300Mi", None, "3Gi")
+
+
+def test_the_single_pod_keeps_its_sizes() -> None:
+    """`kubectl apply` can't change it. The Deployment has room for a snapshot of etcd."""
+    plain = templated("plainManifests=true,scriptNames=true,resources.limits.memory=4Gi")
+    single, managed = pod_specs(plain)["c1"], pod_specs(templated())["a-raftudp-shell"]
+    assert single["containers"][0]["resources"]["limits"] == {"memory": "512Mi"}
+    sizes = [pod["volumes"][-1]["emptyDir"]["sizeLimit"] for pod in (single, managed)]
+    assert sizes == ["64Mi", "10Gi"]
+
+
 def test_the_answers_of_etcds_api_fit_into_their_pod() -> None:
     """By default, the keys of a full store are one answer."""
-    values = yaml.safe_load((CHART / "values.yaml").read_text())
-    replica, server = (
-        parse_size(one["resources"]["limits"]["memory"]) for one in (values, values["etcd"])
-    )
+    limits = memory_limits("etcd.enabled=true")
+    replica, server = parse_size(limits["servidor"]), parse_size(limits["etcd"])
     assert default_data_bytes_maximum(replica) < default_answer_bytes(server) < server // 2
     setting = {"name": "RAFTUDP_ANSWER_BYTES_MAXIMUM", "value": "200MiB"}
     assert str(setting) in str(templated("etcd.enabled=true,etcd.answerMemory=200MiB"))
@@ -181,6 +219,7 @@ def test_prometheus_reaches_replicas_and_gateways() -> None:
         ("machine.configMap=bank", "--set machine.class=MODULE:CLASS"),
         ("gateway.ingress.enabled=true", "gateway.ingress.host=HOST"),
         ("etcd.enabled=true,etcd.clientCertificates=true", "etcd.tlsSecret=NAME"),
+        ("etcd.enabled=true,etcd.clientCertAuth=true", "etcd.tlsSecret=NAME"),
         ("serviceAccount.create=false", "serviceAccount.name=NAME"),
         ("prometheusRule.enabled=true", "--set serviceMonitor.enabled=true"),
         ("fullnameOverride=a.b", "lower-case letters"),
@@ -311,7 +350,9 @@ def test_the_values_of_the_released_chart_are_enough(tmp_path: Path) -> None:
     shutil.copy(Path(__file__).with_name("values-0.4.0.yaml"), tmp_path / "values.yaml")
     values = "backup.enabled=true,serviceMonitor.enabled=true,prometheusRule.enabled=true"
     values += ",etcd.enabled=true"
-    assert templated(values, chart=tmp_path) == templated(values)
+    # These were the defaults. The chart can't tell them from limits that a user has set.
+    limits = [f"{part}.resources.limits.memory=512Mi" for part in ("gateway", "shell")]
+    assert templated(values, chart=tmp_path) == templated(values, *limits)
 
 
 def test_etcd_is_two_pods_and_a_service() -> None:
@@ -328,3 +369,48 @@ def test_etcd_is_two_pods_and_a_service() -> None:
     settings = environment_of(pod_specs(templated("etcd.enabled=true", options))["a-raftudp-etcd"])
     assert settings["RAFTUDP_ANONYMOUS_TOKEN"] == "dns"
     assert settings["RAFTUDP_TLS_CLIENT_CA_FILE"] == "/etc/raftudp/tls/ca.crt"
+
+
+@pytest.mark.parametrize("version", ["1.20", "1.26", "1.27"])
+def test_two_servers_have_a_budget_and_prefer_different_nodes(version: str) -> None:
+    """Older versions of Kubernetes refuse the newer fields."""
+    found = templated("etcd.enabled=true,gateway.replicaCount=2", version=version)
+    by_hand = objects((DEPLOY / "server-budgets.yaml").read_text().replace("raftudp", "a-raftudp"))
+    for name in ("a-raftudp-http", "a-raftudp-etcd"):
+        budget, pod = find(found, "PodDisruptionBudget", name), pod_specs(found)[name]
+        assert budget["apiVersion"] == ("policy/v1beta1" if version == "1.20" else "policy/v1")
+        selector = find(found, "Deployment", name)["spec"]["selector"]
+        rules = pod["affinity"]["podAntiAffinity"]
+        term = rules["preferredDuringSchedulingIgnoredDuringExecution"][0]["podAffinityTerm"]
+        assert term == {"topologyKey": "kubernetes.io/hostname", "labelSelector": selector}
+        wanted = {"maxUnavailable": 1, "selector": selector}
+        if version == "1.27":
+            wanted["unhealthyPodEvictionPolicy"] = "AlwaysAllow"
+            assert find(by_hand, "PodDisruptionBudget", name)["spec"] == wanted
+        assert budget["spec"] == wanted
+        assert ("topologySpreadConstraints" in pod) == (version == "1.27")
+
+
+def test_a_single_server_has_no_budget() -> None:
+    """It would block a drain while the pod is not Ready. Budget and placement are also values."""
+    own = "etcd.affinity.nodeAffinity.a=b,etcd.topologySpreadConstraints[0].maxSkew=2"
+    found = templated("etcd.enabled=true,etcd.disruptionBudget=false", own)
+    assert [name for kind, name in by_name(found) if kind == "PodDisruptionBudget"] == ["a-raftudp"]
+    pod = pod_specs(found)["a-raftudp-etcd"]
+    assert pod["affinity"] == {"nodeAffinity": {"a": "b"}}
+    assert pod["topologySpreadConstraints"] == [{"maxSkew": 2}]
+
+
+def test_servers_read_certificates_and_users_from_whole_secrets() -> None:
+    """Kubernetes never updates a file that is mounted with subPath."""
+    pods = pod_specs(templated(*EVERYTHING))
+    assert environment_of(pods["a-raftudp-etcd"])["RAFTUDP_CLIENT_CERT_AUTH"] == "true"
+    common = {"TLS_CERTIFICATE": "tls", "TLS_KEY": "tls", "USERS": "users"}
+    for name, files in (("http", common), ("etcd", common | {"TLS_CLIENT_CA": "tls"})):
+        pod = pods[f"a-raftudp-{name}"]
+        secrets = {one["name"]: one["secret"]["secretName"] for one in pod["volumes"]}
+        mounts = {one["mountPath"]: one for one in pod["containers"][0]["volumeMounts"]}
+        for setting, secret in files.items():
+            mount = mounts[environment_of(pod)[f"RAFTUDP_{setting}_FILE"].rpartition("/")[0]]
+            assert secrets[mount["name"]] == secret
+            assert "subPath" not in mount

@@ -45,7 +45,11 @@ def test_a_backup_is_a_client_with_the_clusters_settings() -> None:
 def test_prometheus_finds_the_replicas(replica: dict[str, Any]) -> None:
     """By their labels and the name of the port, which it can reach."""
     monitoring = objects((DEPLOY / "monitoring.yaml").read_text())
-    monitor, policy = (one["spec"] for one in monitoring)
+    monitor, policy, gateway = (one["spec"] for one in monitoring)
+    assert (
+        gateway["selector"]
+        == find(kustomized("base"), "Deployment", "raftudp-http")["spec"]["selector"]
+    )
     labels = replica["metadata"]["labels"]
     assert monitor["selector"]["matchLabels"] == policy["podSelector"]["matchLabels"] == labels
     (endpoint,) = monitor["podMetricsEndpoints"]

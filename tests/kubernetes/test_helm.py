@@ -17,6 +17,7 @@ from raftudp.wire.keys import application_key_text
 from tests.integration.replicas import free_ports
 from tests.kubernetes.cluster import REGISTRY, TAG, TIMEOUT_S, Cluster, run
 from tests.kubernetes.conftest import namespace
+from tests.kubernetes.etcd_service import USERS_SECRET, VALUES, EtcdService, is_done
 from tests.kubernetes.gateway import forwarded
 from tests.kubernetes.release import WAIT, Release, example, needs_helm
 
@@ -35,15 +36,24 @@ def applications() -> Iterator[Cluster]:
 
 
 @pytest.fixture(scope="module")
-def orders(images: None, applications: Cluster) -> Iterator[Release]:
-    """A release with etcd's API, under the strictest Pod Security Standard."""
+def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdService]:
+    """A namespace with the strictest Pod Security Standard, and the Secrets for etcd's API."""
     with namespace(made=True) as shared:
         standard = "pod-security.kubernetes.io/enforce=restricted"
         run("kubectl", "label", "namespace", shared.namespace, standard)
-        release = Release(shared.namespace, "orders")
-        values = f"etcd.enabled=true,applicationKey.namespaces={{{applications.namespace}}}"
-        release.install("--set", values, *WAIT)
-        yield release
+        service = EtcdService(shared.namespace, "orders-raftudp", tmp_path_factory.mktemp("tls"))
+        service.declare_users()
+        service.renew()
+        yield service
+
+
+@pytest.fixture(scope="module")
+def orders(images: None, applications: Cluster, etcd: EtcdService) -> Release:
+    """A release in that namespace. Its API for etcd needs client certificates."""
+    release = Release(etcd.namespace, "orders")
+    values = f"applicationKey.namespaces={{{applications.namespace}}}"
+    release.install("--set", values, "--set", VALUES, *WAIT)
+    return release
 
 
 @pytest.fixture(scope="module")
@@ -76,26 +86,57 @@ def test_the_notes_can_be_copied(orders: Release) -> None:
     assert "my-app" in orders.in_client("raftudp", "access", "list")
 
 
-_ETCD_CALLS = """
-import json, sys, urllib.request
-def call(path, body, token=""):
-    request = urllib.request.Request(sys.argv[1] + path, json.dumps(body).encode())
-    if token:
-        request.add_header("Authorization", token)
-    return json.load(urllib.request.urlopen(request))
-token = call("/v3/auth/authenticate", {"name": "for-etcd", "password": sys.argv[2]})["token"]
-call("/v3/kv/put", {"key": "ZXRjZC9h", "value": "MQ=="}, token)  # etcd/a = 1
-"""
-
-
-def test_a_program_for_etcd_writes_through_the_service(orders: Release) -> None:
+def test_a_program_for_etcd_writes_through_the_service(orders: Release, etcd: EtcdService) -> None:
     """It signs in with a token, and `raftudp get` reads what it wrote."""
     in_pod = ("exec", orders.client, "--")
     token = orders.kubectl(*in_pod, "raftudp", "access", "add", "for-etcd", "--write", "etcd/")
-    words = ("python", "-c", _ETCD_CALLS, f"http://{orders.name}-etcd:2379", token.strip())
     # The servers learn of a new token a moment later.
-    orders.wait_for("a write", lambda: orders.in_client(*words), lambda errors: not errors)
+    orders.wait_for("a write", lambda: etcd.put("etcd/a", "for-etcd", token.strip()), is_done)
     assert orders.shell("get etcd/a")[0]["value"] == "1"
+
+
+def test_a_declared_user_needs_a_certificate(orders: Release, etcd: EtcdService) -> None:
+    """It is the user of the manual. Metrics need none. The list of members names no single pod."""
+    user = ("/service/a", "patroni", "choose-a-long-password")
+    assert is_done(etcd.put(*user))
+    assert orders.shell("get /service/a")[0]["value"] == "1"
+    assert etcd.put(*user, has_certificate=False).status in (400, 401)
+    assert "certificate_expiry" in etcd.call("/metrics", has_certificate=False).text
+    (member,) = json.loads(etcd.call("/v3/cluster/member/list", {}).text)["members"]
+    assert member["clientURLs"] == [f"https://{etcd.name}:2379"]
+
+
+def test_renewed_certificates_are_used_without_a_restart(
+    orders: Release, etcd: EtcdService
+) -> None:
+    """By both pods. The authority is new too."""
+    before = etcd.ready_pods(2)
+    certificate = etcd.renew()
+    # The kubelet updates files within a minute, or when the pod is changed.
+    for pod in before.values():
+
+        def served(address: str = pod.address) -> tuple[int, str]:
+            etcd.kubectl(
+                "annotate", "pods", "-l", etcd.label, "--overwrite", f"read={token_hex(4)}"
+            )
+            answer = etcd.call("/v3/cluster/member/list", {}, host=address)
+            return answer.status, answer.certificate
+
+        orders.wait_for("the new certificate", served, lambda seen: seen == (200, certificate))
+    assert etcd.pods() == before
+
+
+def test_only_one_pod_for_etcds_api_is_evicted(orders: Release, etcd: EtcdService) -> None:
+    """Its replacement can't start while the Secret with the users is missing."""
+    first, second = etcd.ready_pods(2)
+    allowed = ("get", "pdb", etcd.name, "-o", "jsonpath=allowed {.status.disruptionsAllowed}")
+    etcd.wait_for_output("allowed 1", *allowed)
+    etcd.kubectl("delete", "secret", USERS_SECRET)
+    try:
+        assert "Success" in etcd.evict(first)
+        assert "disruption budget" in etcd.evict(second)
+    finally:
+        etcd.declare_users()
 
 
 def test_two_clusters_share_a_namespace(orders: Release, bank: Release) -> None:

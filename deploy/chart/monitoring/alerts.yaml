@@ -1,5 +1,6 @@
 # Alerts for Prometheus: add this file to `rule_files`, or set prometheusRule.enabled in the chart.
 # The replicas of one cluster must have the same label `job`, and the same `namespace` if they have one.
+# Its gateways need another `job`, and its servers for etcd's API a third one.
 groups:
   - name: raftudp
     rules:
@@ -110,3 +111,75 @@ groups:
         annotations:
           summary: "{{ $labels.job }} had no backup for 26 hours."
           description: Take one now with `raftudp backup`. Then read the log of the CronJob or the timer that should have taken it.
+
+      # The rest is about gateways and servers for etcd's API.
+      - alert: RaftudpNoServerReady
+        expr: |
+          group by (namespace, job) (last_over_time(raftudp_http_ready{job=~".+"}[1d]))
+          unless on (namespace, job) (raftudp_http_ready{job=~".+"} == 1)
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No server of {{ $labels.job }} is ready, so its callers can't use the store."
+          description: Start the servers, or read their logs. If they run, they reach no replica. Run `raftudp why` then.
+
+      - alert: RaftudpServerDown
+        expr: |
+          group by (namespace, job, instance, pod) (
+            (up{job=~".+"} == 0 or raftudp_http_ready{job=~".+"} == 0)
+            and on (namespace, job) (raftudp_http_ready{job=~".+"} == 1)
+          )
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ or $labels.pod $labels.instance }} of {{ $labels.job }} does not answer, or reaches no replica."
+          description: Read its log. Start it, or repair its network.
+
+      # 501 is a call that is not served, which some clients try all the time.
+      - alert: RaftudpRequestsFailing
+        expr: |
+          sum by (namespace, job) (rate(raftudp_http_requests_total{job=~".+", route!~"/livez|/readyz|/metrics", status=~"429|500|503|504|507"}[5m]))
+          / sum by (namespace, job) (rate(raftudp_http_requests_total{job=~".+", route!~"/livez|/readyz|/metrics"}[5m]))
+          > 0.05
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "More than 5 % of the requests to {{ $labels.job }} fail because of a limit or the cluster."
+          description: The event `http_refused` in the servers' logs has the reason.
+
+      # A server uses one processor at most.
+      - alert: RaftudpServerOverloaded
+        expr: |
+          group by (namespace, job, instance, pod) (
+            raftudp_http_waiting_for_memory{job=~".+"} > 0
+            or (rate(process_cpu_seconds_total{job=~".+"}[5m]) > 0.9 and raftudp_http_ready)
+          )
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ or $labels.pod $labels.instance }} uses a whole processor, or its requests wait for memory."
+          description: Run more servers. If large answers wait, give the servers more memory, or read in pages.
+
+      # Servers report the files that they use. So this also fires if a renewal has not reached one.
+      - alert: RaftudpCertificateExpiresSoon
+        expr: min by (namespace, job, file) (raftudp_http_certificate_expiry_timestamp_seconds{job=~".+"}) - time() < 14 * 86400
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The {{ $labels.file }} of {{ $labels.job }} expires within 14 days."
+          description: Renew it. The servers use new files by themselves. If they don't, look for `certificate_invalid` in their logs.
+
+      # A certificate for one day is usually renewed eight hours before its end.
+      - alert: RaftudpCertificateExpiresNow
+        expr: min by (namespace, job, file) (raftudp_http_certificate_expiry_timestamp_seconds{job=~".+"}) - time() < 6 * 3600
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The {{ $labels.file }} of {{ $labels.job }} expires within 6 hours, or has expired. Callers can't connect then."
+          description: Renew it now. The servers use new files by themselves. If they don't, look for `certificate_invalid` in their logs.

@@ -126,6 +126,11 @@ app.kubernetes.io/component: {{ . }}
 {{- end }}
 {{- end }}
 
+{{/* The API version of a PodDisruptionBudget in this cluster. */}}
+{{- define "raftudp.budgetVersion" -}}
+policy/{{ semverCompare ">=1.21-0" .Capabilities.KubeVersion.Version | ternary "v1" "v1beta1" }}
+{{- end }}
+
 {{/* A quantity of Kubernetes, such as 1024Mi or 1.5G, in bytes. The API server rewrites 1024Mi as 1Gi. */}}
 {{- define "raftudp.bytes" -}}
 {{- $units := dict "" 1 "m" 0.001 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "Pi" 1125899906842624 }}

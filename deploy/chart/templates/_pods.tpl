@@ -48,6 +48,29 @@ securityContext:
     drop: [ALL]
 {{- end }}
 
+{{/*
+The resources of a container that may hold all data. Takes a list: the context, and its `resources`.
+The memory limit `auto` becomes that of the replicas, from which the data limit follows. It is at
+least 512Mi, which the servers' buffers need with little data too, and at least the request.
+*/}}
+{{- define "raftudp.resourcesForData" -}}
+{{- $resources := deepCopy (last . | default dict) }}
+{{- if eq (toString ($resources.limits).memory) "auto" }}
+{{- $limit := (((first .).Values.resources).limits).memory }}
+{{- if $limit }}
+{{- range list "512Mi" ($resources.requests).memory | compact }}
+{{- if gt (include "raftudp.bytes" . | int64) (include "raftudp.bytes" $limit | int64) }}
+{{- $limit = . }}
+{{- end }}
+{{- end }}
+{{- $_ := set $resources.limits "memory" $limit }}
+{{- else }}
+{{- $_ := unset $resources.limits "memory" }}
+{{- end }}
+{{- end }}
+{{- toYaml $resources }}
+{{- end }}
+
 {{- define "raftudp.env.namespace" -}}
 - name: NAMESPACE
   valueFrom:

@@ -1,7 +1,7 @@
 {{/*
-The Service and the Deployment of a stateless server in front of the replicas. Takes a list: the
-context, the server's values, and a dict with `component`, `command` and `port`, and optionally
-`portName` and `settings`.
+The Service, the Deployment and the disruption budget of a stateless server in front of the replicas.
+Takes a list: the context, the server's values, and a dict with `component`, `command` and `port`, and
+optionally `portName` and `settings`.
 */}}
 {{- define "raftudp.server" -}}
 {{- $values := index . 1 }}
@@ -9,6 +9,7 @@ context, the server's values, and a dict with `component`, `command` and `port`,
 {{- with first . }}
 {{- $names := include "raftudp.names" . | fromYaml }}
 {{- $name := print $names.prefix "-" $server.command }}
+{{- $isRecent := and (not .Values.plainManifests) (semverCompare ">=1.27-0" .Capabilities.KubeVersion.Version) }}
 {{- $scheme := empty $values.tlsSecret | ternary "HTTP" "HTTPS" -}}
 apiVersion: v1
 kind: Service
@@ -41,16 +42,34 @@ spec:
       # So the server is not process 1: for that, the kernel ignores SIGTERM until there is a handler.
       shareProcessNamespace: true
       {{- include "raftudp.pod" . | nindent 6 }}
-      {{- if gt (int $values.replicaCount) 1 }}
       affinity:
+        {{- with $values.affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
+            {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
             - weight: 100
               podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
+                topologyKey: {{ . }}
                 labelSelector:
                   matchLabels:
                     app: {{ $name }}
+            {{- end }}
+        {{- end }}
+      {{- if $values.topologySpreadConstraints }}
+      topologySpreadConstraints:
+        {{- toYaml $values.topologySpreadConstraints | nindent 8 }}
+      {{- else if $isRecent }}
+      # The affinity counts the old pods of a rollout too, so the new ones could end up on one node.
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          matchLabelKeys: [pod-template-hash]
+          labelSelector:
+            matchLabels:
+              app: {{ $name }}
       {{- end }}
       containers:
         - name: {{ $server.component }}
@@ -63,6 +82,9 @@ spec:
             {{- if $values.tlsSecret }}
             {{- $_ := set $defaults "RAFTUDP_TLS_CERTIFICATE_FILE" "/etc/raftudp/tls/tls.crt" }}
             {{- $_ := set $defaults "RAFTUDP_TLS_KEY_FILE" "/etc/raftudp/tls/tls.key" }}
+            {{- end }}
+            {{- if $values.usersSecret }}
+            {{- $_ := set $defaults "RAFTUDP_USERS_FILE" "/etc/raftudp/users/users.toml" }}
             {{- end }}
             {{- include "raftudp.env.settings" (list $defaults $values.extraEnv) | nindent 12 }}
           ports:
@@ -96,7 +118,8 @@ spec:
             preStop:
               exec:
                 command: [sleep, "3"]
-          {{- include "raftudp.container" $values.resources | nindent 10 }}
+          {{- include "raftudp.container" (include "raftudp.resourcesForData" (list . $values.resources) | fromYaml) | nindent 10 }}
+          # Whole directories: Kubernetes never updates a file that is mounted with subPath.
           volumeMounts:
             {{- include "raftudp.keyMount" $names | nindent 12 }}
             - name: token
@@ -105,6 +128,11 @@ spec:
             {{- if $values.tlsSecret }}
             - name: tls
               mountPath: /etc/raftudp/tls
+              readOnly: true
+            {{- end }}
+            {{- if $values.usersSecret }}
+            - name: users
+              mountPath: /etc/raftudp/users
               readOnly: true
             {{- end }}
             {{- with $values.extraVolumeMounts }}
@@ -125,8 +153,31 @@ spec:
             secretName: {{ . }}
             defaultMode: 0440
         {{- end }}
+        {{- with $values.usersSecret }}
+        - name: users
+          secret:
+            secretName: {{ . }}
+            defaultMode: 0440
+        {{- end }}
         {{- with $values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
+{{- /* A budget can't protect a single pod. It would only block a drain while that is not Ready. */}}
+{{- $hasBudget := and (gt (int $values.replicaCount) 1) (ne (toString $values.disruptionBudget) "false") }}
+{{- if and $hasBudget (not .Values.plainManifests) }}
+---
+apiVersion: {{ include "raftudp.budgetVersion" . }}
+kind: PodDisruptionBudget
+{{ include "raftudp.metadata" (list . $name (dict "component" $server.component)) }}
+spec:
+  maxUnavailable: 1
+  {{- if $isRecent }}
+  # These pods have no data, so one that is not Ready may always go.
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  {{- end }}
+  selector:
+    matchLabels:
+      app: {{ $name }}
+{{- end }}
 {{- end }}
 {{- end }}

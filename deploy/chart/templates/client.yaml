@@ -39,7 +39,10 @@ containers:
         value: /tmp
     command: [sh, -c, "trap 'exit 0' TERM INT; sleep infinity & wait"]
     {{- end }}
-    {{- include "raftudp.container" .Values.shell.resources | nindent 4 }}
+    {{- /* A single pod can't be changed, so it keeps its sizes: `kubectl apply` would fail. */}}
+    {{- $fixed := dict "Values" (dict "resources" (dict "limits" (dict "memory" "512Mi"))) }}
+    {{- $resources := include "raftudp.resourcesForData" (list (.Values.plainManifests | ternary $fixed .) .Values.shell.resources) }}
+    {{- include "raftudp.container" (fromYaml $resources) | nindent 4 }}
     volumeMounts:
       {{- include "raftudp.keyMount" $names | nindent 6 }}
       - name: scratch
@@ -49,8 +52,8 @@ containers:
   {{- end }}
 volumes:
   {{- include "raftudp.keyVolume" $names | nindent 2 }}
-  # The shell's history, for the arrow keys.
+  # The shell's history, and files that are copied into the pod.
   - name: scratch
     emptyDir:
-      sizeLimit: 64Mi
+      sizeLimit: {{ .Values.shell.temporarySize | default (.Values.plainManifests | ternary "64Mi" "10Gi") }}
 {{- end }}

@@ -1,7 +1,7 @@
 {{- $names := include "raftudp.names" . | fromYaml -}}
 {{- if not .Values.plainManifests -}}
 # Limits evictions, for example when nodes are drained, to one replica at a time.
-apiVersion: policy/{{ semverCompare ">=1.21-0" .Capabilities.KubeVersion.Version | ternary "v1" "v1beta1" }}
+apiVersion: {{ include "raftudp.budgetVersion" . }}
 kind: PodDisruptionBudget
 {{ include "raftudp.metadata" (list . $names.prefix) }}
 spec:

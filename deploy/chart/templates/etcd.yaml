@@ -3,16 +3,19 @@
 {{- /* The same as in values.yaml, for `helm upgrade --reuse-values` of a chart that had none. */ -}}
 {{- $defaults := dict "replicaCount" 2 "service" (dict "type" "ClusterIP" "port" 2379) "extraEnv" list -}}
 {{- $etcd := mergeOverwrite $defaults (deepCopy .Values.etcd) -}}
-{{- $resources := dict "requests" (dict "cpu" "20m" "memory" "96Mi") "limits" (dict "memory" "1Gi") -}}
+{{- $resources := dict "requests" (dict "cpu" "20m" "memory" "96Mi") "limits" (dict "memory" "auto") -}}
 {{- $_ := set $etcd "resources" ($etcd.resources | default $resources) -}}
 {{- $settings := dict -}}
 {{- with $etcd.anonymousToken }}{{ $_ := set $settings "RAFTUDP_ANONYMOUS_TOKEN" . }}{{ end -}}
 {{- with $etcd.answerMemory }}{{ $_ := set $settings "RAFTUDP_ANSWER_BYTES_MAXIMUM" . }}{{ end -}}
-{{- if and $etcd.clientCertificates (not $etcd.tlsSecret) -}}
-{{- fail "etcd.clientCertificates needs TLS. Add --set etcd.tlsSecret=NAME, a Secret that also has the field ca.crt." -}}
-{{- else if $etcd.clientCertificates -}}
+{{- range $value := list "clientCertificates" "clientCertAuth" -}}
+{{- if and (get $etcd $value) (not $etcd.tlsSecret) -}}
+{{- fail (printf "etcd.%s needs TLS. Add --set etcd.tlsSecret=NAME, a Secret that also has the field ca.crt." $value) -}}
+{{- else if get $etcd $value -}}
 {{- $_ := set $settings "RAFTUDP_TLS_CLIENT_CA_FILE" "/etc/raftudp/tls/ca.crt" -}}
 {{- end -}}
+{{- end -}}
+{{- if $etcd.clientCertAuth }}{{ $_ := set $settings "RAFTUDP_CLIENT_CERT_AUTH" "true" }}{{ end -}}
 # etcd's API at {{ $names.prefix }}-etcd:{{ $etcd.service.port }}. The port has gRPC and JSON, so its name is not `http`: a service mesh
 # would take that for HTTP/1.1 only.
 {{ include "raftudp.server" (list . $etcd (dict "component" "etcd" "command" "etcd" "port" 2379 "portName" "client" "settings" $settings)) }}

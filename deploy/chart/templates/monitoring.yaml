@@ -5,7 +5,10 @@
 {{- fail "prometheusRule needs the metrics of the ServiceMonitor. Add --set serviceMonitor.enabled=true." }}
 {{- end }}
 {{- /* The file has a selector that matches all clusters. Here it gets that of this release. */}}
-{{- $selector := printf `namespace="%s", job="%s-metrics"` .Release.Namespace $names.prefix }}
+{{- $jobs := list "metrics" }}
+{{- if and .Values.gateway.enabled .Values.gateway.replicaCount }}{{ $jobs = append $jobs "http" }}{{ end }}
+{{- if and (.Values.etcd).enabled (dig "replicaCount" 2 (.Values.etcd | default dict)) }}{{ $jobs = append $jobs "etcd" }}{{ end }}
+{{- $selector := printf `namespace="%s", job=~"%s-(%s)"` .Release.Namespace $names.prefix (join "|" $jobs) }}
 {{- $text := .Files.Get "monitoring/alerts.yaml" | replace `job=~".+"` $selector }}
 {{- $hours := $values.backupAgeHours | default 26 | int }}
 {{- $text = $text | replace "26h" (print $hours "h") | replace "26 " (print $hours " ") }}
