@@ -20,7 +20,7 @@ from raftudp.client.results import Administered, Found
 from raftudp.errors import BackupError, ClientError, NotDone
 from raftudp.feature_level import KEYSPACE, ONE_REVISION
 from raftudp.store.keys.items import Item
-from raftudp.store.keys.records import KeyValue
+from raftudp.store.keys.records import KeyValue, checksum_with
 from raftudp.store.keys.revisions import STEP
 
 TELL_CHANGES: Final = 20_000
@@ -45,8 +45,8 @@ class LoadTarget(Protocol):
     def advance_revision(self, minimum: int, *, timeout: float) -> int:
         """Continue at this revision, or by the leader's time of day. Returns the new one."""
 
-    def finish_restore(self, revision: int, keys: int, *, timeout: float) -> None:
-        """All keys of etcd's snapshot with this revision are written."""
+    def finish_restore(self, revision: int, checksum: int, *, timeout: float) -> None:
+        """All keys of etcd's snapshot with this revision and checksum are written."""
 
     def raise_token(self, latest: int, *, timeout: float) -> None:
         """Give out only fencing tokens above this one from now on."""
@@ -93,6 +93,8 @@ class Loader:
         self._settings = settings
         self._level: int | None = None
         """A feature level that the cluster is known to have. None before `raise_revisions`."""
+        self._checksum = 0
+        """Of the keys of etcd's snapshot, when `_changes` has seen them all."""
 
     def is_outdated(self, present: Item, wanted: KeyValue) -> bool:
         """Whether a key must be written again, although it has the right value."""
@@ -176,7 +178,7 @@ class Loader:
         yield from (change.key for change, _ in self._make(expired))
         if (facts := self.facts).etcd is not None:
             self._target.finish_restore(
-                facts.revision, facts.keys, timeout=self._settings.timeout_s
+                facts.revision, self._checksum, timeout=self._settings.timeout_s
             )
 
     def _make(
@@ -194,8 +196,10 @@ class Loader:
         self, pairs: Callable[[], Iterable[Pair]], may_expire: set[bytes]
     ) -> Iterator[ConditionalChange]:
         """All changes in their order. Adds the present keys that expire to `may_expire`."""
-        has_expiring = False
+        has_expiring, self._checksum = False, 0
         for present, wanted in pairs():
+            if wanted is not None and self.facts.etcd is not None:
+                self._checksum = checksum_with(self._checksum, wanted.item)
             if present is not None and present.expires and wanted is not None:
                 may_expire.add(present.item.key)
             if wanted is not None and wanted.expires:

@@ -861,9 +861,9 @@ class Client(ClientBase):
         advance = AdvanceRevision(min(minimum, REVISION_MINIMUM_MAXIMUM))
         return self._call(advance, Executed, timeout).receipt.revision
 
-    def finish_restore(self, revision: int, keys: int, *, timeout: float) -> None:
-        """All keys of etcd's snapshot with this revision are written."""
-        self._call(FinishRestore(revision, keys), Executed, timeout)
+    def finish_restore(self, revision: int, checksum: int, *, timeout: float) -> None:
+        """All keys of etcd's snapshot with this revision and checksum are written."""
+        self._call(FinishRestore(revision, checksum), Executed, timeout)
 
     def grant_leases(self, ttls_ms: Mapping[int, int], *, timeout: float) -> None:
         """Create leases with these IDs. Those that exist are renewed."""

@@ -131,6 +131,10 @@ class KeyspaceModel:
                     self._write_again(confirmed, index)
             case commands.AdvanceRevision(minimum):
                 self._advance(index, minimum, 1)
+            case commands.RestoreKey():
+                self._restore(operation, index)
+            case commands.FinishRestore():
+                self.note_moment(index)
             case _:
                 pass
 
@@ -138,6 +142,20 @@ class KeyspaceModel:
         within, leases = operation.within, {*_leases_of(operation)} - {0}
         keys = [key for key, item in self.keys.items() if item.lease in leases]
         return within is None or all(key.startswith(within) for key in keys)
+
+    def _restore(self, operation: commands.RestoreKey, index: int) -> None:
+        key, expected, value, created, version, lease, _, kept = operation
+        before, now = self.keys.get(key), index + self._offset
+        if (before and before.value) != expected:
+            return
+        if lease and lease not in self._leases:
+            self._delete([key] if before else [], index)
+            return
+        modified = min(kept or now, now)
+        self._change(key, index, value)
+        self.keys[key] = KeyValue(key, value, min(created, modified), modified, version, lease)
+        self.events[-1] = (now, key, self.keys[key], before)
+        self.note_moment(index)
 
     def _advance(self, index: int, minimum: int, steps: int) -> None:
         self._offset = max(self._offset + steps * 2**20, minimum - index)

@@ -8,6 +8,7 @@ import json
 import struct
 import tempfile
 from collections.abc import Iterator
+from functools import reduce
 from pathlib import Path
 
 import pytest
@@ -33,7 +34,7 @@ from raftudp.limits import (
 )
 from raftudp.marker.file_marker import FileMarker
 from raftudp.store.keys.items import Item
-from raftudp.store.keys.records import KeyValue
+from raftudp.store.keys.records import KeyValue, checksum_with
 from tests.administration.etcd_files import (
     PAGE_BYTES,
     Pairs,
@@ -212,7 +213,8 @@ def test_a_restore_keeps_tokens_and_corrects_revisions(tmp_path: Path) -> None:
     target, told = Target([*held, Item(TOKEN_RECORD_PREFIX + b"a", b"", 1)]), list[str]()
     run_restore(prepare(tmp_path), target, tell=told.append)
     assert [*writes(target)] == [KEYS[2], KEYS[0]] and len(target.held) == 4
-    assert target.steps[:2] == ["level", 7 + ETCD_LEAD] and target.steps[-1] == ("finish", 7, 3)
+    assert target.steps[:2] == ["level", 7 + ETCD_LEAD]
+    assert target.steps[-1] == ("finish", 7, reduce(checksum_with, KEYS, 0))
     for warning in ("may lack the latest writes", "CORRUPT", "users and roles", "does not exist"):
         assert warning in " ".join(told)
 

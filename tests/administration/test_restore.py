@@ -126,8 +126,8 @@ class Target:
         self.steps.append(minimum)
         return minimum
 
-    def finish_restore(self, revision: int, keys: int, *, timeout: float) -> None:
-        self.steps.append(("finish", revision, keys))
+    def finish_restore(self, revision: int, checksum: int, *, timeout: float) -> None:
+        self.steps.append(("finish", revision, checksum))
 
     def ask_diagnosis(
         self, servers: Iterable[str], *, timeout: float

@@ -2,21 +2,38 @@
 
 from __future__ import annotations
 
+from functools import reduce
+
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from raftudp.encoding import cbor
 from raftudp.encoding.keyspace import decode_operation
+from raftudp.encoding.records import decode_command
 from raftudp.errors import DecodeError
 from raftudp.feature_level import KEYSPACE, ONE_REVISION
 from raftudp.limits import LOCK_PREFIX
+from raftudp.simulation.keyspace_model import select
+from raftudp.simulation.witness import Model
 from raftudp.store.commands import Delete, Operation, Outcome, Put
 from raftudp.store.keys import commands as k
+from raftudp.store.keys.records import KeyValue, checksum_with
 from raftudp.store.state_machine import ReplicatedState
 from tests.store.applying import apply, execute, read_all, write
-from tests.store.test_keyspace import through_stream
+from tests.store.test_keyspace import (
+    ALL,
+    apply_up_to,
+    log_of,
+    operations,
+    programs,
+    small_blocks,
+    through_stream,
+)
 from tests.store.test_old_limits import machine_at
 
 KEY = k.RestoreKey(b"a", None, b"v", 20, 3, 0, mod_revision=50)
+CHECKSUM = checksum_with(0, KeyValue(b"a", b"v", 20, 50, 3, 0))
 
 
 def restored(*meanwhile: Operation, revision: int = 60) -> ReplicatedState:
@@ -27,7 +44,7 @@ def restored(*meanwhile: Operation, revision: int = 60) -> ReplicatedState:
         k.AdvanceRevision(2**40),
         KEY,
         *meanwhile,
-        k.FinishRestore(revision, 1),
+        k.FinishRestore(revision, CHECKSUM),
     )
     return machine
 
@@ -44,10 +61,45 @@ def test_only_the_revision_of_the_snapshot_is_continued() -> None:
         assert store.revisions.advanced(99, 0, 2).continued(60) == 60
 
 
-@pytest.mark.parametrize("meanwhile", [Put(b"a", b"v"), Put(b"b", b""), Delete(b"a")])
+@pytest.mark.parametrize(
+    "meanwhile",
+    [
+        Put(b"a", b"v"),
+        Put(b"b", b""),
+        Delete(b"a"),
+        KEY._replace(expected=b"v", value=b"of another snapshot"),
+        KEY._replace(expected=b"v", mod_revision=49),
+    ],
+)
 def test_a_change_during_the_restore_is_not_missed(meanwhile: Operation) -> None:
     """The snapshot's revision is compacted then."""
     assert restored(meanwhile).store.revisions.continued(60) == 60
+
+
+def test_a_change_before_the_advance_is_not_missed() -> None:
+    """A client writes while the administrator is asked. Its revision is below the snapshot's."""
+    machine = machine_at(ONE_REVISION)
+    execute(machine, Put(b"a", b"other"), k.AdvanceRevision(2**40), KEY)
+    execute(machine, k.FinishRestore(60, CHECKSUM))
+    assert machine.store.revisions.continued(60) == 60
+
+
+@given(programs, st.lists(operations, max_size=2))
+def test_only_equal_keys_are_continued(first: list[Operation], meanwhile: list[Operation]) -> None:
+    """The model's keys after `first` are the snapshot. A replica that loads its state agrees."""
+    first = [*first, k.AdvanceRevision(2**40)]
+    saved = select(Model(log_of([], first)).keyspace.keys, *ALL)
+    end = k.FinishRestore(2**39, reduce(checksum_with, saved, 0))
+    log = log_of([], [*first, *meanwhile, end])
+    with small_blocks():
+        machine = ReplicatedState(decode_command)
+        apply_up_to(machine, log, len(log) - 1)
+        loaded = through_stream(read_all(machine.freeze()), len(log) - 1, ONE_REVISION)
+        for one in (machine, loaded):
+            apply_up_to(one, log, len(log))
+    is_equal = select(Model(log).keyspace.keys, *ALL) == saved
+    assert machine.store.revisions.restored == (end.revision if is_equal else 0)
+    assert loaded.digest() == machine.digest()
 
 
 def test_a_revision_that_this_cluster_gave_out_is_not_continued() -> None:

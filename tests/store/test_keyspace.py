@@ -58,6 +58,7 @@ TINY = HistoryLimits(block_changes=2, single_deletions=1)
 keys = st.sampled_from([bytes([letter]) for letter in b"abcdefghst"])
 values = st.binary(max_size=2)
 leases = st.sampled_from([0, 1, -2])
+numbers = st.sampled_from([1, 5, 1_000])
 ends = keys | st.sampled_from([b"", b"\0"])
 assigns = st.builds(k.PutKey, keys, values, leases, st.just(False), st.just(False))
 steps = st.lists(assigns | st.builds(k.DeleteRange, keys, ends), max_size=4).map(tuple)
@@ -75,6 +76,18 @@ operations: st.SearchStrategy[Operation] = st.one_of(
     st.builds(k.GrantLease, leases.filter(bool), st.just(1_000)),
     st.builds(k.RevokeLease, leases, st.none()),
     st.builds(k.AdvanceEpoch, st.just(0), st.just(2), st.none() | st.integers(0, 40)),
+    st.builds(
+        k.RestoreKey,
+        keys,
+        st.none() | values,
+        values,
+        numbers,
+        numbers,
+        leases,
+        st.just(0),
+        numbers,
+    ),
+    st.builds(k.FinishRestore, numbers, st.just(0)),
 )
 programs = st.lists(operations, min_size=8, max_size=25)
 

@@ -258,8 +258,8 @@ class FinishRestore(NamedTuple):
     """
 
     revision: int
-    keys: int
-    """How many keys the snapshot has."""
+    checksum: int
+    """Of the snapshot's keys in their order; see `records.checksum_with`."""
 
 
 _OfClients: TypeAlias = (

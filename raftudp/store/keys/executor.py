@@ -51,15 +51,23 @@ from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.range_reads import SEEK_WORK, window_at
 from raftudp.store.keys.records import (
     KeyValue,
+    checksum_with,
     head_bytes,
     index_of,
     key_value_of,
     lease_of,
-    revision_of,
 )
 from raftudp.store.keys.shared_leases import FIND_WORK, lease_name
 from raftudp.store.keys.visibility import USER_KEYS, deletable_intervals
-from raftudp.store.work import BYTES_PER_KEY, CHANGE_WORK, STEP_WORK, Steps, finish, work_of
+from raftudp.store.work import (
+    BYTES_PER_KEY,
+    CHANGE_WORK,
+    PASSED_PER_KEY,
+    STEP_WORK,
+    Steps,
+    finish,
+    work_of,
+)
 
 _RELATIONS: Final[tuple[Any, ...]] = (operator.eq, operator.gt, operator.lt, operator.ne)
 """In the order of `Relation`."""
@@ -67,6 +75,8 @@ COMPARISON_WORK: Final = 3
 """For a comparison, besides its keys."""
 CUT_WORK: Final = 4 * SEEK_WORK
 """To delete a range, besides the keys that are deleted one by one."""
+CHECKED_KEY_WORK: Final = 3
+"""To add a key to a checksum."""
 LEASED_KEY_WORK: Final = 2 * CHANGE_WORK
 """To delete a key, and to take it off its lease."""
 DELETED_PER_STEP: Final = STEP_WORK // LEASED_KEY_WORK
@@ -217,7 +227,9 @@ class KeyspaceExecutor:
             case RevokeLease(lease) | ExpireSharedLease(lease):
                 return 2 * SEEK_WORK + LEASED_KEY_WORK * self.store.shared_leases.count_keys(lease)
             case FinishRestore():
-                return CHANGE_WORK + len(self.store)
+                return work_of(
+                    CHANGE_WORK + CHECKED_KEY_WORK * len(self.store), self.store.size_bytes
+                )
             case _:
                 return CHANGE_WORK
 
@@ -449,16 +461,20 @@ class KeyspaceExecutor:
         return Failure.NONE
 
     def _finish_restore(self, operation: FinishRestore, index: int) -> Steps[None]:
-        """Other clients may have written during the restore, or a lease may have ended."""
-        store, count, latest = self.store, 0, 0
+        """Other clients or another restore may have written meanwhile, or a lease may have ended.
+
+        Revisions don't show that: a write before the advance may have one below the snapshot's.
+        """
+        store, checksum = self.store, 0
         after, more = None, True
         while more:
             keys, records, more = store.records.page(after)
+            yield SEEK_WORK + len(keys) // PASSED_PER_KEY
             for after, record in zip(keys, records, strict=True):
                 if USER_KEYS.shows(after):
-                    count, latest = count + 1, max(latest, revision_of(record))
-            yield SEEK_WORK + len(keys)
-        is_same = count == operation.keys and latest <= operation.revision
+                    checksum = checksum_with(checksum, key_value_of(after, record))
+                yield work_of(CHECKED_KEY_WORK, len(after) + len(record))
+        is_same = checksum == operation.checksum
         store.revisions = store.revisions.after_restore(index, operation.revision if is_same else 0)
         store.changed_at = index
 

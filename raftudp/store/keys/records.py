@@ -11,6 +11,7 @@ Below the feature level `KEYSPACE` all records are short. So raising the level c
 from __future__ import annotations
 
 import struct
+import zlib
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
@@ -26,6 +27,7 @@ LONG_HEAD_BYTES: Final = _LONG_HEAD.size
 NUMBERS: Final = struct.Struct(">QQq")
 """The end of a long head: create revision, version and lease."""
 NUMBERS_AT: Final = LONG_HEAD_BYTES - NUMBERS.size
+_CHECKED: Final = struct.Struct(">IIQQQq")
 _LONG_BIT: Final = LONG_FLAG << 8 * (REVISION_BYTES - 1)
 _INDEX_MASK: Final = _LONG_BIT - 1
 
@@ -73,6 +75,13 @@ def key_value_of(key: bytes, record: bytes) -> KeyValue:
         return new_tuple(KeyValue, (key, value, created, modified, version, lease))
     index = int.from_bytes(record[:REVISION_BYTES])
     return new_tuple(KeyValue, (key, record[REVISION_BYTES:], index, index, 1, 0))
+
+
+def checksum_with(checksum: int, item: KeyValue) -> int:
+    """The CRC-32 of some keys with their values and numbers, after one more. That of none is 0."""
+    key, value, created, modified, version, lease = item
+    numbers = _CHECKED.pack(len(key), len(value), created, modified, version, lease)
+    return zlib.crc32(value, zlib.crc32(numbers + key, checksum))
 
 
 def head_bytes(record: bytes) -> int:
