@@ -42,6 +42,14 @@ FIRST_BYTES: Final = f'{{"{_NAME}":'.encode()
 _LINE_BYTES_MAXIMUM: Final = 1 * KIB
 _READ_BYTES: Final = 256 * KIB
 _SHOWN_CHARACTERS: Final = 60
+_COMPRESSIONS: Final = {
+    b"\x1f\x8b": "gzip",
+    b"PK\x03\x04": "zip",
+    b"\x28\xb5\x2f\xfd": "zstd",
+    b"\xfd7zXZ": "xz",
+    b"BZh": "bzip2",
+}
+"""By the first bytes of their files."""
 
 
 class EtcdFacts(NamedTuple):
@@ -369,6 +377,9 @@ def _read_line(path: BackupSource, file: BinaryIO) -> tuple[str, str]:
             f"{path} can't be used: it was converted to text, as `>` does in Windows PowerShell."
             " Make the backup again in cmd.exe."
         )
+    for first_bytes, name in _COMPRESSIONS.items():
+        if line.startswith(first_bytes):
+            raise BackupError(f"{path} is compressed with {name}. Unpack it first.")
     try:
         facts = json.loads(line)
         written = facts[_NAME]

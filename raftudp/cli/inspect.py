@@ -15,7 +15,7 @@ import click
 
 from raftudp.administration.backup_file import BackupFacts, EtcdFacts
 from raftudp.administration.backup_formats import open_backup
-from raftudp.administration.backup_places import STANDARD_STREAM, source_at
+from raftudp.administration.backup_places import STANDARD_STREAM, etcd_file_in, source_at
 from raftudp.client.inspection.json_fields import item_fields
 from raftudp.common.program import FAILED, WRONG_SETTINGS, examples, json_option, option
 from raftudp.common.sizes import size_text
@@ -70,7 +70,8 @@ def inspect_command(directory: Path, with_keys: bool, as_json: bool) -> None:
     directory, the end of its log may look incomplete. Exit status: 0 in order, 1 damaged or not
     restorable, 2 wrong usage.
     """
-    if directory.is_file() or str(directory) == STANDARD_STREAM:
+    is_stream = str(directory) == STANDARD_STREAM or directory.is_fifo()
+    if is_stream or directory.is_file() or etcd_file_in(directory):
         _inspect_backup(directory, with_keys=with_keys, as_json=as_json)
         return
     files = ReadOnlyFiles(directory)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import fcntl
+import gzip
 import io
 import json
+import os
 import struct
 import tempfile
 from collections.abc import Iterator
@@ -198,6 +200,25 @@ def test_a_large_pipe_needs_a_directory(tmp_path: Path, monkeypatch: pytest.Monk
     monkeypatch.setattr(backup_places, "ETCD_INPUT_MEMORY_BYTES", len(FILE) - 1)
     with pytest.raises(BackupError, match="set TMPDIR"):
         read(ReadOnce("input", Pipe(FILE)))
+
+
+@pytest.mark.parametrize("folder", ["", "member", "member/snap"])
+def test_for_a_folder_of_etcd_its_file_is_named(tmp_path: Path, folder: str) -> None:
+    """It must not look like the empty data directory of a replica."""
+    file = tmp_path / "backup/member/snap/db"
+    file.parent.mkdir(parents=True)
+    file.write_bytes(FILE)
+    shown = CliRunner().invoke(inspect_command, [str(tmp_path / "backup" / folder)])
+    assert shown.exit_code == 1 and f"Give this file:\n{file}" in shown.output
+
+
+def test_a_compressed_file_or_a_named_pipe_gets_advice(tmp_path: Path) -> None:
+    """Backup jobs often compress. `<(zcat FILE)` gives the name of a pipe."""
+    with pytest.raises(BackupError, match=r"is compressed with gzip\. Unpack it"):
+        read(gzip.compress(FILE))
+    os.mkfifo(tmp_path / "pipe")
+    shown = CliRunner().invoke(inspect_command, [str(tmp_path / "pipe")])
+    assert shown.exit_code == 1 and "is a pipe. Give - in its place" in shown.output
 
 
 def writes(target: Target) -> Iterator[KeyValue | None]:
