@@ -6,13 +6,13 @@ The package `protobuf` belongs to the extra `etcd`, and a restore must work with
 from __future__ import annotations
 
 import struct
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from raftudp.errors import DecodeError
 from raftudp.limits import SHARED_LEASE_MS_MAXIMUM
 from raftudp.store.keys.records import KeyValue
 
-Fields: TypeAlias = dict[int, int | bytes]
+Fields: TypeAlias = list[Any]
 _NUMBER, _BYTES = 0, 2
 """The wire types of protobuf that etcd's records have."""
 _REVISION: Final = struct.Struct(">Q9x")
@@ -33,18 +33,15 @@ def revision_from(name: bytes) -> tuple[int, bool]:
 
 def key_value_from(record: bytes) -> KeyValue:
     """A record of the bucket `key`. That of a deletion has only the key."""
-    fields = _fields(record)
-    key, value = fields.pop(1, b""), fields.pop(5, b"")
-    numbers = [_number(fields.pop(field, 0)) for field in (2, 3, 4, 6)]
-    if fields or not key or not isinstance(key, bytes) or not isinstance(value, bytes):
+    key, created, modified, version, value, lease = _fields(record, [b"", 0, 0, 0, b"", 0])
+    if not key:
         raise DecodeError("it is not a key with a value")
-    return KeyValue(key, value, *numbers)
+    return KeyValue(key, value, created, modified, version, lease)
 
 
 def lease_from(name: bytes, record: bytes) -> tuple[int, int]:
     """The ID of a lease, and its whole time to live in milliseconds."""
-    fields = _fields(record)
-    lease, ttl_s = _number(fields.get(1, 0)), _number(fields.get(2, 0))
+    lease, ttl_s, _remaining_s = _fields(record, [0, 0, 0])
     ttl_ms = 1_000 * max(ttl_s, _LEASE_S_MINIMUM)
     if not lease or name != lease.to_bytes(8, signed=True) or ttl_ms > SHARED_LEASE_MS_MAXIMUM:
         raise DecodeError(f"the lease {name[:8].hex()} is invalid")
@@ -53,29 +50,29 @@ def lease_from(name: bytes, record: bytes) -> tuple[int, int]:
 
 def alarm_from(name: bytes) -> str:
     """What etcd calls an alarm. The whole record is in its name."""
-    return _ALARMS.get(_number(_fields(name).get(2, 0)), "unknown")
+    return _ALARMS.get(_fields(name, [0, 0])[1], "unknown")
 
 
-def _number(value: int | bytes) -> int:
-    if isinstance(value, bytes):
-        raise DecodeError("a field is not a number")
-    return value - 2**64 if value >= 2**63 else value
-
-
-def _fields(record: bytes) -> Fields:
-    fields: Fields = {}
-    at = 0
-    while at < len(record):
-        field, kind = divmod(record[at], 8)
-        number, at = _varint(record, at + 1)
-        if kind not in (_NUMBER, _BYTES) or field in fields or not 1 <= field <= 15:
-            raise DecodeError("a field is unknown or repeated")
-        if kind == _NUMBER:
-            fields[field] = number
-        elif (end := at + number) <= len(record):
-            fields[field], at = record[at:end], end
-        else:
-            raise DecodeError("a field is longer than its record")
+def _fields(record: bytes, absent: Fields) -> Fields:
+    """The fields 1, 2 and so on. `absent` has their defaults, which tell their types."""
+    fields, at, last, size_bytes = [*absent], 0, 0, len(record)
+    try:
+        while at < size_bytes:
+            field, kind, number = record[at] >> 3, record[at] & 7, record[at + 1]
+            at += 2
+            if number >= 0x80:
+                number, at = _varint(record, at - 1)
+            if field <= last or kind != (_NUMBER if absent[field - 1] == 0 else _BYTES):
+                raise DecodeError("a field is repeated, or has a wrong type")
+            last = field
+            if kind == _BYTES:
+                fields[field - 1] = record[at : (at := at + number)]
+            else:
+                fields[field - 1] = number - 2**64 if number >= 2**63 else number
+    except IndexError:
+        raise DecodeError("a field is unknown or incomplete") from None
+    if at > size_bytes:
+        raise DecodeError("a field is longer than its record")
     return fields
 
 
