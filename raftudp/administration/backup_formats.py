@@ -6,6 +6,7 @@ import fcntl
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from io import BufferedReader
+from pathlib import Path
 from typing import IO
 
 from raftudp.administration.backup_file import FIRST_BYTES, Backup, OwnBackup
@@ -17,6 +18,8 @@ from raftudp.errors import BackupError
 @contextmanager
 def open_backup(source: BackupSource) -> Iterator[Backup]:
     """Read and check all of it. Raises BackupError if it is incomplete or damaged."""
+    if isinstance(source, Path) and (db := etcd_file_in(source)) is not None:
+        raise BackupError(f"{source} is a folder of etcd. Give this file:\n{db}")
     with ExitStack() as stack:
         if not _is_from_etcd(source):
             yield OwnBackup(source)
@@ -28,6 +31,12 @@ def open_backup(source: BackupSource) -> Iterator[Backup]:
         if isinstance(file, BufferedReader):  # also `< db`, but not the copy of a pipe
             _exclude_etcd(source, file)
         yield stack.enter_context(open_snapshot(str(source), file))
+
+
+def etcd_file_in(folder: Path) -> Path | None:
+    """A member's file, if this is etcd's data directory or a folder on the way to that file."""
+    files = (folder / name for name in ("member/snap/db", "snap/db", "db"))
+    return next(filter(_is_from_etcd, files), None)
 
 
 def _is_from_etcd(source: BackupSource) -> bool:

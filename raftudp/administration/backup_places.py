@@ -11,7 +11,6 @@ from pathlib import Path
 from tempfile import SpooledTemporaryFile
 from typing import IO, TYPE_CHECKING, BinaryIO, Final, Literal, Protocol
 
-from raftudp.administration.etcd_files.bolt import RECOGNISED_BYTES, is_bolt
 from raftudp.common.sizes import size_text
 from raftudp.common.system import IS_LINUX
 from raftudp.disk.durability import sync
@@ -272,21 +271,9 @@ class _Keeping(io.RawIOBase):
         return len(data)
 
 
-def etcd_file_in(folder: Path) -> Path | None:
-    """A member's file, if this is etcd's data directory or a folder on the way to that file."""
-    for path in (folder / "member/snap/db", folder / "snap/db", folder / "db"):
-        if os.path.isfile(path):  # noqa: PTH113  # that of `Path` can raise OSError
-            with suppress(OSError), path.open("rb") as file:
-                if is_bolt(file.read(RECOGNISED_BYTES)):
-                    return path
-    return None
-
-
 def source_at(path: Path, standard_input: Callable[[], BinaryIO]) -> BackupSource:
     """The backup at a path; standard input if the path is `-`. Raises BackupError."""
     if str(path) != STANDARD_STREAM:
-        if (file := etcd_file_in(path)) is not None:
-            raise BackupError(f"{path} is a folder of etcd. Give this file:\n{file}")
         with suppress(OSError):  # the first reader says why
             if path.is_fifo():
                 raise BackupError(

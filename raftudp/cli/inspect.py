@@ -14,8 +14,8 @@ from typing import Any, Final, NoReturn
 import click
 
 from raftudp.administration.backup_file import BackupFacts, EtcdFacts
-from raftudp.administration.backup_formats import open_backup
-from raftudp.administration.backup_places import STANDARD_STREAM, etcd_file_in, source_at
+from raftudp.administration.backup_formats import etcd_file_in, open_backup
+from raftudp.administration.backup_places import STANDARD_STREAM, source_at
 from raftudp.client.inspection.json_fields import item_fields
 from raftudp.common.program import FAILED, WRONG_SETTINGS, examples, json_option, option
 from raftudp.common.sizes import size_text
