@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 import re
+import socket
 import subprocess
 from collections.abc import Iterator
+from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -13,8 +15,11 @@ from playwright.sync_api import Page, Route, expect
 
 from raftudp import Client, LocalCluster
 from raftudp.gateway.local_gateway import LocalGateway
-from tests.browser.live_page import RAFTUDP, confirm, gateway_with_buttons, press, sign_in
+from raftudp.serving.access.token_file import create_token_file
+from tests.browser.live_page import RAFTUDP, confirm, gateway_with_buttons, press, running, sign_in
 from tests.browser.screens import MARKUP, check_screens
+from tests.integration.gateway.callers import cluster_options
+from tests.integration.replicas import free_ports
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -250,6 +255,25 @@ def test_rights(page: Page, cluster: LocalCluster, gateway: LocalGateway, client
     assert page.request.post(actions, data={"action": "kill", "servers": ["ss-0"]}).status == 403
     access(cluster, "remove", "viewer")
     expect(page.locator("#sign-in-error")).to_contain_text("Your session has ended")
+
+
+def test_a_user_signs_in_with_a_password(page: Page, cluster: LocalCluster, tmp_path: Path) -> None:
+    """The password may have any characters, also spaces at its ends."""
+    users, token = tmp_path / "users", tmp_path / "token"
+    users.write_text('[users."é"]\npassword = "a:€ "\nallow = ["status"]', "utf-8")
+    create_token_file(token)
+    (port,) = free_ports(1, socket.SOCK_STREAM)
+    options = ("--listen", f"127.0.0.1:{port}", "--token-file", token, "--users-file", users)
+    with running("http", *cluster_options(cluster), *options, address=r"http://[\d.]+:\d+") as url:
+        page.goto(url)
+        page.get_by_text("Use a password").click()
+        page.get_by_label("User", exact=True).fill("é")
+        page.get_by_label("Password", exact=True).fill("a:€")
+        press(page, "Sign in")
+        expect(page.locator("#sign-in-error")).to_contain_text("password is wrong")
+        page.get_by_label("Password", exact=True).fill("a:€ ")
+        press(page, "Sign in")
+        expect(page.locator("#identity")).to_contain_text("é")
 
 
 def test_wrong_actions(page: Page, cluster: LocalCluster, gateway: LocalGateway) -> None:

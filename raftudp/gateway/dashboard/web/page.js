@@ -106,9 +106,16 @@ async function main() {
     (error) => showSignIn(refusal || (error.status === 401 ? "" : error.message)));
 }
 
+function authorization() {
+  if (!$("by-password").open) return `Bearer ${$("token").value.trim()}`;
+  const pair = new TextEncoder().encode(`${$("user").value.trim()}:${$("password").value}`);
+  return `Basic ${btoa(String.fromCharCode(...pair))}`;
+}
+
+$("by-password").addEventListener("toggle", () => { $("token").disabled = $("by-password").open; });
 $("sign-in").addEventListener("submit", (event) => {
   event.preventDefault();
-  postJson("v1/session", {}, { Authorization: `Bearer ${$("token").value.trim()}` })
+  postJson("v1/session", {}, { Authorization: authorization() })
     .then(() => location.reload(), (error) => showSignIn(error.message));
 });
 window.addEventListener("hashchange", () => codeInAddress() && location.reload());
