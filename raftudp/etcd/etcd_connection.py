@@ -88,7 +88,7 @@ class _EtcdConnection(Connection):
 
     def _begin_http2(self) -> None:
         self.keep_while_idle()
-        with suppress(AttributeError, OSError):  # not every system has it
+        with suppress(AttributeError, OSError, ValueError):  # not every system has it; or closed
             tcp = self.transport.get_extra_info("socket")
             tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES_MAXIMUM)
         self._body_memory = self._api.server.body_memory.part_of(self.common_scope["client"])

@@ -560,7 +560,7 @@ def _progress_of(tcp: socket.socket) -> tuple[int, int]:
     """The bytes that the caller's system has acknowledged, and those that wait to be sent."""
     try:
         info = tcp.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
-    except OSError:  # it was closed in this iteration of the event loop
+    except (OSError, ValueError):  # it has just been closed; uvloop raises the second
         info = b""
     return _TCP_INFO.unpack(info.ljust(_TCP_INFO.size, b"\0"))
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
+from collections.abc import Callable
 from random import Random
 from typing import Any
 
 import pytest
+import uvloop
 
 from raftudp.limits import (
     HTTP_HEAD_BYTES_MAXIMUM,
@@ -456,3 +459,21 @@ def test_a_large_body_must_grow(http: Served, world: World, size: int, status: i
         world.skip(HTTP_TRANSFER_TIMEOUT_S * 2 / 3)
         call.send(bytes(size))
     assert call.answer().status == status
+
+
+@pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop])
+def test_a_socket_that_was_just_closed_has_no_progress(
+    new_loop: Callable[[], asyncio.AbstractEventLoop],
+) -> None:
+    """With TLS, a connection learns of its end an iteration later, and its timer may run first."""
+
+    async def closed_socket() -> socket.socket:
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            _, writer = await asyncio.open_connection(*listener.getsockname())
+            tcp: socket.socket = writer.get_extra_info("socket")
+            writer.close()
+            await writer.wait_closed()
+        return tcp
+
+    with asyncio.Runner(loop_factory=new_loop) as runner:
+        assert connections._progress_of(runner.run(closed_socket())) == (0, 0)
