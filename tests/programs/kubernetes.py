@@ -132,9 +132,13 @@ class WholeKubernetes(Kubernetes):
 
     def start(self, store: str, options: Sequence[str] = ()) -> None:
         settings = {"KUBE_STORE": store, "KUBE_STORE_OPTIONS": " ".join(options)}
-        printed = subprocess.check_output(
-            [SCRIPTS / "up-current"], env={**os.environ, **settings}, text=True
-        )
+        command, environment = [SCRIPTS / "up-current"], {**os.environ, **settings}
+        try:
+            printed = subprocess.check_output(command, env=environment, text=True)
+        except subprocess.CalledProcessError as error:
+            # A kubelet that starts before its containerd is ready ends. Only it is started again.
+            print(error)
+            printed = subprocess.check_output(command, env=environment, text=True)
         kubeconfig = Path(re.findall(r"KUBECONFIG=(\S+)", printed)[0])
         (self._address,) = re.findall(r'server: "https://(.+?)"', kubeconfig.read_text())
         (self._token,) = re.findall(r'token: "(.+?)"', kubeconfig.read_text())
