@@ -172,7 +172,8 @@ async def _leave(caller: EtcdCaller, prefix: bytes, entering: asyncio.Task[_Entr
     """Delete the key of a wait that has ended without the lock, as soon as the cluster answers.
 
     The caller may have repeated its call meanwhile, and may hold the lock with the same key. So the
-    key stays if it was written again. It also stays if it holds the lock for an earlier call.
+    key stays if it was written again. It also stays if it holds the lock for an earlier call. That
+    call may win at any moment, so the same command must check this and delete the key.
     """
     await asyncio.wait([entering])
     if entering.cancelled() or entering.exception() is not None:
@@ -180,17 +181,18 @@ async def _leave(caller: EtcdCaller, prefix: bytes, entering: asyncio.Task[_Entr
     entry, server = entering.result(), caller.server
     key, cluster_id = entry.item.key, server.client.cluster_id
     is_unchanged = Compare(key, b"", Target.MOD, Relation.EQUAL, entry.item.mod_revision)
+    delete: DeleteRange | Txn = DeleteRange(key)
+    if entry.item.version > 1:
+        before = entry.item.create_revision - 1
+        is_first = Compare(prefix, prefix_end(prefix), Target.CREATE, Relation.GREATER, before)
+        delete = Txn((is_first,), (), (delete,))
     while server.client.cluster_id == cluster_id:
         try:
-            if entry.item.version > 1:
-                await (places := Places()).read(caller.space, prefix)
-                if places.first == entry.place:
-                    return
-            result = await caller.space.txn(Txn((is_unchanged,), (DeleteRange(key),)))
+            result = await caller.space.txn(Txn((is_unchanged,), (delete,)))
         except ClientError:
             await asyncio.sleep(RETRY_S)
         else:
-            if result.outcomes[0]:
+            if result.steps:
                 change = (caller.token.name, caller.origin.address, "delete", DONE)
                 server.log.audit_change(change, [key], 0)
             return

@@ -67,7 +67,13 @@ def has_key(world: World, lease: int) -> bool:
 
 
 def has_step(kind: type) -> Any:
-    return lambda one: isinstance(one, Txn) and any(isinstance(at, kind) for at in one.success)
+    def is_in(txn: Txn) -> bool:
+        return any(isinstance(at, kind) or matches(at) for at in (*txn.success, *txn.failure))
+
+    def matches(one: object) -> bool:
+        return isinstance(one, Txn) and is_in(one)
+
+    return matches
 
 
 def observed(client: RawClient, stream: int, count: int) -> list[bytes]:
@@ -125,6 +131,23 @@ def test_a_cancelled_call_of_the_holder_keeps_its_lock(
         pause.resume()
     client.until(lambda: not has_key(world, 2))
     assert has_key(world, 1)
+
+
+def test_a_late_cleanup_keeps_the_key_of_an_earlier_call_that_has_won(
+    world: World, server: Served, client: RawClient
+) -> None:
+    """Two calls wait with one lease. The later one gives up just before the holder leaves."""
+    hold(client, 1)
+    earlier, later = wait(client, server, 2), wait(client, server, 2)
+    server.client.before = pause = Pause(has_step(DeleteRange))
+    server.client.after = done = Pause(has_step(DeleteRange))
+    client.send(reset(later))
+    client.until(lambda: pause.is_reached)
+    world.store.write(RevokeLease(1))
+    assert error(client, earlier) is None
+    pause.resume()
+    client.until(lambda: done.is_reached)
+    assert has_key(world, 2)
 
 
 def test_waits_and_cleanups_outlast_a_lost_quorum(
