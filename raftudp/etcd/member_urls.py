@@ -180,7 +180,10 @@ def own_ip(listen_host: str, replicas: Iterable[str]) -> str | None:
 
 
 def certified_host(certificate_file: Path, ip: str) -> str | None:
-    """An IP address or a name of it, for which the certificate is valid. This blocks."""
+    """An IP address or a name of it, for which the certificate is valid. This blocks.
+
+    It takes the name with the fewest addresses, because one with more may stand for all servers.
+    """
     try:
         extensions = x509.load_pem_x509_certificate(certificate_file.read_bytes()).extensions
         alternatives = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -191,10 +194,11 @@ def certified_host(certificate_file: Path, ip: str) -> str | None:
     machine = socket.gethostname().lower()
     short = machine.partition(".")[0]
     names = [name.lower() for name in alternatives.get_values_for_type(x509.DNSName)]
+    address_counts = {}
     for name in [name.replace("*", short, 1) for name in names]:
         ips = look_up(name)
         # Debian resolves a machine's own name to a loopback address, but only on that machine.
         is_own_name = name.partition(".")[0] == short and ips and all(map(is_loopback, ips))
         if ip in ips or is_own_name:
-            return name
-    return None
+            address_counts[name] = len(ips)
+    return min(address_counts, key=address_counts.__getitem__, default=None)

@@ -11,7 +11,9 @@ from typing import Final, Protocol
 
 from raftudp.consensus.vocabulary import Index
 from raftudp.limits import (
+    CERTIFICATE_REPORT_PREFIX,
     CODE_PREFIX,
+    ETCD_SERVER_PREFIX,
     KEY_MEMORY_BYTES,
     PENDING_WRITES_MAXIMUM,
     REQUEST_RECORD_PREFIX,
@@ -27,6 +29,12 @@ FAR_BYTES: Final = 2 * (UNCOMMITTED_BYTES_MAXIMUM + KEY_MEMORY_BYTES * PENDING_W
 """All writes that are not applied yet take at most half of this, except for transactions. So while
 there is more room, other writes are not checked.
 """
+_WITH_RESERVE: Final = (
+    TOKEN_RECORD_PREFIX,
+    CODE_PREFIX,
+    ETCD_SERVER_PREFIX,
+    CERTIFICATE_REPORT_PREFIX,
+)
 
 
 class LogSize(Protocol):
@@ -43,8 +51,8 @@ class LogSize(Protocol):
 class DataLimit:
     """Admits writes while the data, with all writes that are not applied yet, is below a limit.
 
-    A write that does not add data is always admitted. The gateway's own keys have a small reserve
-    above the limit, so that people can sign in to a full store and delete keys.
+    A write that does not add data is always admitted. The servers' own keys have a small reserve
+    above the limit, so that people can reach a full store, sign in and delete keys.
     """
 
     def __init__(self, bytes_maximum: int, state_machine: ReplicatedState, log: LogSize) -> None:
@@ -105,6 +113,6 @@ class DataLimit:
 def _reserve_for(operation: Operation) -> int:
     """Any token can cause records of requests. So they leave half of the reserve to the others."""
     key = operation.key if isinstance(operation, Put | CompareAndSet | PutLeased) else b""
-    if key.startswith((TOKEN_RECORD_PREFIX, CODE_PREFIX)):
+    if key.startswith(_WITH_RESERVE):
         return SYSTEM_RESERVE_BYTES
     return SYSTEM_RESERVE_BYTES // 2 if key.startswith(REQUEST_RECORD_PREFIX) else 0

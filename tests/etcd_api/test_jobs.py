@@ -27,6 +27,7 @@ from tests.gateway.world import Served, World
 NAMES = {
     "one.test": ["10.0.0.1"],
     "two.test": ["10.0.0.2"],
+    "all.test": ["10.0.0.1", "10.0.0.2"],
     "service.test": ["10.9.9.9"],
     "localhost": ["127.0.0.1", "::1"],
     "here.test": ["127.0.1.1"],
@@ -80,13 +81,16 @@ def test_the_list_has_all_servers_unless_the_caller_uses_a_proxy(
         (["one.test", "10.0.0.1"], "10.0.0.1"),
         (["localhost", "service.test", "two.test", "one.test"], "one.test"),
         (["*.test"], "here.test"),
+        (["all.test", "one.test"], "one.test"),
+        (["all.test", "*.test"], "here.test"),
+        (["all.test"], "all.test"),
         (["localhost", "service.test", "10.0.0.2"], None),
     ],
 )
 def test_a_server_announces_only_what_its_certificate_names(
     tmp_path: Path, certified: list[str], host: str | None
 ) -> None:
-    """Callers could use no other address."""
+    """Callers could use no other address. A name that the servers share is the last choice."""
     key, now, nobody = Ed25519PrivateKey.generate(), datetime(2030, 1, 1, tzinfo=UTC), x509.Name([])
     alternatives = x509.SubjectAlternativeName(
         x509.IPAddress(ip_address(one)) if one[0].isdigit() else x509.DNSName(one)

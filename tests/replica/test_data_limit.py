@@ -9,7 +9,9 @@ import pytest
 
 from raftudp.encoding.records import decode_command
 from raftudp.limits import (
+    CERTIFICATE_REPORT_PREFIX,
     CODE_PREFIX,
+    ETCD_SERVER_PREFIX,
     KEY_MEMORY_BYTES,
     REQUEST_RECORD_PREFIX,
     SYSTEM_RESERVE_BYTES,
@@ -95,6 +97,15 @@ def test_the_keys_of_the_gateway_have_a_reserve() -> None:
     assert writer.write(CompareAndSet(TOKEN_RECORD_PREFIX + b"a", None, value)) is done
     assert [writer.write(Put(CODE_PREFIX + key, value)) for key in (b"a", b"b")] == [done, full]
     assert writer.write(Put(b"new", b"")) is full
+
+
+def test_the_records_of_servers_have_a_reserve() -> None:
+    """A server that starts while the store is full must get into the list of members."""
+    writer = Writer()
+    writer.fill()
+    for prefix in (ETCD_SERVER_PREFIX, CERTIFICATE_REPORT_PREFIX):
+        assert writer.write(Put(prefix + b"a", bytes(200))) is Outcome.DONE
+    assert writer.write(Put(b"new", b"")) is RefusalReason.STORE_FULL
 
 
 def test_a_write_that_was_done_is_not_refused_when_it_is_repeated() -> None:
