@@ -166,5 +166,5 @@ def test_a_full_temporary_directory_changes_nothing(
     (tmp_path / "f").write_text(f"a=1\nb={'v' * MIB}")
     cluster = FakeCluster()
     assert run(cluster, f"import '{tmp_path}/f' --yes") == 1
-    assert "is full). Set TMPDIR" in capsys.readouterr().err
+    assert "is full). Set TMPDIR to a directory with more room" in capsys.readouterr().err
     assert not cluster.values

@@ -86,7 +86,8 @@ def run(
         except sqlite3.Error as error:
             raise NotDone(
                 f"nothing was imported from {source}: its keys can't be kept in a temporary file"
-                f" ({error}). Set TMPDIR to a directory with room for twice the size of the file"
+                f" ({error}). Set TMPDIR to a directory with more room: see"
+                " raftudp/docs/import-export.md#large-files"
             ) from None
         except MemoryError:
             raise NotDone(
