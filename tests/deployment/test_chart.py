@@ -28,6 +28,7 @@ from tests.deployment.manifests import (
     pod_specs,
     run,
 )
+from tests.kubernetes.release import example
 
 pytestmark = pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not installed")
 CHART = DEPLOY / "chart"
@@ -414,3 +415,29 @@ def test_servers_read_certificates_and_users_from_whole_secrets() -> None:
             mount = mounts[environment_of(pod)[f"RAFTUDP_{setting}_FILE"].rpartition("/")[0]]
             assert secrets[mount["name"]] == secret
             assert "subPath" not in mount
+
+
+def test_etcds_service_gets_only_ready_servers_in_the_move() -> None:
+    """With the patch of the manual. etcd's members need a Service that publishes all pods."""
+    page = (ROOT / "raftudp/docs/move-from-etcd.md").read_text()
+    patch = page.partition("kubectl patch service etcd --type json --patch '")[2].partition("'")[0]
+    service: dict[str, Any] = {"selector": {"app": "etcd"}, "publishNotReadyAddresses": True}
+    service |= {one["path"].removeprefix("/spec/"): one["value"] for one in json.loads(patch)}
+    found = templated("etcd.enabled=true", release="raftudp")
+    assert service["selector"] == find(found, "Service", "raftudp-etcd")["spec"]["selector"]
+    (port,) = pod_specs(found)["raftudp-etcd"]["containers"][0]["ports"]
+    assert service["ports"] == [{"name": "client", "port": port["containerPort"]}]
+    assert not service["publishNotReadyAddresses"]
+
+
+def test_the_authorities_of_clients_can_have_their_own_file(tmp_path: Path) -> None:
+    """With the values of the manual."""
+    values = tmp_path / "values.yaml"
+    values.write_text(example("deploy/README.md", "Other authorities for clients", "yaml"))
+    done = run("helm", "template", "a", str(CHART), f"--values={values}")
+    assert done.returncode == 0, done.stderr
+    pod = pod_specs(objects(done.stdout))["a-raftudp-etcd"]
+    (container,) = pod["containers"]
+    (file,) = (one["value"] for one in container["env"] if "CLIENT_CA_FILE" in one["name"])
+    (mount,) = (one for one in container["volumeMounts"] if file.startswith(one["mountPath"] + "/"))
+    assert {"name": mount["name"], "configMap": {"name": "client-authorities"}} in pod["volumes"]
