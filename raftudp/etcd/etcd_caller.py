@@ -110,7 +110,13 @@ class EtcdCaller:
         if token and not (default and _TOKEN_OF_ETCD.fullmatch(token)):
             self.accept(await authenticator.identify(token))
         elif common_name or default:
-            self.accept(await authenticator.identify_by_name(Names(common_name, default)))
+            try:
+                self.accept(await authenticator.identify_by_name(Names(common_name, default)))
+            except HttpError as error:
+                if error.status != 401 or not common_name:
+                    raise
+                # After `invalid auth token`, Go's client would repeat the call a hundred times.
+                raise EtcdError(*failures.DENIED) from error
         else:
             raise EtcdError(*failures.NO_USER)
 

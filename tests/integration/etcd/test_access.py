@@ -197,7 +197,7 @@ def test_a_client_certificate_names_the_token(
         assert error_of_put(b"other", app) == DENIED
         assert error_of_put(b"own/a", ()) == NO_USER
         assert error_of_put(b"own/a", (), token) is None
-        assert error_of_put(b"own/a", own) == "etcdserver: invalid auth token"
+        assert error_of_put(b"own/a", own) == DENIED
         assert error_of_put(b"own/a", foreign) is not None
         etcdctl(port, "--cacert", authority.file, "--cert", app[0], "--key", app[1], "get", "own/a")
 
@@ -243,7 +243,7 @@ def test_every_certificate_of_the_authority_and_nobody_else(
             assert client.error("Put", key=b"own/a") is None
         add_token(tokens, "expired", rights_from([""], [], []), expires_s=1)
         with caller(*authority.issue("expired")) as client:
-            assert client.error("Range", key=b"a") == "etcdserver: invalid auth token"
+            assert client.error("Range", key=b"a") == DENIED
         with caller(*own, token=token) as client:
             assert client.error("Put", key=b"other") == DENIED
         with caller(*Authority(tmp_path, "foreign").issue("stranger")) as client:

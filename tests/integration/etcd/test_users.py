@@ -35,7 +35,7 @@ def test_users_with_passwords_and_certificates(cluster: LocalCluster, tmp_path: 
             assert client.error("Put", key=b"own/a") is None
             assert client.error("Put", key=b"other") == DENIED
         with caller(*own) as client:
-            assert client.error("Put", key=b"own/a") == "etcdserver: invalid auth token"
+            assert client.error("Put", key=b"own/a") == DENIED
             login = client("Authenticate", name="root", password="chosen").token
         files = ("--cacert", authority.file, "--cert", own[0], "--key", own[1])
         status = etcdctl(port, *files, "--user=root:chosen", "auth", "status").stdout
