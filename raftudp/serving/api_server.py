@@ -79,7 +79,7 @@ class ApiServer:
         """Read all files again now, whether they have changed or not."""
         are_valid = [files.reload() for files in self._watched]
         if all(are_valid):
-            self.log.info("reloaded", message="The gateway has read its files again.")
+            self.log.info("reloaded", message="The server has read its files again.")
 
     async def _logging_failure(self, work: Coroutine[Any, Any, None]) -> None:
         try:
@@ -128,7 +128,7 @@ class ApiServer:
         if found and self.client.cluster_id not in {None, *found}:
             self.log.warning(
                 "cluster_replaced",
-                message="The servers belong to a new cluster. The gateway continues with it.",
+                message="The servers belong to a new cluster. This server continues with it.",
             )
             self.client.begin_anew()
 

@@ -82,4 +82,4 @@ class LocalServer:
             try:
                 asyncio.run(serve(self._settings, self._api, self._listener, log, on_start))
             except Exception:
-                log.exception("http_failed", message="The gateway has ended because of an error.")
+                log.exception("http_failed", message="The server has ended because of an error.")

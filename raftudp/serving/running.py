@@ -61,7 +61,7 @@ async def serve(
                 backlog=_BACKLOG,
                 ssl_shutdown_timeout=_TLS_SHUTDOWN_TIMEOUT_S if tls else None,
             )
-            message = f"The gateway listens at {url}."
+            message = f"The server listens at {url}."
             log.info("started", message=message, url=url, version=__version__)
             if server.certificate is not None:
                 name = f"{socket.gethostname()}:{listener.getsockname()[1]}"
@@ -73,7 +73,7 @@ async def serve(
             await connections.close(settings.timeout_s + 1)
         finally:
             await server.close()
-    log.info("stopped", message="The gateway has stopped.")
+    log.info("stopped", message="The server has stopped.")
 
 
 async def _warn_of_expiry(certificate: Certificate, warnings: ExpiryWarnings) -> None:
