@@ -149,7 +149,8 @@ def test_all_interfaces_agree_also_after_a_recovery_and_a_restore(
     with (
         RealCluster(tmp_path, 3) as cluster,
         gateway_process(cluster) as (http, _),
-        server(cluster, *OPEN) as port,
+        # With this option the server announces no address, so only the test changes the revision.
+        server(cluster, *OPEN, "--advertise-urls", "http://etcd.example:2379") as port,
         Grpc(port) as call,
     ):
         others: list[Interface] = [Shell(cluster), Gateway(http), Etcd(call)]
