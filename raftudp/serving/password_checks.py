@@ -159,23 +159,27 @@ class PasswordChecks:
         self._due_s.move_to_end(key)
         if not self._is_recent(password, text):
             async with self._turn(("address", source.address)):
-                await self._hash(password, text)
-            if not self._is_recent(password, text):
-                return False
+                if not await self._hash(password, text):
+                    return False
         self._due_s[key] = due_s
         return True
 
     def _is_recent(self, password: Password, text: bytes) -> bool:
         return password in self._recent and hmac.compare_digest(self._recent[password], text)
 
-    async def _hash(self, password: Password, text: bytes) -> None:
-        """Remember the text if it is right, also if the caller gives up: it will try again."""
+    async def _hash(self, password: Password, text: bytes) -> bool:
+        """Whether the text is right. Then it is remembered, also if the caller gives up: it will
+        try again.
+        """
         loop, finished = asyncio.get_running_loop(), asyncio.Event()
+
+        def matches(digest: bytes) -> bool:
+            return hmac.compare_digest(password.secret, text if password.is_plain else digest)
 
         def finish(work: asyncio.Future[bytes]) -> None:
             finished.set()
             self._threads.release()
-            if hmac.compare_digest(password.secret, text if password.is_plain else work.result()):
+            if matches(work.result()):
                 self._digests[password] = work.result()
                 self._recent[password] = text
                 loop.call_later(REMEMBERED_S, self._recent.pop, password, None)
@@ -183,11 +187,11 @@ class PasswordChecks:
         await self._threads.acquire()
         if self._is_recent(password, text) and password in self._digests:
             self._threads.release()
-            return
+            return True
         work = loop.run_in_executor(None, slow_hash, text, password.salt)
         work.add_done_callback(finish)
         await finished.wait()  # `work` may be done already, before `finish` has run
-        work.result()
+        return matches(work.result())
 
     def _mark(self, connection: Hashable, *, has_failed: bool) -> None:
         if (timer := self._failed.pop(connection, None)) is not None:

@@ -92,6 +92,20 @@ def test_a_hash_that_is_finished_at_once(callers: Callers, monkeypatch: pytest.M
     assert attempt.result()
 
 
+def test_a_right_password_that_is_forgotten_at_once(
+    callers: Callers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The timer of an earlier hash can end in the iteration in which this one finishes."""
+    monkeypatch.setattr(
+        callers.world.loop,
+        "call_later",
+        lambda _s, end, *rest: end(*rest) if rest[0] is PASSWORD else None,
+    )
+    attempt = callers.begin(RIGHT)
+    callers.settle()
+    assert attempt.result()
+
+
 def test_an_address_is_slowed_down_and_others_are_not(callers: Callers) -> None:
     """More connections don't help it. After some time, nothing is left of it."""
     guesses = callers.guess(range(20))
