@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 
 from raftudp.client.keys import Compacted, KeyValue, LeaseNotFound, Range, TxnResult
 from raftudp.client.keys.calls import new_lease_id
-from raftudp.errors import ClientError
+from raftudp.errors import ClientError, InvalidRequest
 from raftudp.etcd import failures
 from raftudp.etcd.answer_formats import fill_item
 from raftudp.etcd.etcd_caller import EtcdCaller
@@ -189,6 +189,8 @@ async def _leave(caller: EtcdCaller, prefix: bytes, entering: asyncio.Task[_Entr
     while server.client.cluster_id == cluster_id:
         try:
             result = await caller.space.txn(Txn((is_unchanged,), (delete,)))
+        except InvalidRequest:  # the name has too many keys to compare, so the lease must end it
+            return
         except ClientError:
             await asyncio.sleep(RETRY_S)
         else:

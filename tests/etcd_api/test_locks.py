@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from raftudp.client.requests import ReadChanges, ReadRange
-from raftudp.errors import Compacted, NoAnswer
+from raftudp.errors import Compacted, InvalidRequest, NoAnswer
 from raftudp.etcd import api, http2_socket, lock_queues, lock_service, watch_sources
 from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.methods import METHODS
@@ -148,6 +148,24 @@ def test_a_late_cleanup_keeps_the_key_of_an_earlier_call_that_has_won(
     pause.resume()
     client.until(lambda: done.is_reached)
     assert has_key(world, 2)
+
+
+def test_a_cleanup_that_is_too_large_is_not_repeated(
+    world: World, server: Served, client: RawClient
+) -> None:
+    """The name has more keys than a transaction may compare. The key ends with its lease."""
+    attempts: list[object] = []
+
+    def is_first_attempt(operation: object) -> bool:
+        attempts.extend([operation] * has_step(DeleteRange)(operation))
+        return operation in attempts and len(attempts) == 1
+
+    hold(client, 1)
+    stream = wait(client, server, 2)
+    server.client.before = failing(InvalidRequest("too many keys"), is_first_attempt)
+    server.connections.api.server.stopping.set()
+    assert error(client, stream) is not None  # it comes after the cleanup
+    assert len(attempts) == 1 and has_key(world, 2)
 
 
 def test_waits_and_cleanups_outlast_a_lost_quorum(
