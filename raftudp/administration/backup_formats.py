@@ -12,6 +12,7 @@ from typing import IO
 from raftudp.administration.backup_file import FIRST_BYTES, Backup, OwnBackup
 from raftudp.administration.backup_places import BackupSource, ReadOnce
 from raftudp.administration.etcd_files.bolt import RECOGNISED_BYTES, is_bolt
+from raftudp.common.sqlite import NO_SQLITE, has_sqlite
 from raftudp.errors import BackupError
 
 
@@ -24,7 +25,9 @@ def open_backup(source: BackupSource) -> Iterator[Backup]:
         if not _is_from_etcd(source):
             yield OwnBackup(source)
             return
-        from raftudp.administration.etcd_files.snapshot import open_snapshot  # noqa: PLC0415  # some Pythons lack sqlite3
+        if not has_sqlite():
+            raise BackupError(f"{source} can't be read: {NO_SQLITE}.")
+        from raftudp.administration.etcd_files.snapshot import open_snapshot  # noqa: PLC0415  # it needs sqlite3
 
         opened = source.with_random_access() if isinstance(source, ReadOnce) else source.open("rb")
         file = stack.enter_context(opened)

@@ -8,6 +8,7 @@ import io
 import json
 import os
 import struct
+import sys
 import tempfile
 from collections.abc import Iterator
 from functools import reduce
@@ -210,6 +211,14 @@ def test_for_a_folder_of_etcd_its_file_is_named(tmp_path: Path, folder: str) -> 
     file.write_bytes(FILE)
     shown = CliRunner().invoke(inspect_command, [str(tmp_path / "backup" / folder)])
     assert shown.exit_code == 1 and f"Give this file:\n{file}" in shown.output
+
+
+def test_a_python_without_sqlite_gets_advice(monkeypatch: pytest.MonkeyPatch) -> None:
+    """pyenv builds such a Python if the headers are missing."""
+    monkeypatch.setitem(sys.modules, "sqlite3", None)
+    monkeypatch.delitem(sys.modules, "raftudp.administration.etcd_files.snapshot", raising=False)
+    with pytest.raises(BackupError, match="lacks the module sqlite3"):
+        read(FILE)
 
 
 def test_a_compressed_file_or_a_named_pipe_gets_advice(tmp_path: Path) -> None:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import sqlite3
+import subprocess
+import sys
 import tempfile
 import tracemalloc
 from collections.abc import Callable
@@ -168,3 +170,19 @@ def test_a_full_temporary_directory_changes_nothing(
     assert run(cluster, f"import '{tmp_path}/f' --yes") == 1
     assert "is full). Set TMPDIR to a directory with more room" in capsys.readouterr().err
     assert not cluster.values
+
+
+def test_a_python_without_sqlite_gets_advice() -> None:
+    """pyenv builds such a Python if the headers are missing."""
+    program = """
+import sys
+sys.modules["sqlite3"] = None
+from raftudp import NotDone
+from raftudp_shell.commands import key_import
+try:
+    key_import.run(None, "keys.json")
+except NotDone as error:
+    print(error)
+"""
+    printed = subprocess.check_output([sys.executable, "-c", program], text=True)
+    assert "lacks the module sqlite3" in printed

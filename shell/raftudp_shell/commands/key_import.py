@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sqlite3
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -15,6 +14,7 @@ from raftudp.administration.backup_file import FIRST_BYTES
 from raftudp.client.inspection.data_use import DataUse, data_use
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.sizes import size_text
+from raftudp.common.sqlite import NO_SQLITE, has_sqlite
 from raftudp.common.user_text import decode_chunks, is_encoding
 from raftudp.errors import ClientError, NoAnswer, NotDone, TextError
 from raftudp.limits import (
@@ -32,13 +32,13 @@ from raftudp_shell.key_files.file_warnings import shown_name
 from raftudp_shell.key_files.formats import KeyFile, check_format, read_keys
 from raftudp_shell.many_changes import make_changes, summary
 from raftudp_shell.reserved_keys import is_protected
-from raftudp_shell.staged_keys import StagedKeys, staged_keys
 from raftudp_shell.texts import bytes_of, counted, text_of
 from raftudp_shell.value_files import ENCODING_ADVICE, STANDARD_INPUT, read_chunks
 from raftudp_shell.words import quoted
 
 if TYPE_CHECKING:
     from raftudp.client.udp_client import Client
+    from raftudp_shell.staged_keys import StagedKeys
 
 FIGURES_AGE_S: Final = 1.0
 """After this time, a replica has updated the figures that it tells."""
@@ -76,6 +76,12 @@ def run(
     if encoding is not None and not is_encoding(encoding):
         raise WrongUsage(f"--encoding: '{encoding}' is unknown; write for example cp1252")
     source, start = _source(file), bytes_of(prefix)
+    if not has_sqlite():
+        raise NotDone(f"nothing was imported from {source}: {NO_SQLITE}")
+    import sqlite3  # only after that check
+
+    from raftudp_shell.staged_keys import staged_keys  # likewise
+
     with ExitStack() as stack:
         try:
             staged = stack.enter_context(staged_keys(start))
