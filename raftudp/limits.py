@@ -443,8 +443,10 @@ REQUEST_RECORD_PREFIX = SYSTEM_PREFIX + b"requests/"
 """The keys of the records of requests with an `Idempotency-Key` begin with this."""
 HTTP_REQUEST_RECORD_S = 600
 """How long such a record is kept."""
+REVOCATION_LIST_BYTES_MAXIMUM = 32 * MIB
+"""The file of `--client-crl-file`. That is room for over half a million certificates."""
 CERTIFICATE_REPORT_PREFIX = SYSTEM_PREFIX + b"certificates/"
-"""The keys in which servers report certificates that expire begin with this."""
+"""The keys in which servers report refused files and certificates that expire begin with this."""
 CERTIFICATE_REPORT_S = 60
 """How long such a report outlasts its server."""
 CERTIFICATE_REPORTS_MAXIMUM = 100
