@@ -134,6 +134,7 @@ _OPERATION_CODES: dict[type[Operation], int] = {
     keyspace.PlainPut: _PLAIN_ASSIGN,
     **{kind: code for code, kind in _KEYSPACE_KINDS.items()},
 }
+_OPERATION_TYPES: Final = {code: kind for kind, code in _OPERATION_CODES.items()}
 _WITHOUT_SESSION = frozenset(_OPERATION_CODES[kind] for kind in (OpenSession, *OF_LEADERS))
 _COMMAND_HEAD: Final = struct.Struct(f">{IDENTIFIER_BYTES}sqqqBH")
 _COMMAND_HEAD_BYTES: Final = _COMMAND_HEAD.size
@@ -199,6 +200,13 @@ def encode_put(
     code = _PUT if type(put) is Put else _PLAIN_ASSIGN
     head = _pack_command(client_id, opened_at, sequence, first_incomplete, code, len(key))
     return b"".join((head, key, value))
+
+
+def operation_type(data: bytes) -> type[Operation] | None:
+    """The type of a command's operation, without decoding it. The command may still be invalid."""
+    if len(data) < _COMMAND_HEAD_BYTES:
+        return None
+    return _OPERATION_TYPES.get(_unpack_command(data)[4])
 
 
 def decode_command(data: bytes) -> Command:

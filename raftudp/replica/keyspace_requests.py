@@ -60,6 +60,7 @@ from raftudp.wire.client_messages import (
 PROPOSAL: Final = "revisions"
 RETRY_US: Final = 100_000
 SHORT_LEASE_PAGE_KEYS: Final = 16
+CHECK_WORK: Final = 2 * (SEEK_WORK + 2 * SHORT_LEASE_PAGE_KEYS)
 _PAGE_OVERHEAD_BYTES: Final = 16
 _Fetches: TypeAlias = list[tuple[Range, int]]
 """The reads of a transaction that were executed, each with the number of its changes before."""
@@ -185,7 +186,7 @@ class KeyspaceRequests:
             case TxnRequest():
                 return (yield from self._transaction(request, failure))
             case LeaseRequest():
-                yield 1 if request.first_key is None else _lease_page_keys(request.first_key)
+                yield 1 if request.first_key is None else _lease_page_keys(request)
                 return (yield from self._lease(request, failure, now_us))
             case LeasesRequest(number, after):
                 yield LIST_ITEMS_MAXIMUM
@@ -197,6 +198,15 @@ class KeyspaceRequests:
                 return LeasesAnswer(number, failure, revision, leases, more)
             case _:
                 assert_never(request)
+
+    def is_short_check(self, request: LeaseRequest) -> bool:
+        """Whether the answer to a check of rights takes `CHECK_WORK` at most. It takes more if the
+        index still has many deleted keys.
+        """
+        keys, following = self._state_machine.store.shared_leases.keys_of(
+            request.lease, request.first_key or b"", SHORT_LEASE_PAGE_KEYS
+        )
+        return bool(keys) or following is None
 
     def _transaction(self, request: TxnRequest, failure: Failure) -> Steps[TxnAnswer | None]:
         keyspace, size_bytes = self._state_machine.keyspace, len(request.transaction)
@@ -223,7 +233,7 @@ class KeyspaceRequests:
         left_us = max(0, (self.expiry.left_us(lease_name(lease), now_us) or 0) - SHARED_MARGIN_US)
         keys: list[bytes] = []
         revision = store.revision
-        count = _lease_page_keys(first_key or b"")
+        count = _lease_page_keys(request)
         while first_key is not None and not keys:  # the index may still have deleted keys
             keys, first_key = store.shared_leases.keys_of(lease, first_key, count)
             revision, visited = store.revision, len(keys) if first_key is None else count
@@ -241,11 +251,12 @@ class KeyspaceRequests:
         return None if record is None else self.expiry.left_us(lease_name(lease_of(record)), now_us)
 
 
-def _lease_page_keys(first_key: bytes) -> int:
+def _lease_page_keys(request: LeaseRequest) -> int:
     """A check of rights needs only one key of each prefix. So a page is long only if it continues
-    a listing, just after a key.
+    a listing.
     """
-    return LIST_ITEMS_MAXIMUM if first_key.endswith(b"\0") else SHORT_LEASE_PAGE_KEYS
+    is_long = request.first_key and not request.is_check
+    return LIST_ITEMS_MAXIMUM if is_long else SHORT_LEASE_PAGE_KEYS
 
 
 def _fetches(operation: KeyspaceOperation, receipt: Receipt) -> _Fetches:

@@ -12,8 +12,8 @@ says so after a read index. No lease then ends earlier than its time to live aft
 - This leader's own expiry may still be on its way. So it renews no lease for which it proposed one.
   It remembers that only during its term, so the request must arrive and be answered in one term.
 
-Once the leader has applied one read index of its term, it knows all expiries. From then on, an
-answer waits only for the round of its read index, and not for a long command below that index.
+An answer waits only for the round of its read index, and not for a long command below that index.
+So the leader says nothing about a lease that such a command may grant or end (`unapplied`).
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from raftudp.consensus.inputs import CommandsProposed, Input
 from raftudp.encoding.records import encode_command
 from raftudp.limits import IDENTIFIER_BYTES, LEASE_ID_BYTES, SMALL_WORK
 from raftudp.replica.log_work import LogWork
+from raftudp.replica.unapplied import UnappliedCommands
 from raftudp.store.commands import Command, ExpireLease, Operation
 from raftudp.store.keys.commands import ExpireSharedLease
 from raftudp.store.keys.leases import Lease, Leases
@@ -209,10 +210,8 @@ class Renewal(NamedTuple):
     """A request to renew shared leases, while it waits for its read index."""
 
     request: int
-    names: bytes
+    names: list[bytes]
     leadership: int
-    is_early: bool = False
-    """Whether it is answered before its read index is applied."""
 
 
 class SharedLeaseExpiry(LeaseExpiry):
@@ -221,36 +220,30 @@ class SharedLeaseExpiry(LeaseExpiry):
     """
 
     _takeover_us = TAKEOVER_US
-    _caught_up_in = -1
-    """The latest leadership in which a read index was applied."""
-
-    @property
-    def knows_all_expiries(self) -> bool:
-        """Whether the entries that are not applied yet are all from this leadership."""
-        return self._caught_up_in == self._leadership
 
     def begin_renewal(self, request: LeaseRequest, now_us: int) -> Renewal:
-        """Move the ends already now, because the answer may wait behind a long command."""
-        renewal = Renewal(request.request, request.first_key or b"", self._leadership)
+        """Move the ends already now, so that no lease expires while its renewal waits."""
+        joined, size = request.first_key or b"", LEASE_ID_BYTES
+        names = [joined[at : at + size] for at in range(0, len(joined), size)]
         if self._is_leading:
-            self._renew_all(renewal.names, now_us)
-        return renewal
+            for name in names:
+                self._renew(name, now_us)
+        return Renewal(request.request, names, self._leadership)
 
-    def finish_renewal(self, renewal: Renewal, now_us: int) -> RenewalAnswer | None:
-        """The answer, once the read index is applied, or only granted if the renewal `is_early`.
-        None if this replica has not led all the time.
+    def finish_renewal(
+        self, renewal: Renewal, now_us: int, unapplied: UnappliedCommands | None = None
+    ) -> RenewalAnswer | None:
+        """The answer, once the read index is applied, or `unapplied` has searched up to it. None if
+        this replica has not led all the time.
         """
         if not self._is_leading or renewal.leadership != self._leadership:
             return None
-        self._caught_up_in = self._leadership
-        ttls_ms = self._renew_all(renewal.names, now_us)
-        if renewal.is_early:  # a missing lease may be granted in an entry that is not applied yet
-            ttls_ms = [ttl_ms or None for ttl_ms in ttls_ms]
+        ttls_ms = [self._renew(name, now_us) for name in renewal.names]
+        if unapplied is not None:
+            for at, name in enumerate(renewal.names):
+                if unapplied.may_end(name) if ttls_ms[at] else unapplied.may_grant(name):
+                    ttls_ms[at] = None
         return RenewalAnswer(renewal.request, self._state_machine.store.revision, tuple(ttls_ms))
-
-    def _renew_all(self, names: bytes, now_us: int) -> list[int | None]:
-        size = LEASE_ID_BYTES
-        return [self._renew(names[at : at + size], now_us) for at in range(0, len(names), size)]
 
     def _renew(self, name: bytes, now_us: int) -> int | None:
         lease = self._leases.get(name)

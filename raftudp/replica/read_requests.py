@@ -4,13 +4,17 @@ applied their read index. Then a read of one small key is answered, and all othe
 Linearizable reads share a read index and its round to the followers (dissertation, section 6.4).
 Reads that arrive during a round wait for its end, and share the next one. They never join the
 current round, because it was sent before they arrived.
+
+Renewals of leases are *urgent*. So are the reads that a server makes before a renewal: the record
+of the caller's token, and the check of its rights on the lease. Urgent reads wait for their round,
+but not for commands that don't concern them.
 """
 
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from itertools import chain
 from typing import Final, TypeAlias, assert_never
 
 from raftudp.common.histogram import Durations
@@ -23,22 +27,24 @@ from raftudp.consensus.vocabulary import FIRST_EPOCH
 from raftudp.errors import DecodeError
 from raftudp.limits import (
     KIB,
-    LEASE_ID_BYTES,
     PENDING_READS_MAXIMUM,
     REVISION_BYTES,
     SMALL_WORK,
+    TOKEN_RECORD_PREFIX,
 )
 from raftudp.replica import old_clients, range_requests
 from raftudp.replica.backup_requests import Backups
 from raftudp.replica.budget import WorkBudget
-from raftudp.replica.keyspace_requests import KeyspaceRequests
+from raftudp.replica.keyspace_requests import CHECK_WORK, KeyspaceRequests
 from raftudp.replica.large_messages import LargeMessages
 from raftudp.replica.lease_expiry import LeaseExpiry, Renewal
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
 from raftudp.replica.turns import Turns
+from raftudp.replica.unapplied import UnappliedCommands
 from raftudp.replica.write_requests import RENEWALS_RESERVE, SLOW_US
 from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, NUMBERS_AT
+from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import (
     BYTES_PER_KEY,
@@ -46,6 +52,7 @@ from raftudp.store.work import (
     COMMAND_WORK,
     REFUSAL_WORK,
     Steps,
+    finish,
     work_of,
 )
 from raftudp.wire.client_messages import (
@@ -90,8 +97,7 @@ class _Batch:
 
     received_us: int
     wanted: list[tuple[Origin, ReadItem]] = field(default_factory=list)
-    renewals: list[tuple[Origin, Renewal]] = field(default_factory=list)
-    """These are answered before all others."""
+    urgent: deque[tuple[Origin, ReadItem]] = field(default_factory=deque)
     read_index: int | None = None
     """None until the core grants it."""
 
@@ -111,7 +117,9 @@ class Reads:
         large_messages: LargeMessages,
         turns: Turns,
         budget: WorkBudget,
+        unapplied: UnappliedCommands,
     ) -> None:
+        self._unapplied = unapplied
         self._turns = turns
         self._budget = budget
         self._large_messages = large_messages
@@ -128,8 +136,10 @@ class Reads:
         """When the next round may start: when the latest one has ended, or is late."""
         self._due: deque[tuple[Origin, ReadItem]] = deque()
         """Reads that can be answered from the store as it is now, or at any later time."""
-        self._due_renewals: deque[tuple[Origin, ReadItem]] = deque()
-        """These have an allowance of their own, so neither kind can stop the other."""
+        self._with_urgent: deque[_Batch] = deque()
+        """Granted batches whose urgent reads are not all answered. These have an allowance of their
+        own, so neither kind can stop the other.
+        """
         self._pending = 0
         """Those in batches."""
         self._reports = reports
@@ -141,7 +151,7 @@ class Reads:
         """From the arrival of a linearizable read to its answer."""
 
     def __len__(self) -> int:
-        return self._pending + len(self._due) + len(self._due_renewals)
+        return self._pending + len(self._due)
 
     def receive(
         self,
@@ -158,7 +168,8 @@ class Reads:
             elif request.stale and len(self) < PENDING_READS_MAXIMUM:
                 self._due.append((origin, one))
             else:
-                self._gather(origin, one, now_us)
+                is_token = type(one) is GetRequest and one.key.startswith(TOKEN_RECORD_PREFIX)
+                self._gather(origin, one, now_us, is_urgent=is_token)
 
     def receive_lifetime(
         self, origin: Origin, request: LifetimeRequest | LeaseRequest | LeasesRequest, now_us: int
@@ -168,9 +179,10 @@ class Reads:
         """
         if isinstance(request, LeaseRequest) and request.is_renewal:
             renewal = self._keyspace.expiry.begin_renewal(request, now_us)
-            self._gather(origin, renewal, now_us, RENEWALS_RESERVE)
+            self._gather(origin, renewal, now_us, is_urgent=True)
         else:
-            self._gather(origin, request, now_us)
+            is_check = isinstance(request, LeaseRequest) and request.is_check
+            self._gather(origin, request, now_us, is_urgent=is_check)
 
     def receive_backup(self, origin: Origin, request: Backup, now_us: int) -> None:
         """A client asks for a block of the current backup, or for a new backup."""
@@ -194,18 +206,17 @@ class Reads:
         was_saved, self._has_saved_backup = self._has_saved_backup, False
         return was_saved
 
-    def _gather(self, origin: Origin, one: ReadItem, now_us: int, reserve: int = 0) -> None:
+    def _gather(
+        self, origin: Origin, one: ReadItem, now_us: int, *, is_urgent: bool = False
+    ) -> None:
         """Let a read wait for a read index."""
-        if (
-            self._pending + len(self._due) + len(self._due_renewals)
-            >= PENDING_READS_MAXIMUM + reserve
-        ):
+        if self._pending + len(self._due) >= PENDING_READS_MAXIMUM + RENEWALS_RESERVE * is_urgent:
             self._budget.dropped += 1
             self._refuse(origin, one, RefusalReason.OVERLOADED, 0)
             return
         self._gathering = self._gathering or _Batch(now_us)
-        if type(one) is Renewal:
-            self._gathering.renewals.append((origin, one))
+        if is_urgent:
+            self._gathering.urgent.append((origin, one))
         else:
             self._gathering.wanted.append((origin, one))
         self._pending += 1
@@ -244,11 +255,20 @@ class Reads:
             self._next_round_us = now_us
         if grant.refusal is not None:
             del self._batches[grant.token]
+            batch.wanted[:0] = batch.urgent
             reason = RefusalReason(grant.refusal)
             self._responses.add_later(self._refuse_batch(batch, reason, now_us))
+        elif batch.urgent:
+            self._with_urgent.append(batch)
+            self._note_wait(batch.urgent, now_us - batch.received_us)
+
+    def _note_wait(self, reads: Sequence[tuple[Origin, ReadItem]], duration_us: int) -> None:
+        self.durations.note(duration_us, len(reads))
+        if duration_us > SLOW_US:  # they have the same cause, so one line is enough
+            self._report(*reads[0], "done", duration_us)
 
     def _refuse_batch(self, batch: _Batch, reason: RefusalReason, now_us: int) -> Steps[None]:
-        for origin, one in chain(batch.renewals, batch.wanted):
+        for origin, one in batch.wanted:
             self._pending -= 1
             self._refuse(origin, one, reason, now_us - batch.received_us)
             yield REFUSAL_WORK
@@ -257,6 +277,7 @@ class Reads:
         """Answer NOT_LEADER to all reads that wait, also to those that have no round yet."""
         if self._gathering is not None:
             self.start_round(now_us)
+        self._with_urgent.clear()
         for token in list(self._batches):
             self.handle_grant(ReadGrant(token, Refusal.NOT_LEADER), now_us)
 
@@ -273,37 +294,24 @@ class Reads:
             batch = self._batches.pop(token)
             if is_recovered and (reason := self._keyspace.refusal_of_all()):
                 self._responses.add_later(self._refuse_batch(batch, reason, now_us))
-                continue
-            count, duration_us = len(batch.wanted) + len(batch.renewals), now_us - batch.received_us
-            self._pending -= count
-            self.durations.note(duration_us, count)
-            self._due += batch.wanted
-            self._due_renewals += batch.renewals
-            if duration_us > SLOW_US:  # they have the same cause, so one line is enough
-                for origin, one in (batch.wanted or batch.renewals)[:1]:
-                    self._report(origin, one, "done", duration_us)
-        for batch in self._batches.values():
-            is_granted = batch.read_index is not None
-            if batch.renewals and is_granted and self._keyspace.expiry.knows_all_expiries:
-                self._pending -= len(batch.renewals)
-                self._due_renewals += [
-                    (origin, one._replace(is_early=True)) for origin, one in batch.renewals
-                ]
-                batch.renewals = []
+            elif batch.wanted:
+                self._pending -= len(batch.wanted)
+                self._due += batch.wanted
+                self._note_wait(batch.wanted, now_us - batch.received_us)
 
     @property
     def has_due(self) -> bool:
         """Whether `answer_due` has something to do."""
-        return bool(self._due or self._due_renewals)
+        return bool(self._due or self._with_urgent)
 
     def answer_due(self, now_us: int) -> None:
         """Answer reads, or let them take turns, as far as the budget allows. In the middle of a
-        command, only renewals are answered.
+        command, only urgent reads are answered.
         """
         due, records, work = self._due, self._state_machine.store.records, 0
         revision, allowance = self._state_machine.revision, max(self._budget.share // 2, 1)
-        while self._due_renewals and work < allowance:
-            work += self._begin(*self._due_renewals.popleft(), now_us)
+        while self._with_urgent and work < allowance:
+            work += self._take_urgent(allowance - work, now_us)
         allowance = 0 if self._state_machine.is_half_applied else allowance + work
         while due and work < allowance:
             origin, one = due.popleft()
@@ -314,6 +322,71 @@ class Reads:
             else:
                 work += self._add_turn(origin, one, self._large_get(origin, one), now_us)
         self._budget.answers -= work
+
+    def _take_urgent(self, allowance: int, now_us: int) -> int:
+        """Handle the next urgent read, or search the log for it. Returns the work."""
+        batch = self._with_urgent[0]
+        assert batch.read_index is not None
+        is_early = batch.read_index > self._state_machine.last_applied
+        if is_early and batch.read_index > self._unapplied.searched:
+            return self._unapplied.search(batch.read_index, allowance)
+        origin, one = read = batch.urgent.popleft()
+        if not batch.urgent:
+            self._with_urgent.popleft()
+        work = self._answer_urgent(origin, one, is_early, now_us)
+        if work is None and is_early:
+            batch.wanted.append(read)
+            return CHECK_WORK
+        self._pending -= 1
+        if work is None:
+            self._due.append(read)
+        return work or CHECK_WORK
+
+    def _answer_urgent(
+        self, origin: Origin, one: ReadItem, is_early: bool, now_us: int
+    ) -> int | None:
+        """Returns the work, or None if it must wait like an ordinary read. `is_early`: its read
+        index is not applied yet.
+        """
+        machine, keyspace, unapplied = self._state_machine, self._keyspace, self._unapplied
+        if keyspace.epoch > FIRST_EPOCH and (reason := keyspace.refusal_of_all()):
+            self._refuse(origin, one, reason, 0)
+            return REFUSAL_WORK
+        if isinstance(one, GetRequest):
+            record = machine.store.records.get(one.key)
+            if len(record or b"") > SMALL_VALUE_BYTES:
+                return None
+            if is_early and unapplied.may_change_token(one.key):
+                return None
+            return self._answer_get(origin, one.request, record, machine.revision)
+        if keyspace.must_wait_to_read():
+            self._responses.add_refused(origin, RefusalReason.NOT_READY, one.request)
+            return REFUSAL_WORK
+        if isinstance(one, Renewal):
+            return self._renew(origin, one, unapplied if is_early else None, now_us)
+        assert isinstance(one, LeaseRequest), "no other read is urgent"
+        return self._check(origin, one, now_us)
+
+    def _renew(
+        self, origin: Origin, one: Renewal, unapplied: UnappliedCommands | None, now_us: int
+    ) -> int:
+        self.served += 1
+        if answer := self._keyspace.expiry.finish_renewal(one, now_us, unapplied):
+            self._responses.add(origin, answer)
+        else:
+            self._responses.add_refused(origin, RefusalReason.NOT_LEADER, one.request)
+        return COMMAND_WORK + len(one.names)
+
+    def _check(self, origin: Origin, one: LeaseRequest, now_us: int) -> int | None:
+        if self._unapplied.may_grant(lease_name(one.lease)):
+            return None
+        if not self._keyspace.is_short_check(one):
+            return None
+        answer = finish(self._keyspace.answer(one, now_us))
+        assert answer is not None, "it needs no history"
+        self.served += 1
+        self._responses.add(origin, answer)
+        return CHECK_WORK + encoding_work(answer)
 
     def _answer_get(self, origin: Origin, request: int, record: bytes | None, revision: int) -> int:
         """`revision` is the current one. Returns the work."""
@@ -335,7 +408,7 @@ class Reads:
 
     def _begin(self, origin: Origin, one: ReadItem, now_us: int) -> int:
         """Answer a read that is always short, or give it a turn. Returns the work."""
-        assert not isinstance(one, GetRequest)
+        assert not isinstance(one, GetRequest | Renewal)
         if isinstance(one, Backup):
             self._begin_backup(origin, one, now_us)
         elif _is_for_etcd(one) and self._keyspace.must_wait_to_read():
@@ -346,13 +419,6 @@ class Reads:
             self._large_messages.send_pages(origin, one.request, pages, now_us)
         elif isinstance(one, RangeRead | KeyspaceRead | Ask):
             return self._add_turn(origin, one, self._read(origin, one, now_us), now_us)
-        elif isinstance(one, Renewal):
-            self.served += 1
-            if answer := self._keyspace.expiry.finish_renewal(one, now_us):
-                self._responses.add(origin, answer)
-            else:
-                self._responses.add_refused(origin, RefusalReason.NOT_LEADER, one.request)
-            return COMMAND_WORK + len(one.names) // LEASE_ID_BYTES
         elif isinstance(one, LifetimeRequest):
             self.served += 1
             left_us = self._lease_expiry.left_us(one.key, now_us)
@@ -440,4 +506,4 @@ class Reads:
 def _is_for_etcd(one: ReadItem) -> bool:
     if isinstance(one, RangePages):
         return one.for_etcd
-    return isinstance(one, RangeRequest | KeyspaceRead | Renewal)
+    return isinstance(one, RangeRequest | KeyspaceRead)

@@ -212,6 +212,7 @@ class Replica:
             random_bytes=self._random_bytes,
             describe=self._describe,
             tell_history=self._tell_history,
+            latest_entries=instance.server.latest_entries,
             status=self.latest_status,
             body_bytes=self._client_body_bytes,
             backups=self._snapshots.backups,

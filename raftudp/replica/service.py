@@ -34,6 +34,7 @@ from raftudp.replica.read_requests import Reads
 from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.replica.turns import Turns
+from raftudp.replica.unapplied import LatestEntries, UnappliedCommands
 from raftudp.replica.watch_requests import Watches
 from raftudp.replica.write_requests import PROPOSAL, WriteRequests
 from raftudp.store.state_machine import ReplicatedState
@@ -118,6 +119,7 @@ class ClientService:
         random_bytes: Callable[[int], bytes],
         describe: Callable[[int], StatusAnswer],
         tell_history: Callable[[HistoryRequest], HistoryAnswer],
+        latest_entries: LatestEntries,
         status: ServerStatus,
         body_bytes: Callable[[Origin], int],
         backups: Backups,
@@ -138,6 +140,7 @@ class ClientService:
         """For the core, from the requests of this iteration."""
         self.log_work = LogWork(budget.share)
         self.intake = Intake(budget, self.log_work, self._handle)
+        self._unapplied = UnappliedCommands(state_machine, latest_entries)
         self._describe = describe
         self._tell_history = tell_history
         self._body_bytes = body_bytes
@@ -193,6 +196,7 @@ class ClientService:
             large_messages=self.large_messages,
             turns=self._reading,
             budget=budget,
+            unapplied=self._unapplied,
         )
         self.watches = Watches(state_machine, self._responses, self._reading, budget)
 

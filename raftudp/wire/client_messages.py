@@ -515,7 +515,18 @@ class LeaseRequest(NamedTuple):
         """Whether `renewal_of` has made this request."""
         return self.lease == 0 and bool(self.first_key)
 
+    @property
+    def is_check(self) -> bool:
+        """Whether it is part of a check of rights. A check begins at `LOWEST_KEY`, and continues at
+        the end of a prefix. A listing begins with no bytes, and continues just after a key.
 
+        The leader answers a check with the keys that it has, also in the middle of a long command.
+        """
+        first = self.first_key
+        return bool(self.lease and first and (first == LOWEST_KEY or not first.endswith(b"\0")))
+
+
+LOWEST_KEY: Final = b"\0"
 RENEWALS_MAXIMUM: Final = 90
 """The leases of one renewal. The request and its answer each fit into the smallest datagram."""
 
@@ -536,8 +547,8 @@ class RenewalAnswer(NamedTuple):
     request: int
     revision: int
     ttls_ms: tuple[int | None, ...]
-    """For each lease, its time to live, or 0 if there is no such lease. None if the leader has
-    proposed its expiry: then only a `KeepLease` in the log can tell.
+    """For each lease, its time to live, or 0 if there is no such lease. None if a command that
+    is not applied yet may grant or end it: then ask again, or send a `KeepLease`.
     """
 
 

@@ -401,24 +401,6 @@ def test_small_requests_and_renewals_do_not_wait_behind_a_crowd() -> None:
     assert len(leader.replica.service.intake) > 40
 
 
-def test_a_renewal_does_not_wait_for_a_long_command() -> None:
-    """Except the first one of a leader, which may not know the expiries of earlier terms yet. Of a
-    missing lease it only says that the log must decide.
-    """
-    cluster = small_shares()
-    busy, other, leader = cluster.connect(), cluster.connect(), cluster.leader()
-    other.execute(k.GrantLease(7, 10_000))
-    renewal = w.renewal_of(lease_name(7) + lease_name(8))
-    begin(busy, set_all(b"first"))
-    assert not other.send(leader, renewal)
-    cluster.run(ELECTION_US // 10)
-    assert only(other.take(leader), w.RenewalAnswer).ttls_ms == (10_000, 0)
-    begin(busy, set_all(b"second"))
-    answers = other.send(leader, renewal, w.Read(False, (w.GetRequest(1, KEYS[0]),)))
-    assert only(answers, w.RenewalAnswer).ttls_ms == (10_000, None)
-    assert state_of(leader).is_half_applied
-
-
 def test_a_replica_that_leads_again_takes_long_commands() -> None:
     """One that it refused as a follower does not count as work in its log."""
     cluster = small_shares(3)

@@ -16,6 +16,7 @@ from raftudp.replica.read_requests import Reads
 from raftudp.replica.received import Origin, ReceivedRequest
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.replica.turns import Turns
+from raftudp.replica.unapplied import UnappliedCommands
 from raftudp.store.commands import Put
 from raftudp.store.keys.records import NUMBERS
 from raftudp.store.state_machine import ReplicatedState
@@ -50,6 +51,7 @@ def test_a_granted_read_waits_until_its_index_is_applied() -> None:
         large_messages=LargeMessages(responses, lambda _: 1_000, budget),
         turns=Turns(budget, 1),
         budget=budget,
+        unapplied=UnappliedCommands(store, lambda *_: (1, [])),
     )
     reads.receive(ORIGIN, Read(False, (GetRequest(5, b"a"),)), False, 0)
     requested = reads.start_round(0)

@@ -29,6 +29,7 @@ from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     COMMANDS_PER_REQUEST_MAXIMUM,
     KEY_BYTES_OLD,
+    TOKEN_RECORD_PREFIX,
 )
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.records import NUMBERS
@@ -38,6 +39,7 @@ from raftudp.wire.client_messages import (
     BackupBlock,
     GetRequest,
     GetResult,
+    LeaseRequest,
     LongGetResult,
     Read,
     RefusalReason,
@@ -72,8 +74,9 @@ class PendingQuestion(PendingRequest):
         stale = getattr(message, "stale", False)
         kind, window = REQUESTS[type(message)], None
         if kind.scope is Scope.STORE and server is None:
-            # Renewals have their own window, so they never wait for other requests.
-            name = (type(message), stale, getattr(message, "is_renewal", False))
+            # Renewals and their checks have their own windows, so they never wait for others.
+            urgency = type(message) is LeaseRequest and (message.is_renewal, message.is_check)
+            name = (type(message), stale, urgency)
             window = submission.requests.window_for(name, QUESTIONS_AT_A_TIME)
         super().__init__(submission, kind, server, stale=stale, window=window)
         self._message: Any = message
@@ -217,6 +220,8 @@ class PendingGet(PendingQuestion):
     ) -> None:
         self.key, self._stale = get
         window = batches.windows[get.stale]
+        if self.key.startswith(TOKEN_RECORD_PREFIX):  # renewals wait for it
+            window = submission.requests.window_for(TOKEN_RECORD_PREFIX, GETS_AT_A_TIME)
         PendingRequest.__init__(
             self, submission, REQUESTS[Read], stale=get.stale, number=number, window=window
         )

@@ -428,6 +428,8 @@ class KeyspaceExecutor:
             while first is not None:
                 keys, first = leases.keys_of(operation.lease, first, DELETED_PER_STEP)
                 self.change(Changes(deletes=keys), index)
+                if keys:  # from here on, reads wait and renewals learn that the lease has ended
+                    leases.times.end(name)
                 yield 2 * SEEK_WORK + LEASED_KEY_WORK * len(keys)
             leases.times.end(name)
         return Failure.NONE, lease.ttl_ms

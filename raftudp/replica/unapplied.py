@@ -1,0 +1,118 @@
+"""Finds out which leases and tokens the committed commands may change that are not applied yet.
+
+A read normally waits until the store has applied its read index. If no command up to that index
+concerns it, the store has the right answer already. So renewals, and the reads of tokens before
+them, need not wait for a long command. The log is searched only while such a read waits.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final, TypeAlias
+
+from raftudp.consensus.vocabulary import Entry, EntryKind, Index
+from raftudp.encoding.records import decode_command, operation_type
+from raftudp.errors import DecodeError
+from raftudp.feature_level import WHOLE_COMMANDS
+from raftudp.limits import SYSTEM_PREFIX, TOKEN_RECORD_PREFIX
+from raftudp.store.commands import Operation, Transaction, decoding_work
+from raftudp.store.keys.commands import (
+    DeletePrefix,
+    ExpireSharedLease,
+    GrantLease,
+    RevokeLease,
+    Txn,
+)
+from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import COMMAND_WORK, work_of
+
+LatestEntries: TypeAlias = Callable[[Index, int], tuple[Index, list[Entry]]]
+"""`Server.latest_entries`."""
+_ALWAYS_DECODED: Final = frozenset({GrantLease, RevokeLease, ExpireSharedLease, DeletePrefix})
+_GRANT, _END, _TOKEN = range(3)
+_ANY_TOKEN: Final = (_TOKEN, b"")
+
+
+class UnappliedCommands:
+    """Its answers hold for the log up to `searched`. A command counts even if it will fail."""
+
+    def __init__(self, state_machine: ReplicatedState, latest_entries: LatestEntries) -> None:
+        self._state_machine = state_machine
+        self._latest_entries = latest_entries
+        self._searched: Index = 0
+        self._changes: OrderedDict[tuple[int, bytes], Index] = OrderedDict()
+        """The last command that may make each change, oldest first."""
+
+    @property
+    def searched(self) -> Index:
+        """All entries up to here are applied or searched."""
+        return max(self._searched, self._state_machine.last_applied)
+
+    def search(self, committed: Index, allowance: int) -> int:
+        """Search further entries, up to a committed index. Returns the work."""
+        start, work = self.searched, 0
+        count = min(committed - start, allowance)
+        first, entries = self._latest_entries(start + count, count)
+        assert first == start + 1 and entries, "the log has all entries that are not applied"
+        for index, (_, kind, data) in enumerate(entries, first):
+            self._searched = index
+            work += 1
+            if kind is EntryKind.COMMAND:
+                assert isinstance(data, bytes)
+                work += self._search_command(data)
+            if work >= allowance:
+                break
+        return work
+
+    def may_grant(self, name: bytes) -> bool:
+        """Whether a command may create the lease with this `lease_name`."""
+        return self._is_pending((_GRANT, name))
+
+    def may_end(self, name: bytes) -> bool:
+        """Whether a command may revoke this lease, or let it expire."""
+        return self._is_pending((_END, name))
+
+    def may_change_token(self, key: bytes) -> bool:
+        """Whether a command may write or delete this key below `TOKEN_RECORD_PREFIX`."""
+        if self._state_machine.level < WHOLE_COMMANDS:
+            return True  # a command in several entries can't be searched
+        return self._is_pending((_TOKEN, key)) or self._is_pending(_ANY_TOKEN)
+
+    def _is_pending(self, change: tuple[int, bytes]) -> bool:
+        return self._changes.get(change, 0) > self._state_machine.last_applied
+
+    def _search_command(self, data: bytes) -> int:
+        kind, work = operation_type(data), work_of(0, len(data))
+        # A Txn can't reach the keys of the system.
+        if kind in _ALWAYS_DECODED or (kind is not Txn and TOKEN_RECORD_PREFIX in data):
+            with suppress(DecodeError):  # such a command changes nothing
+                operation = decode_command(data).operation
+                for change in _changes_of(operation):
+                    self._note(change)
+                work += COMMAND_WORK + 2 * decoding_work(operation)
+        return work
+
+    def _note(self, change: tuple[int, bytes]) -> None:
+        changes = self._changes
+        if changes and not self._is_pending(next(iter(changes))):
+            changes.popitem(last=False)  # so it never has more than were pending at one time
+        changes[change] = self._searched
+        changes.move_to_end(change)
+
+
+def _changes_of(operation: Operation) -> list[tuple[int, bytes]]:
+    match operation:
+        case GrantLease(lease):
+            return [(_GRANT, lease_name(lease))]
+        case RevokeLease(lease) | ExpireSharedLease(lease):
+            return [(_END, lease_name(lease))]
+        case DeletePrefix(prefix):  # a shorter prefix leaves the keys of the system out
+            return [_ANY_TOKEN] if prefix.startswith(SYSTEM_PREFIX) else []
+        case Transaction(_, puts, deletes):
+            keys = [*deletes, *[key for key, _ in puts]]
+        case _:
+            keys = [getattr(operation, "key", b"")]
+    return [(_TOKEN, key) for key in keys if key.startswith(TOKEN_RECORD_PREFIX)]

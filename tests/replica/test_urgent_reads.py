@@ -1,0 +1,119 @@
+"""Renewals, and the reads that they need, while the leader applies a long command."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.limits import TOKEN_RECORD_PREFIX
+from raftudp.store.commands import CompareAndSet, Delete, Operation, Put, PutLeased, Transaction
+from raftudp.store.keys import commands as k
+from raftudp.store.keys.shared_leases import lease_name
+from raftudp.wire import client_messages as w
+from tests.replica.in_memory_cluster import ELECTION_US, InMemoryClient, only
+from tests.replica.test_budget import KEYS, begin, set_all, small_shares, state_of
+
+TOKEN = TOKEN_RECORD_PREFIX + b"app"
+GET_TOKEN = w.Read(False, (w.GetRequest(1, TOKEN),))
+
+
+class BusyLeader:
+    """It has a token, and the lease 7 with one key."""
+
+    def __init__(self) -> None:
+        self.cluster = small_shares()
+        self.leader = self.cluster.leader()
+        InMemoryClient(self.cluster).command(self.leader, w.RaiseLevel(LEVEL_SUPPORTED))
+        self.writer, self.reader = self.cluster.connect(), self.cluster.connect()
+        leased = k.Txn((), (k.PutKey(b"leased", b"", 7),))
+        self.writer.execute(Put(TOKEN, b"old"), k.GrantLease(7, 10_000), leased)
+        self.finish()
+
+    def begin(self, *waiting: Operation) -> None:
+        """Begin a long command. These are committed behind it."""
+        begin(self.writer, set_all(b"long"))
+        for operation in waiting:
+            self.writer.execute(operation)
+
+    def ask(self, request: w.Request) -> list[w.Answer]:
+        """The answers that come before the end of the long command."""
+        answers = self.reader.send(self.leader, request)
+        for _ in range(6):
+            self.leader.replica.handle([], [], self.cluster.now_us)
+        assert state_of(self.leader).is_half_applied
+        return [*answers, *self.reader.take(self.leader)]
+
+    def renew(self, *leases: int) -> tuple[int | None, ...]:
+        request = w.renewal_of(b"".join(map(lease_name, leases)))
+        return only(self.ask(request), w.RenewalAnswer).ttls_ms
+
+    def finish(self) -> list[w.Answer]:
+        self.cluster.run(ELECTION_US // 10)
+        assert not len(self.leader.replica.service.reads)
+        return self.reader.take(self.leader)
+
+
+@pytest.fixture
+def busy() -> BusyLeader:
+    return BusyLeader()
+
+
+def test_a_renewal_does_not_wait(busy: BusyLeader) -> None:
+    """Neither the first one of a leader, nor one of a lease that does not exist. Other reads do."""
+    busy.begin()
+    assert busy.renew(7, 8) == (10_000, 0)
+    assert not busy.ask(w.Read(False, (w.GetRequest(1, KEYS[0]),)))
+
+
+def test_a_lease_is_undecided_while_its_end_or_grant_waits(busy: BusyLeader) -> None:
+    """A follower may have applied these commands, and told its watchers."""
+    busy.reader.ask(busy.leader, w.renewal_of(lease_name(7)), w.RenewalAnswer)
+    busy.begin(k.RevokeLease(7), k.GrantLease(8, 5_000), k.RevokeLease(9))
+    assert busy.renew(7, 8, 9) == (None, None, 0)
+    busy.finish()
+    busy.begin()
+    assert busy.renew(7, 8, 9) == (0, 5_000, 0)
+
+
+def test_a_lease_has_ended_while_its_keys_are_deleted(busy: BusyLeader) -> None:
+    """Its holder learns that at once."""
+    busy.writer.execute(k.Txn((), tuple(k.PutKey(b"%d" % n, b"", 7) for n in range(2_000))))
+    busy.finish()
+    busy.reader.ask(busy.leader, w.renewal_of(lease_name(7)), w.RenewalAnswer)
+    begin(busy.writer, k.RevokeLease(7))
+    assert busy.renew(7) == (0,)
+
+
+def test_the_read_of_a_token_does_not_wait_for_other_keys(busy: BusyLeader) -> None:
+    """Not for another token either, nor for a value that names it."""
+    busy.begin(Put(TOKEN + b"2", b""), Put(b"note", TOKEN))
+    assert only(busy.ask(GET_TOKEN), w.ReadAnswer).results[0].value == b"old"
+
+
+@pytest.mark.parametrize(
+    ("change", "value"),
+    [
+        (Put(TOKEN, b"new"), b"new"),
+        (CompareAndSet(TOKEN, b"old", b"new"), b"new"),
+        (PutLeased(TOKEN, b"new", 60_000, None, None), b"new"),
+        (k.RestoreKey(TOKEN, b"old", b"new", 1, 1, 0), b"new"),
+        (Transaction((), ((TOKEN, b"new"),), ()), b"new"),
+        (Transaction((), (), (TOKEN,)), None),
+        (Delete(TOKEN), None),
+    ],
+)
+def test_the_read_of_a_token_waits_for_its_change(
+    busy: BusyLeader, change: Operation, value: bytes | None
+) -> None:
+    """A token that was removed must not be accepted."""
+    busy.begin(change)
+    assert not busy.ask(GET_TOKEN)
+    assert only(busy.finish(), w.ReadAnswer).results[0].value == value
+
+
+def test_a_check_of_rights_does_not_wait(busy: BusyLeader) -> None:
+    """A listing of the lease's keys does."""
+    busy.begin()
+    assert only(busy.ask(w.LeaseRequest(1, 7, b"\0")), w.LeaseAnswer).keys == (b"leased",)
+    assert not busy.ask(w.LeaseRequest(2, 7, b""))
+    assert only(busy.finish(), w.LeaseAnswer).keys == (b"leased",)
