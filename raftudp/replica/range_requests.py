@@ -9,6 +9,7 @@ from typing import Final, TypeAlias, assert_never
 
 from raftudp.common.quick import new_tuple
 from raftudp.replica import old_clients
+from raftudp.replica.history_release import HistoryRelease
 from raftudp.replica.received import Origin
 from raftudp.store.keys.change_log import ChangesMissing
 from raftudp.store.keys.changes import Place
@@ -45,7 +46,10 @@ def is_series(request: RangeRead) -> bool:
 
 
 def one_page(
-    state: ReplicatedState, origin: Origin, request: RangeRead
+    state: ReplicatedState,
+    origin: Origin,
+    request: RangeRead,
+    release: HistoryRelease | None = None,
 ) -> Steps[RangePage | RangeAnswer | ListAnswer | RequestRefused | None]:
     """The answer, in steps of which the first is an estimate (`Turns`). None if the client must ask
     again.
@@ -55,6 +59,7 @@ def one_page(
     _, revision, offset = _numbers(state, wanted)
     yield estimate_page(state.store, wanted.fetch, Place(revision - offset), view)
     page = yield from _read(state, view, wanted, counts=wanted.for_etcd)
+    _keep_history(release, state, origin, wanted, page)
     if not _is_of_old_client(request):
         return page
     if (readable := _readable_part(page)) is None:
@@ -65,7 +70,12 @@ def one_page(
     return (yield from _as_list(state, page))
 
 
-def series(state: ReplicatedState, origin: Origin, request: RangeRead) -> Series:
+def series(
+    state: ReplicatedState,
+    origin: Origin,
+    request: RangeRead,
+    release: HistoryRelease | None = None,
+) -> Series:
     """Each page is read when it is needed, at the revision of the first one. So it needs no other
     read index, even if this replica no longer leads.
     """
@@ -74,6 +84,7 @@ def series(state: ReplicatedState, origin: Origin, request: RangeRead) -> Series
     after = request.after if type(request) is ListPages else None
     while True:
         page = yield from _read(state, view, wanted, counts=counts)
+        _keep_history(release, state, origin, wanted, page)
         if _is_of_old_client(request):
             if (readable := _readable_part(page)) is None:
                 yield old_clients.refusal(request.request)
@@ -96,6 +107,25 @@ def series(state: ReplicatedState, origin: Origin, request: RangeRead) -> Series
             entries=wanted.entries or 0,
             size_bytes=wanted.size_bytes - size_bytes,
         )
+
+
+def _keep_history(
+    release: HistoryRelease | None,
+    state: ReplicatedState,
+    origin: Origin,
+    wanted: RangePages,
+    page: RangePage,
+) -> None:
+    """`Compact` must not stop a list that has begun."""
+    total, keys, _ = page.page
+    # A range of etcd's API ends at its limit. Other lists use the limit for their pages.
+    has_more = 0 < len(keys) < total and not (wanted.for_etcd and len(keys) == wanted.fetch.limit)
+    if release is not None and (has_more or wanted.entries is not None):
+        revisions = state.store.revisions
+        index = page.revision
+        if not page.has_indexes:
+            index = revisions.continued(index) - revisions.offset
+        release.note_page((origin.process, wanted.fetch.end), index, has_more=has_more)
 
 
 def _is_of_old_client(request: RangeRead) -> bool:

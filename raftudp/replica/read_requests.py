@@ -35,6 +35,7 @@ from raftudp.limits import (
 from raftudp.replica import old_clients, range_requests
 from raftudp.replica.backup_requests import Backups
 from raftudp.replica.budget import WorkBudget
+from raftudp.replica.history_release import HistoryRelease
 from raftudp.replica.keyspace_requests import CHECK_WORK, KeyspaceRequests
 from raftudp.replica.large_messages import LargeMessages
 from raftudp.replica.lease_expiry import LeaseExpiry, Renewal
@@ -118,7 +119,9 @@ class Reads:
         turns: Turns,
         budget: WorkBudget,
         unapplied: UnappliedCommands,
+        release: HistoryRelease,
     ) -> None:
+        self._release = release
         self._unapplied = unapplied
         self._turns = turns
         self._budget = budget
@@ -415,7 +418,7 @@ class Reads:
             self._responses.add_refused(origin, RefusalReason.NOT_READY, one.request)
         elif isinstance(one, RangeRead) and range_requests.is_series(one):
             self.served += 1
-            pages = range_requests.series(self._state_machine, origin, one)
+            pages = range_requests.series(self._state_machine, origin, one, self._release)
             self._large_messages.send_pages(origin, one.request, pages, now_us)
         elif isinstance(one, RangeRead | KeyspaceRead | Ask):
             return self._add_turn(origin, one, self._read(origin, one, now_us), now_us)
@@ -450,7 +453,7 @@ class Reads:
     def _read(self, origin: Origin, one: RangeRead | KeyspaceRead | Ask, now_us: int) -> Steps[int]:
         steps: Steps[Answer | None]
         if isinstance(one, RangeRead):
-            steps = range_requests.one_page(self._state_machine, origin, one)
+            steps = range_requests.one_page(self._state_machine, origin, one, self._release)
         elif isinstance(one, KeyspaceRead):
             steps = self._keyspace.answer(one, now_us)
         else:

@@ -48,6 +48,7 @@ from raftudp.replica.service import ClientService, leader_hint
 from raftudp.replica.snapshot_saving import SnapshotFiles
 from raftudp.replica.snapshot_work import SnapshotWork
 from raftudp.replica.storage import Storage
+from raftudp.store.keys.history import HistoryReach
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire import replica_states
 from raftudp.wire.client_messages import (
@@ -361,6 +362,8 @@ class Replica:
             service.lease_expiry.note_renewals(self._now_us)
         if store.shared_leases.times.has_renewed:
             service.shared_expiry.note_renewals(self._now_us)
+        if store.history.given_up != service.history_release.given_up:
+            service.history_release.note_compact()
 
     def _keep_up(self) -> None:
         """Do the replica's own work, as far as the budget allows. Its kinds take turns."""
@@ -373,6 +376,7 @@ class Replica:
                 now_us >= service.shared_expiry.next_deadline_us,
                 store.needs_clean_up,
                 snapshots.is_pending,
+                now_us >= service.history_release.next_deadline_us,
             )
             if not any(is_due):
                 break
@@ -383,6 +387,7 @@ class Replica:
                     lambda: service.shared_expiry.step(inputs, now_us),
                     store.clean_up,
                     lambda: snapshots.step(inputs),
+                    lambda: service.history_release.step(now_us),
                 )[self._upkeep_turn]()
         if inputs:
             self._step(inputs)
@@ -591,6 +596,11 @@ class Replica:
     def log_bytes(self) -> int:
         """The size of all entries in the log."""
         return self._server.log_bytes
+
+    @property
+    def history_reach(self) -> HistoryReach:
+        """How much the history of changes has."""
+        return self._state_machine.store.history_reach
 
     @property
     def keys_count(self) -> int:

@@ -23,6 +23,7 @@ from raftudp.replica.backup_requests import Backups
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.data_limit import DataLimit
 from raftudp.replica.digest_requests import Digests
+from raftudp.replica.history_release import HistoryRelease
 from raftudp.replica.intake import Intake, intake_work
 from raftudp.replica.keyspace_requests import KeyspaceRequests
 from raftudp.replica.large_messages import LargeMessages
@@ -186,6 +187,7 @@ class ClientService:
         )
         self.lease_expiry = LeaseExpiry(state_machine, self.log_work)
         self.shared_expiry = self._keyspace.expiry
+        release = self.history_release = HistoryRelease(state_machine)
         self.reads = Reads(
             state_machine,
             self._responses,
@@ -197,8 +199,9 @@ class ClientService:
             turns=self._reading,
             budget=budget,
             unapplied=self._unapplied,
+            release=release,
         )
-        self.watches = Watches(state_machine, self._responses, self._reading, budget)
+        self.watches = Watches(state_machine, self._responses, self._reading, budget, release)
 
     @property
     def refusals(self) -> Counter[str]:
@@ -222,6 +225,7 @@ class ClientService:
             self.lock_queues.next_deadline_us,
             self.lease_expiry.next_deadline_us,
             self.shared_expiry.next_deadline_us,
+            self.history_release.next_deadline_us,
         )
 
     def drop_reading(self) -> None:
@@ -464,6 +468,7 @@ class ClientService:
         A replica that knows no leader may be cut off from the others, and would never learn of
         changes. Nor would one whose state machine has stopped. So these refuse quiet watches.
         """
+        self.history_release.now_us = now_us
         if self.reads.has_due:
             self.reads.answer_due(now_us)
         if self._state_machine.is_half_applied:

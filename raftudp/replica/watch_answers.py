@@ -55,6 +55,8 @@ class Found(NamedTuple):
     """Without the number of the request."""
     quiet_until: int | None = None
     """If the answer has no news: the log index up to which there are none."""
+    has_more: bool = False
+    """Whether further changes did not fit into it."""
 
 
 def place_of(request: ChangesRequest) -> Place:
@@ -125,7 +127,7 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[Found]
     except ChangesMissing as missing:
         begins_after = max(store.history.begins_after, missing.index)
         return Found(_lacking(form, _loss_of(machine, missing), revision_of(begins_after)))
-    if reached.after < changed_at:
+    if has_more := reached.after < changed_at:
         end = reached._replace(after=revision_of(reached.after))
     else:
         end = Place(current) if events or current > asked.after else asked
@@ -135,15 +137,17 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[Found]
         return Found(_lacking(form, Loss.DROPPED, large))
     quiet_until = None if events else changed_at
     if form is EventsAnswer:
-        return Found(EventsAnswer(0, Failure.NONE, current, end, tuple(events)), quiet_until)
+        return Found(
+            EventsAnswer(0, Failure.NONE, current, end, tuple(events)), quiet_until, has_more
+        )
     changes = list(map(change_of, events))
     data = (encode_page if form is WatchPage else encode_changes)(changes) if changes else b""
     yield work_of(len(changes), len(data))
     if form is WatchPage:
-        return Found(WatchPage(0, Loss.NONE, current, end, data), quiet_until)
+        return Found(WatchPage(0, Loss.NONE, current, end, data), quiet_until, has_more)
     if len(data) > MESSAGE_BYTES_OLD - ANSWER_OVERHEAD_BYTES:  # one deletion of long keys
         return Found(_lacking(form, Loss.DELETED_RANGE, changes[0].revision))
-    return Found(WatchAnswer(0, 0, end.after, end.after < current, data), quiet_until)
+    return Found(WatchAnswer(0, 0, end.after, end.after < current, data), quiet_until, has_more)
 
 
 def _last_too_large(events: list[StoredEvent]) -> int:

@@ -18,6 +18,7 @@ from typing import Final
 
 from raftudp.limits import LIST_ITEMS_MAXIMUM, WATCHES_MAXIMUM
 from raftudp.replica.budget import WorkBudget
+from raftudp.replica.history_release import HistoryRelease
 from raftudp.replica.received import Origin
 from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
 from raftudp.replica.turns import Turns
@@ -68,7 +69,9 @@ class Watches:
         responses: ResponseBatcher,
         turns: Turns,
         budget: WorkBudget,
+        release: HistoryRelease | None = None,
     ) -> None:
+        self._release = release
         self._state_machine = state_machine
         self._responses = responses
         self._turns = turns
@@ -238,7 +241,7 @@ class Watches:
         after = max(watch.after, index_after(request, machine.store.revisions))
         yield min(machine.store.changed_at - after, LIST_ITEMS_MAXIMUM)
         while not watch.is_answered:
-            answer, quiet_until = yield from self._search(watch)
+            answer, quiet_until, _ = yield from self._search(watch)
             if watch.is_answered:
                 break
             if quiet_until is not None and self._now_us < watch.until_us:
@@ -267,6 +270,8 @@ class Watches:
                 if len(self._shared) >= SHARED_RESULTS_MAXIMUM:
                     self._shared.clear()
                 self._shared[search] = found
+        if found.has_more and self._release is not None:
+            self._release.note_watch(search.place.after)
         return found
 
     def _refusal_of_quiet(self, request: ChangesRequest) -> RefusalReason | None:

@@ -19,6 +19,7 @@ from raftudp.runtime.datagram_transport import DatagramTransport
 from raftudp.runtime.disk_storage import DiskStorage
 from raftudp.runtime.graceful_shutdown import GracefulShutdown
 from raftudp.runtime.health import HealthState, StatusSnapshot, message_label
+from raftudp.runtime.history_age import HistoryAge
 from raftudp.runtime.pod_events import MAY_HOLD_ONLY_COPY, REASONS_OF_STATES, WAITS_FOR_OTHERS
 from raftudp.runtime.telemetry import Telemetry
 from raftudp.wire import replica_states
@@ -62,6 +63,7 @@ class StatusPublisher:
         self._advise = advise
         self._disk = disk
         self._last_backup_s = 0
+        self._history_age = HistoryAge()
         self._dropped, self._dropped_us = 0, now_us - DROPS_TOLD_US
         """The requests that were dropped so far, and when that number last rose."""
         self._report_event = report_event
@@ -99,7 +101,7 @@ class StatusPublisher:
             role=ROLE_NAMES[status.role],
             state=state,
             what_to_do=what_to_do,
-            gauges=self._gauges(status) | self._occasional_gauges(),
+            gauges=self._gauges(status) | self._history_gauges(now_us) | self._occasional_gauges(),
             counters={
                 "wakeups": self.wakeups,
                 "datagrams_received": self.datagrams_received,
@@ -191,6 +193,14 @@ class StatusPublisher:
             "members": len(status.membership.members),
             "members_vacant": len(status.membership.members) - len(status.membership.identities()),
             "lives": replica.instances_started,
+        }
+
+    def _history_gauges(self, now_us: int) -> dict[str, int]:
+        reach, applied = self._replica.history_reach, self._replica.last_applied
+        return {
+            "history_bytes": reach.size_bytes,
+            "history_oldest_revision": reach.oldest_revision,
+            "history_seconds": self._history_age.seconds(reach.oldest_index, applied, now_us),
         }
 
     def _occasional_gauges(self) -> dict[str, int]:

@@ -8,6 +8,7 @@ from raftudp.encoding.records import decode_command
 from raftudp.feature_level import KEYSPACE
 from raftudp.replica.backup_requests import Backups
 from raftudp.replica.budget import WorkBudget
+from raftudp.replica.history_release import HistoryRelease
 from raftudp.replica.keyspace_requests import KeyspaceRequests
 from raftudp.replica.large_messages import LargeMessages
 from raftudp.replica.lease_expiry import LeaseExpiry
@@ -52,6 +53,7 @@ def test_a_granted_read_waits_until_its_index_is_applied() -> None:
         turns=Turns(budget, 1),
         budget=budget,
         unapplied=UnappliedCommands(store, lambda *_: (1, [])),
+        release=HistoryRelease(store),
     )
     reads.receive(ORIGIN, Read(False, (GetRequest(5, b"a"),)), False, 0)
     requested = reads.start_round(0)

@@ -71,7 +71,7 @@ ROUNDS_MAXIMUM: Final = 2
 """
 CAUSES: Final = {
     Loss.DROPPED: "later changes have pushed them out of the replicas' history"
-    " (`--history-bytes-maximum`)",
+    " (`--history-bytes-maximum`), or etcd's `compact` has given them up",
     Loss.NOT_APPLIED: "a replica has no changes from before its last start or resync",
     Loss.DELETED_RANGE: "the replicas' history has no room for the keys of a deleted range"
     " (`--history-bytes-maximum`)",

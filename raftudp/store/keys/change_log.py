@@ -169,11 +169,26 @@ class ChangeLog:
             is_latest = blocks[0].last_revision == block.last_revision
             if is_latest or self.size_bytes <= self._bytes_maximum:
                 break
-            dropped = blocks.pop(0)
-            self.begins_after = dropped.last_revision
-            self.size_bytes -= dropped.size_bytes
-            self.previous_bytes -= dropped.previous_bytes
-            self._without_previous = max(0, self._without_previous - 1)
+            self._drop_oldest()
+
+    def drop_up_to(self, revision: int, kept_bytes: int) -> int:
+        """Drop the oldest block, if it has no later revision and so many bytes remain. Returns the
+        work; 0 if nothing was dropped.
+        """
+        if not self.blocks or self.blocks[0].last_revision > revision:
+            return 0
+        if self.size_bytes - self.blocks[0].size_bytes < kept_bytes:
+            return 0
+        dropped = self._drop_oldest()
+        return 1 + work_of(2 * len(dropped.keys), dropped.size_bytes) // PASSED_PER_KEY
+
+    def _drop_oldest(self) -> Block:
+        dropped = self.blocks.pop(0)
+        self.begins_after = dropped.last_revision
+        self.size_bytes -= dropped.size_bytes
+        self.previous_bytes -= dropped.previous_bytes
+        self._without_previous = max(0, self._without_previous - 1)
+        return dropped
 
     @property
     def oldest_with_previous(self) -> Block | None:

@@ -460,6 +460,7 @@ class KeyspaceExecutor:
         if revision > store.revision:
             return Failure.FUTURE_REVISION
         store.revisions = store.revisions._replace(compacted=revision)
+        store.history.given_up = revision - store.revisions.offset
         return Failure.NONE
 
     def _finish_restore(self, operation: FinishRestore, index: int) -> Steps[None]:

@@ -67,6 +67,15 @@ class HistoryLimits(NamedTuple):
     """A deleted range with more keys is one entry. All replicas need the same number."""
 
 
+class HistoryReach(NamedTuple):
+    """How much a history has."""
+
+    size_bytes: int
+    oldest_revision: int
+    """Reads and watches can start here."""
+    oldest_index: int
+
+
 class ChangeHistory:
     """The changes with their values, and for a longer time the names of deleted keys."""
 
@@ -85,6 +94,8 @@ class ChangeHistory:
         self._ranges_bytes = 0
         """The memory of those that were counted."""
         self._range_deleted_at = 0
+        self.given_up = 0
+        """`Compact` has given up the changes below this revision. The replica frees them."""
 
     def started_after(self, revision: int) -> ChangeHistory:
         """An empty history with the same limits, for a store that was loaded at `revision`."""
@@ -94,6 +105,13 @@ class ChangeHistory:
     def begins_after(self) -> int:
         """All changes with a higher revision are here."""
         return self.changes.begins_after
+
+    @property
+    def size_bytes(self) -> int:
+        """About how much it has, as that counts for its limit."""
+        logs = (self.changes, self.deletions)
+        sizes = [log.size_bytes + log.previous_bytes + log.open_bytes for log in logs]
+        return sum(sizes) + self._ranges_bytes
 
     # ---- recording
 
@@ -141,7 +159,28 @@ class ChangeHistory:
         oldest = next(iter(self._ranges)) if self._ranges_bytes else None
         if oldest is None or (block is not None and block.last_revision < index_of(oldest)):
             return self.changes.drop_previous()
-        deleted = self._ranges.pop(oldest)
+        return self._drop_range(oldest, unused)
+
+    def drop_values_up_to(self, revision: int, leftovers: Leftovers) -> int:
+        """Drop some values that were replaced or deleted up to a revision. All ranges must have
+        been counted. Returns the work; 0 if nothing is left.
+        """
+        block = self.changes.oldest_with_previous
+        if block is not None and block.last_revision <= revision:
+            return self.changes.drop_previous()
+        for passed, (name, deleted) in enumerate(self._ranges.items(), 1):
+            if index_of(name) > revision:
+                break
+            if index_of(name) < revision:
+                return self._drop_range(name, leftovers.unused)
+            if deleted.has_values:  # a watch that starts at this revision needs the keys
+                self._ranges_bytes -= deleted.size_bytes - deleted.keys_bytes
+                leftovers.keep_only_keys(deleted)
+                return passed
+        return 0
+
+    def _drop_range(self, name: bytes, unused: list[OrderedRecords]) -> int:
+        deleted = self._ranges.pop(name)
         self._ranges_bytes -= _memory_of(deleted)
         unused.append(deleted.records)
         return 1

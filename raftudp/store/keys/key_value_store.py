@@ -9,7 +9,7 @@ from typing import Final
 from raftudp.limits import KEY_MEMORY_BYTES, REVISION_BYTES
 from raftudp.store.keys.deleted_ranges import DeletedRange, Leftovers
 from raftudp.store.keys.frozen_keys import FrozenKeys
-from raftudp.store.keys.history import ChangeHistory, HistoryLimits
+from raftudp.store.keys.history import ChangeHistory, HistoryLimits, HistoryReach
 from raftudp.store.keys.items import Item, item_of
 from raftudp.store.keys.leases import Leases
 from raftudp.store.keys.ordered_records import OrderedRecords
@@ -71,6 +71,13 @@ class KeyValueStore:
     def revision(self) -> int:
         """The current revision."""
         return self.changed_at + self.revisions.offset
+
+    @property
+    def history_reach(self) -> HistoryReach:
+        """How much the history has."""
+        history, revisions = self.history, self.revisions
+        oldest = max(history.begins_after + revisions.offset, revisions.compacted)
+        return HistoryReach(history.size_bytes, oldest, oldest - revisions.offset)
 
     def memory_of(self, key: bytes) -> int:
         """What a key and its value count for the data limit; 0 if the key is absent."""
@@ -213,6 +220,13 @@ class KeyValueStore:
         if visited is not None:
             self.history.count_range(visited, leftovers)
         return 1 + 2 * len(block) // PASSED_PER_KEY + 2 * len(long_records)
+
+    def drop_old_values(self, index: int) -> int:
+        """Do one step of dropping the values that were replaced or deleted up to a log index.
+        Returns the work; 0 if nothing is left, or if `clean_up` must come first.
+        """
+        leftovers = self._leftovers
+        return 0 if leftovers.unvisited else self.history.drop_values_up_to(index, leftovers)
 
     def advance_revision(self, index: int, minimum: int, epoch: int) -> None:
         """Continue with higher revisions. See `Revisions.advanced`."""
