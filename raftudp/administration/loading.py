@@ -19,6 +19,7 @@ from raftudp.client.requests import ConditionalChange
 from raftudp.client.results import Administered, Found
 from raftudp.errors import BackupError, ClientError, NotDone
 from raftudp.feature_level import KEYSPACE, ONE_REVISION
+from raftudp.limits import ACCESS_PREFIX
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.records import KeyValue, checksum_with
 from raftudp.store.keys.revisions import STEP
@@ -173,7 +174,7 @@ class Loader:
         for change, instead in self._make(self._changes(pairs, may_expire)):
             if instead.item is None and change.key in may_expire:
                 expired.append(change._replace(before=None))
-            else:
+            elif not change.key.startswith(ACCESS_PREFIX):  # running servers write these back
                 yield change.key
         yield from (change.key for change, _ in self._make(expired))
         if (facts := self.facts).etcd is not None:

@@ -28,6 +28,7 @@ from raftudp.administration.loading import Loader, Pair, change_of, differs
 from raftudp.client.requests import ConditionalChange
 from raftudp.diagnosis.advice import SAVED_OTHER_CLUSTER
 from raftudp.errors import BackupError, ClientError, NotDone
+from raftudp.limits import ACCESS_PREFIX
 from raftudp.store.slices import MachineSlice
 
 EXAMPLES: Final = 5
@@ -104,7 +105,7 @@ def replace(
     def all_pairs() -> Iterator[Pair]:
         present = backup_file.restored_keys(saved, saved_facts)
         replaced = (one for one in present if facts.is_replaced(one.item.key))
-        return pairs(replaced, backup.restored_keys())
+        return filter(_may_change, pairs(replaced, backup.restored_keys()))
 
     is_wanted = False
     try:
@@ -155,6 +156,11 @@ def replace(
             f" clients changed them at the same time: {others.examples}. {saved_text} Stop these"
             " clients, and run the same command again. It shows what still differs."
         )
+
+
+def _may_change(pair: Pair) -> bool:
+    """The records of ended access stay: an older state of them would give rights back."""
+    return pair[0] is None or not pair[0].item.key.startswith(ACCESS_PREFIX)
 
 
 def _replace_machine(

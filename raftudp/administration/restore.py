@@ -31,7 +31,7 @@ from raftudp.common.sizes import size_text
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis import advice
 from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NotDone
-from raftudp.limits import KIB, LONG_PAGE_ITEMS, PROCESS_RECORD_PREFIXES
+from raftudp.limits import ACCESS_PREFIX, KIB, LONG_PAGE_ITEMS, PROCESS_RECORD_PREFIXES
 from raftudp.marker.content import Marker
 from raftudp.store.keys.items import Item
 from raftudp.store.slices import MachineSlice
@@ -222,8 +222,8 @@ class _ClusterCheck(AdministrativeCommand):
 
 
 def _held(backup: Backup, loader: Loader, target: RestoreTarget, timeout_s: float) -> _Held | None:
-    """None if the cluster has any data that is not in the backup. Locks and the records of
-    running servers are not data.
+    """None if the cluster has any data that is not in the backup. Locks, and the records of
+    running servers and of ended access, are not data.
     """
     if loader.is_same_cluster:
         return None  # keys that are missing in the cluster were deleted since the backup
@@ -232,7 +232,7 @@ def _held(backup: Backup, loader: Loader, target: RestoreTarget, timeout_s: floa
     after: bytes | None = None
     while page := target.list_page(after, LONG_PAGE_ITEMS, timeout=timeout_s):
         for item in page:
-            if item.key.startswith((LOCK_PREFIX, *PROCESS_RECORD_PREFIXES)):
+            if item.key.startswith((LOCK_PREFIX, ACCESS_PREFIX, *PROCESS_RECORD_PREFIXES)):
                 continue
             if not loader.facts.is_replaced(item.key):
                 continue

@@ -11,6 +11,7 @@ from typing import Final, Protocol
 
 from raftudp.consensus.vocabulary import Index
 from raftudp.limits import (
+    ACCESS_PREFIX,
     CERTIFICATE_REPORT_PREFIX,
     CODE_PREFIX,
     ETCD_SERVER_PREFIX,
@@ -18,6 +19,7 @@ from raftudp.limits import (
     PENDING_WRITES_MAXIMUM,
     REQUEST_RECORD_PREFIX,
     SYSTEM_RESERVE_BYTES,
+    TOKEN_MARK_PREFIX,
     TOKEN_RECORD_PREFIX,
     UNCOMMITTED_BYTES_MAXIMUM,
 )
@@ -31,6 +33,7 @@ there is more room, other writes are not checked.
 """
 _WITH_RESERVE: Final = (
     TOKEN_RECORD_PREFIX,
+    TOKEN_MARK_PREFIX,
     CODE_PREFIX,
     ETCD_SERVER_PREFIX,
     CERTIFICATE_REPORT_PREFIX,
@@ -111,8 +114,10 @@ class DataLimit:
 
 
 def _reserve_for(operation: Operation) -> int:
-    """Any token can cause records of requests. So they leave half of the reserve to the others."""
+    """Any token can cause records of requests and logins. So they get only half of the reserve."""
     key = operation.key if isinstance(operation, Put | CompareAndSet | PutLeased) else b""
     if key.startswith(_WITH_RESERVE):
         return SYSTEM_RESERVE_BYTES
-    return SYSTEM_RESERVE_BYTES // 2 if key.startswith(REQUEST_RECORD_PREFIX) else 0
+    return (
+        SYSTEM_RESERVE_BYTES // 2 if key.startswith((REQUEST_RECORD_PREFIX, ACCESS_PREFIX)) else 0
+    )

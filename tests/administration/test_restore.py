@@ -24,6 +24,7 @@ from raftudp.encoding.snapshots import SnapshotEncoder
 from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NoAnswer, NotDone
 from raftudp.feature_level import KEYSPACE, MACHINES, ONE_REVISION
 from raftudp.limits import (
+    ACCESS_PREFIX,
     CODE_PREFIX,
     KEY_BYTES_OLD,
     LOCK_PREFIX,
@@ -554,3 +555,13 @@ def test_a_restore_can_continue_while_locks_are_held(place: Path, key: bytes) ->
     run_restore(place, target)
     assert len(target.held) == len(ITEMS) + 1
     assert target.latest_token == 0
+
+
+@pytest.mark.parametrize("data", [[], [Item(b"other", b"", 9)]], ids=["empty", "in use"])
+def test_the_records_of_ended_access_stay(place: Path, data: list[Item]) -> None:
+    """They are no reason to ask. The backup only adds those that the cluster lacks."""
+    saved = [Item(ACCESS_PREFIX + name, b"old", 1) for name in (b"a", b"b")]
+    backed_up(Source(stream(held=saved)), place / "older")
+    target = Target([*data, *(Item(ACCESS_PREFIX + name, b"new", 9) for name in (b"b", b"c"))])
+    run_restore(place, target, Asked(agrees=bool(data)), file="older")
+    assert [target.held[key].value for key in sorted(target.held)] == [b"old", b"new", b"new"]

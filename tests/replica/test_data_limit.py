@@ -13,8 +13,10 @@ from raftudp.limits import (
     CODE_PREFIX,
     ETCD_SERVER_PREFIX,
     KEY_MEMORY_BYTES,
+    LOGIN_RECORD_PREFIX,
     REQUEST_RECORD_PREFIX,
     SYSTEM_RESERVE_BYTES,
+    TOKEN_MARK_PREFIX,
     TOKEN_RECORD_PREFIX,
     TRANSACTION_KEYS_MAXIMUM,
 )
@@ -283,3 +285,12 @@ def test_each_change_of_the_fullness_is_logged_once() -> None:
         assert warnings.update(memory_bytes, 100, refused) is (expected is not before)
         assert warnings.fullness is expected
         before = expected
+
+
+def test_access_can_be_ended_in_a_full_store() -> None:
+    """Records of logins can't use up the room that the removal of a token needs."""
+    writer, value = Writer(), bytes(SYSTEM_RESERVE_BYTES // 3)
+    writer.fill()
+    records = [writer.write(Put(LOGIN_RECORD_PREFIX + key, value)) for key in (b"a", b"b")]
+    assert records == [Outcome.DONE, RefusalReason.STORE_FULL]
+    assert writer.write(CompareAndSet(TOKEN_MARK_PREFIX + b"a", None, value)) is Outcome.DONE
