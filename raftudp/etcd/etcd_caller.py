@@ -17,7 +17,6 @@ from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.open_streams import is_unchecked
 from raftudp.etcd.shared_state import SharedState
 from raftudp.etcd.watch_sources import RETRY_S
-from raftudp.serving.access.tokens import ADMINISTRATOR
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.authentication import Names, ValidToken
 from raftudp.serving.connections import Connection
@@ -94,9 +93,8 @@ class EtcdCaller:
     @property
     def default_name(self) -> str | None:
         """Whose rights a caller gets that has no others. None if each caller needs its own."""
-        settings = self.shared.settings
-        has_all = settings.client_cert_auth and not self.server.authenticator.has_users_file
-        return settings.anonymous_token or (ADMINISTRATOR if has_all else None)
+        has_users_file = self.server.authenticator.has_users_file
+        return self.shared.settings.default_name(has_users_file=has_users_file)
 
     def require_certificate(self) -> None:
         """Refuse the call if the server needs a certificate. TLS can't: probes have none."""

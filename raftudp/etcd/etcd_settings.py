@@ -12,7 +12,7 @@ from raftudp.errors import ConfigurationError
 from raftudp.limits import ETCD_ANSWER_BYTES_MAXIMUM, MIB
 from raftudp.network.addresses import HostPort
 from raftudp.runtime.machine_memory import RESERVED_BYTES, memory_maximum
-from raftudp.serving.access.tokens import NAME, name_in
+from raftudp.serving.access.tokens import ADMINISTRATOR, NAME, name_in
 
 PORT: Final = 2379
 ANSWER_BYTES_MINIMUM: Final = 8 * MIB
@@ -42,6 +42,11 @@ class EtcdSettings:
     """Where the server listens, if it is to announce that to the others."""
     client_cert_auth: bool = False
     """Whether each call needs a client certificate."""
+
+    def default_name(self, *, has_users_file: bool) -> str | None:
+        """Whose rights a caller gets that has no others. None if each caller needs its own."""
+        has_all = self.client_cert_auth and not has_users_file
+        return self.anonymous_token or (ADMINISTRATOR if has_all else None)
 
 
 def parse_etcd_settings(
