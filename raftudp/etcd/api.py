@@ -81,7 +81,7 @@ class EtcdApi(Application):
         gauges = Gauges(
             lambda: shared.watch_quota.used,
             waiting_locks=lambda: shared.lock_queues.waiting_count,
-            answer_memory=shared.answer_memory,
+            answer_memories=(shared.answer_memory,),
             others=self._metrics,
         )
         super().__init__(server, routes, gauges)

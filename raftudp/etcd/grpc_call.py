@@ -29,6 +29,7 @@ from raftudp.limits import (
     HTTP_TRANSFER_TIMEOUT_S,
 )
 from raftudp.serving.quota import Memory, Reservation
+from raftudp.serving.stall_timer import StallTimer
 from raftudp.serving.turns import Share, work_of
 
 TIMER_ERROR_S: Final = 0.002
@@ -182,7 +183,7 @@ class GrpcCall(Call):
         while len(stream.received) < size_bytes:
             next_bytes = min(size_bytes, len(stream.received) + HTTP_PROGRESS_BYTES)
             try:
-                async with asyncio.timeout(HTTP_TRANSFER_TIMEOUT_S):
+                async with StallTimer(HTTP_TRANSFER_TIMEOUT_S):
                     while len(stream.received) < next_bytes and not stream.has_all:
                         await self._wait_for_bytes(max(size_bytes, DEFAULT_WINDOW_BYTES))
             except TimeoutError:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from contextlib import nullcontext
 from typing import Final
 
 from raftudp.etcd.http2.connection import Http2Connection
@@ -18,6 +19,7 @@ from raftudp.limits import (
     HTTP_TRANSFER_TIMEOUT_S,
 )
 from raftudp.serving.connections import Connection
+from raftudp.serving.stall_timer import StallTimer
 from raftudp.serving.turns import CALL_WORK, work_of
 
 GO_PING_DELAY_S: Final = 0.5
@@ -90,7 +92,9 @@ class Call(ABC):
             unsent_bytes, sent_bytes = stream.unsent_bytes, sender.sent_bytes
             self._departure = self._socket.loop.create_future()
             try:
-                async with asyncio.timeout(None if self.is_lasting else HTTP_TRANSFER_TIMEOUT_S):
+                async with (
+                    nullcontext() if self.is_lasting else StallTimer(HTTP_TRANSFER_TIMEOUT_S)
+                ):
                     await self._departure
             except TimeoutError:
                 # A full socket has its own limit, and other streams may have had their turns.
@@ -275,6 +279,12 @@ class Http2Socket:
 
     def _end(self) -> None:
         self._has_ended = True
+        reason, text = self.http2.closed_for
+        if reason is not Reason.NO_ERROR:
+            self._connection.report_end(
+                "flood" if reason is Reason.ENHANCE_YOUR_CALM else "protocol",
+                f"HTTP/2 {reason.name}: {text}",
+            )
         self._control_reading()
         if self._timer is not None:
             self._timer.cancel()

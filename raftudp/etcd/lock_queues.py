@@ -210,8 +210,7 @@ class LockQueue(FeedReader):
     def stop(self) -> None:
         """Nobody uses it any more."""
         super().stop()
-        # A task that is cancelled before its start leaves a warning.
-        asyncio.get_running_loop().call_soon(self._reader.cancel)
+        self._reader.cancel()
 
 
 class LockQueues:

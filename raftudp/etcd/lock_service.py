@@ -143,7 +143,8 @@ async def _acquire(
         await _grant(caller, chosen)
     entering = asyncio.create_task(_enter(caller, operation, prefix, put))
     try:
-        entry = await asyncio.shield(entering)
+        await asyncio.wait([entering])  # it goes on if this call is cancelled
+        entry = entering.result()
         if entry.is_alone:
             return entry.item, entry.item.mod_revision
         await _as_stream(caller, caller.shared.lock_queues.wait_for_turn(prefix, entry.place))
@@ -153,6 +154,7 @@ async def _acquire(
         item, revision = await _read(caller, entry.place)  # the queue may be behind
     except BaseException:
         leaving = caller.server.start_task(_leave(caller, prefix, entering))
+        leaving.add_done_callback(lambda _: entering.cancel())  # it still runs if the server stops
         await asyncio.wait([leaving], timeout=LEAVE_S)
         raise
     if item is None:

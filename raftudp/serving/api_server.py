@@ -17,6 +17,7 @@ from raftudp.limits import (
 )
 from raftudp.serving.authentication import Authenticator, name_conflict
 from raftudp.serving.certificate import Certificate
+from raftudp.serving.closed_connections import ClosedConnections
 from raftudp.serving.quota import Memory
 from raftudp.serving.server_log import ServerLog
 from raftudp.serving.settings import ServerSettings
@@ -42,6 +43,7 @@ class ApiServer:
         if settings.tls_certificate_file is not None:
             self.certificate = Certificate(settings.tls_certificate_file, settings)
             self.watch_files("certificate", self.certificate.paths, self.certificate.load)
+        self.closed_connections = ClosedConnections(log)
         self.turns = Turns()
         """For new work."""
         self.urgent_turns = Turns()
@@ -57,6 +59,7 @@ class ApiServer:
         self.statuses: dict[str, StatusAnswer] = {}
         """Of the replicas that have answered the latest check, by address."""
         self._tasks: set[asyncio.Task[None]] = set()
+        self._is_closed = False
         if settings.users_file is not None:
             users = self.authenticator.users
             self.watch_files("users_file", users.files, users.read)
@@ -66,9 +69,11 @@ class ApiServer:
 
     def start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run this in the background, until the server ends at the latest."""
-        task = asyncio.create_task(self._logging_failure(work))
+        task = asyncio.create_task(work)
         self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(self._task_ended)
+        if self._is_closed:  # a cancelled call starts its cleanup
+            task.cancel()
         return task
 
     def watch_files(self, name: str, paths: Sequence[Path], load: Callable[[], None]) -> None:
@@ -81,15 +86,15 @@ class ApiServer:
         if all(are_valid):
             self.log.info("reloaded", message="The server has read its files again.")
 
-    async def _logging_failure(self, work: Coroutine[Any, Any, None]) -> None:
-        try:
-            await work
-        except Exception:
-            self.log.exception("http_failed", message="A background task failed because of a bug.")
+    def _task_ended(self, task: asyncio.Task[None]) -> None:
+        self._tasks.remove(task)
+        if not task.cancelled() and (error := task.exception()) is not None:
+            message = "A background task failed because of a bug."
+            self.log.error("http_failed", message=message, exc_info=error)
 
     async def close(self) -> None:
         """End the background tasks."""
-        await asyncio.sleep(0)  # a task that is cancelled before its start leaves a warning
+        self._is_closed = True
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)

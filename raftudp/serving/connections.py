@@ -31,6 +31,7 @@ from raftudp.limits import (
 )
 from raftudp.serving.application import Application
 from raftudp.serving.certificate import Certificate
+from raftudp.serving.closed_connections import CloseReason
 from raftudp.serving.password_checks import Source
 from raftudp.serving.request_heads import (
     check_head,
@@ -42,6 +43,7 @@ from raftudp.serving.request_heads import (
 )
 from raftudp.serving.requests import HAS_WHOLE_BODY
 from raftudp.serving.responses import HttpError
+from raftudp.serving.stall_timer import CHECKS_PER_TIMEOUT, PAUSE_S
 from raftudp.serving.turns import CALL_WORK, Share
 
 CONNECTION: Final = "raftudp.connection"
@@ -51,7 +53,6 @@ _STATUS_LINES: Final = {
 }
 _FRAMING_BYTES_MAXIMUM: Final = 2 * HTTP_HEAD_BYTES_MAXIMUM
 """A head with its spaces and line ends, or what lies between two chunks."""
-_CHECKS_PER_TIMEOUT: Final = 6
 _TCP_INFO: Final = struct.Struct("120xQ16xI")
 """`tcpi_bytes_acked` and `tcpi_notsent_bytes` in Linux's `tcp_info`."""
 
@@ -103,7 +104,8 @@ class Connections:
             return True
         idle = [each for each in self.open if each.is_idle and each is not new]
         if idle:
-            min(idle, key=lambda each: each.idle_since_s).transport.abort()
+            text = f"it was idle, and the server has {HTTP_CONNECTIONS_MAXIMUM:,} connections"
+            min(idle, key=lambda each: each.idle_since_s).abort("connections", text)
         return bool(idle)
 
     def limit_unread_answers(self) -> None:
@@ -112,7 +114,7 @@ class Connections:
         size = 0
         for each in sorted(waiting, key=lambda each: each.last_read_s, reverse=True):
             if size >= HTTP_BUFFER_BYTES_MAXIMUM:
-                each.transport.abort()
+                each.abort("memory", "unread answers take too much memory, and this one is oldest")
             size += each.unread_bytes
 
 
@@ -150,7 +152,7 @@ class Connection(asyncio.Protocol):
         self.last_read_s = self.idle_since_s = self._loop.time()
         self._read_bytes = 0
         self._idle_timeout_s: float = HTTP_TRANSFER_TIMEOUT_S
-        self._is_kept = False
+        self._is_kept = self._is_reported = False
         self._timer: asyncio.TimerHandle | None = None
 
     # -- called by asyncio ------------------------------------------------------------------------
@@ -207,7 +209,7 @@ class Connection(asyncio.Protocol):
             return
         self._discarded_bytes += len(data)
         if self._discarded_bytes > HTTP_DISCARDED_BYTES_MAXIMUM:
-            self.transport.abort()
+            self.abort("flood", "the caller goes on sending a request that was refused")
 
     def pause_writing(self) -> None:
         """Close the connection if the caller does not go on reading."""
@@ -387,6 +389,7 @@ class Connection(asyncio.Protocol):
 
     def _refuse(self, error: HttpError) -> None:
         """Accept no further request on this connection."""
+        self.report_end("connections" if error.status == 429 else "protocol", str(error))
         parser, self._parser = self._parser, None
         if self._receiving is not None:  # its body is not valid
             self._receiving.error = error
@@ -415,6 +418,18 @@ class Connection(asyncio.Protocol):
             except OSError:  # the caller has gone
                 self.transport.abort()
 
+    def report_end(self, reason: CloseReason, error: str) -> None:
+        """Tell the log and the metrics why the server ends this connection."""
+        if not self._is_reported:
+            self._is_reported = True
+            address = (self.common_scope["client"] or ("",))[0]
+            self._connections.application.server.closed_connections.report(reason, address, error)
+
+    def abort(self, reason: CloseReason, error: str) -> None:
+        """Close the connection at once, and report why."""
+        self.report_end(reason, error)
+        self.transport.abort()
+
     def close_if_idle(self) -> None:
         """Close the connection when its answers are sent, unless a request is running."""
         if self.is_idle:
@@ -431,16 +446,21 @@ class Connection(asyncio.Protocol):
         """One timer serves all requests of a connection, because a new one for each is slow."""
         if self._timer is not None:
             self._timer.cancel()
-        interval_s = HTTP_TRANSFER_TIMEOUT_S / _CHECKS_PER_TIMEOUT
-        self._timer = self._loop.call_later(interval_s, self._check_progress)
+        interval_s = HTTP_TRANSFER_TIMEOUT_S / CHECKS_PER_TIMEOUT
+        due_s = self._loop.time() + interval_s
+        self._timer = self._loop.call_at(due_s, self._check_progress, due_s)
 
-    def _check_progress(self) -> None:
+    def _check_progress(self, due_s: float) -> None:
         """Close the connection if it has been idle for too long, or its caller reads nothing.
 
         Only the kernel sees a slow caller read. Its buffer can have megabytes, and it takes more
         from the event loop only when a large part of that is free.
         """
         now_s = self._loop.time()
+        if now_s - due_s >= PAUSE_S:  # the server's own pause does not count
+            paused_s = now_s - due_s + HTTP_TRANSFER_TIMEOUT_S / CHECKS_PER_TIMEOUT
+            self.idle_since_s = min(self.idle_since_s + paused_s, now_s)
+            self.last_read_s = min(self.last_read_s + paused_s, now_s)
         read_bytes, unsent_bytes = _progress_of(self._socket)
         if read_bytes != self._read_bytes:
             self._read_bytes, self.last_read_s = read_bytes, now_s
@@ -449,7 +469,11 @@ class Connection(asyncio.Protocol):
         may_expire = self._running is None and (not self._is_kept or self.transport.is_closing())
         has_expired = may_expire and now_s - self.idle_since_s >= self._idle_timeout_s
         silent_s = now_s - self.last_read_s
-        if has_expired or (not self.writable.is_set() and silent_s >= HTTP_TRANSFER_TIMEOUT_S):
+        if not self.writable.is_set() and silent_s >= HTTP_TRANSFER_TIMEOUT_S:
+            self.abort("stalled", f"the caller has read nothing for {HTTP_TRANSFER_TIMEOUT_S} s")
+        elif has_expired and self._url:
+            self.abort("stalled", "the head of a request has not arrived in time")
+        elif has_expired:
             self.transport.abort()
         else:
             self._check_later()

@@ -41,7 +41,7 @@ class Gauges(NamedTuple):
     watches: Callable[[], int]
     shared_watches: Callable[[], int] = int
     waiting_locks: Callable[[], int] = int
-    answer_memory: Memory | None = None
+    answer_memories: tuple[Memory, ...] = ()
     others: Collector | None = None
     """Metrics that only this API has."""
 
@@ -120,11 +120,12 @@ class Probes:
         ProcessCollector(registry=registry)
         self.answers = Answers()
         registry.register(self.answers)
+        registry.register(server.closed_connections)
         if server.certificate is not None:
             registry.register(_Expiries(server.certificate))
         if gauges.others is not None:
             registry.register(gauges.others)
-        pools = [each for each in (server.body_memory, gauges.answer_memory) if each is not None]
+        pools = [server.body_memory, *gauges.answer_memories]
         for name, text, read in (
             ("ready", "1 if a replica answers.", lambda: server.is_ready),
             ("watches", "Open watches of callers.", gauges.watches),

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import Final
 
 from starlette.requests import ClientDisconnect, Request
@@ -13,6 +12,7 @@ from raftudp.serving.api_server import ApiServer
 from raftudp.serving.proxies import caller_address
 from raftudp.serving.quota import Reservation
 from raftudp.serving.responses import HttpError
+from raftudp.serving.stall_timer import StallTimer
 
 HAS_WHOLE_BODY: Final = "raftudp.has_whole_body"
 """A connection may set this key in a scope when the body has arrived. That saves a timer."""
@@ -53,13 +53,14 @@ async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
     back.
     """
     state, body, more = request.scope["state"], bytearray(), True
-    clock = asyncio.get_running_loop().time
-    since_s, since_bytes = clock(), 0
+    timer: StallTimer | None = None
+    since_bytes = 0
     while more:
         if HAS_WHOLE_BODY in request.scope:
             message = await request.receive()
         else:
-            message = await _receive_until(request, since_s + HTTP_TRANSFER_TIMEOUT_S)
+            timer = timer or StallTimer(HTTP_TRANSFER_TIMEOUT_S)
+            message = await _receive_in_time(request, timer)
         if message["type"] == "http.disconnect":
             raise ClientDisconnect
         body += message["body"]
@@ -68,11 +69,11 @@ async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
             raise _too_large(bytes_maximum)
         if len(body) > HTTP_SMALL_BYTES and state["body_memory"] is None:
             await _wait_for_memory(request, bytes_maximum if more else len(body))
-            since_s, since_bytes = clock(), len(body)
+            timer, since_bytes = None, len(body)
         # A known caller with a small body may be very slow, because it keeps nobody waiting.
         is_harmless = state["token_name"] and state["body_memory"] is None
         if more and len(body) - since_bytes >= (1 if is_harmless else HTTP_PROGRESS_BYTES):
-            since_s, since_bytes = clock(), len(body)
+            timer, since_bytes = None, len(body)
     if (reservation := state["body_memory"]) is not None:
         reservation.resize(min(len(body), reservation.size))
     return bytes(body)
@@ -83,7 +84,7 @@ async def _wait_for_memory(request: Request, size_bytes: int) -> None:
     part = memory.part_of(request.scope["client"])
     reservation = state["body_memory"] = Reservation(part, state["token_name"] or "")
     try:
-        async with asyncio.timeout(HTTP_TRANSFER_TIMEOUT_S):
+        async with StallTimer(HTTP_TRANSFER_TIMEOUT_S):
             await reservation.wait_for(size_bytes)
     except TimeoutError:
         error = HttpError(
@@ -95,9 +96,9 @@ async def _wait_for_memory(request: Request, size_bytes: int) -> None:
         raise error.naming_top_token(memory.by_token()) from None
 
 
-async def _receive_until(request: Request, end_s: float) -> Message:
+async def _receive_in_time(request: Request, timer: StallTimer) -> Message:
     try:
-        async with asyncio.timeout_at(end_s):
+        async with timer:
             return await request.receive()
     except TimeoutError:
         text = f"too little of the body has arrived in the last {HTTP_TRANSFER_TIMEOUT_S} s"

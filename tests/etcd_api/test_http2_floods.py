@@ -49,6 +49,7 @@ WITHOUT_END = frame(HEADERS, 0, 1, SHORT)
 def _no_credit_for_time(monkeypatch: pytest.MonkeyPatch) -> None:
     """Then a slow machine has the same results."""
     monkeypatch.setattr(floods, "CREDIT_PER_SECOND", 0)
+    monkeypatch.setattr(floods, "CANCELS_PER_SECOND", 0)
 
 
 def opening(stream: int) -> bytes:

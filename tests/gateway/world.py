@@ -65,7 +65,13 @@ class World:
         raise AssertionError("the condition was never met")
 
     def skip(self, seconds: float) -> None:
-        """Move the clock of the event loop, and run what is due."""
+        """Move the clock of the event loop in small steps, and run what is due."""
+        while seconds > 0:
+            self.pause(min(seconds, 1))
+            seconds -= 1
+
+    def pause(self, seconds: float) -> None:
+        """The same in one step, as if the process had been stopped."""
         self.skipped_s += seconds
         self.run(asyncio.sleep(0))
 

@@ -60,6 +60,8 @@ class Http2Connection:
         """Those that are open."""
         self.is_closed = False
         """Whether the last frame is in the output. Then the socket must be closed."""
+        self.closed_for = Reason.NO_ERROR, ""
+        """What that frame has told the client."""
         self.is_ending = False
         """Whether either side has said that the connection ends after its running streams."""
         self.owes_ping = False
@@ -204,6 +206,7 @@ class Http2Connection:
             self._changed[stream] = None
         payload = self._last_stream_id.to_bytes(4) + reason.to_bytes(4) + text.encode()
         self.sender.add(frames.GOAWAY, 0, 0, payload)
+        self.closed_for = reason, text
         self.is_closed, self._input, self._at = True, b"", 0
 
     def _forget(self, stream: Stream) -> None:
@@ -227,6 +230,7 @@ class Http2Connection:
         if not self._input.startswith(PREFACE):
             raise Violation(Reason.PROTOCOL_ERROR, "this is not the preface of HTTP/2")
         self._has_preface, self._at = True, len(PREFACE)
+        self._credit.begin(self._now_s)
 
     def _read_frames(self) -> None:
         data, at, self._needed_bytes = self._input, self._at, HEAD_BYTES
@@ -403,7 +407,7 @@ class Http2Connection:
             self._forget(stream)
             self._changed[stream] = None
         if stream is None or self._now_s - stream.opened_s < floods.EARLY_RESET_S:
-            self._credit.spend(floods.RESET_COST, self._now_s)
+            self._credit.spend_on_cancel(self._now_s)
 
     def _read_settings(self, flags: int, payload: bytes) -> None:
         if len(payload) % SETTING.size or (flags & ACK and payload):

@@ -17,6 +17,11 @@ RESET_COST: Final = 1
 """A stream that is refused, is malformed, or is reset early."""
 EARLY_RESET_S: Final = 0.01
 """A later reset is free: an ordinary client cancels all its calls when their time is over."""
+CANCELS_PER_SECOND: Final = 16_384
+CANCELS_MAXIMUM: Final = 262_144
+"""After a pause of the server or the network, calls and their resets arrive together, so all resets
+look early. A connection saves a second credit for them, for as many as TCP's buffers can hold.
+"""
 
 
 class Credit:
@@ -29,6 +34,22 @@ class Credit:
         """Since the last `spend`."""
         self._left: float = CREDIT_MAXIMUM
         self._spent_at_s = 0.0
+        self._cancels_left = 0.0
+        self._cancelled_at_s = 0.0
+
+    def begin(self, now_s: float) -> None:
+        """The client's first bytes have arrived."""
+        self._cancelled_at_s = now_s
+
+    def spend_on_cancel(self, now_s: float) -> None:
+        """The client has reset a stream early. Raises Violation if neither credit is left."""
+        earned = (now_s - self._cancelled_at_s) * CANCELS_PER_SECOND
+        self._cancels_left = min(self._cancels_left + earned, CANCELS_MAXIMUM)
+        self._cancelled_at_s = now_s
+        if self._cancels_left >= 1:
+            self._cancels_left -= 1
+        else:
+            self.spend(RESET_COST, now_s)
 
     def spend(self, cost: int, now_s: float) -> None:
         """Raises Violation if nothing is left."""

@@ -1,0 +1,46 @@
+"""The log line and the metric for connections that the server ends for a limit or an error."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from typing import Literal, TypeAlias, get_args
+
+from prometheus_client import Metric
+from prometheus_client.core import CounterMetricFamily
+from prometheus_client.registry import Collector
+
+from raftudp.serving.server_log import ServerLog
+
+CloseReason: TypeAlias = Literal["protocol", "flood", "stalled", "memory", "connections"]
+
+
+class ClosedConnections(Collector):
+    """Anybody can cause these lines, so each reason gets one per second. The metric counts all."""
+
+    def __init__(self, log: ServerLog) -> None:
+        self._log = log
+        self._counts: dict[CloseReason, int] = dict.fromkeys(get_args(CloseReason), 0)
+        self._next_line_s: dict[CloseReason, float] = {}
+
+    def report(self, reason: CloseReason, address: str, error: str) -> None:
+        """Count one, and log it."""
+        self._counts[reason] += 1
+        now_s = asyncio.get_running_loop().time()
+        if now_s >= self._next_line_s.get(reason, now_s):
+            self._next_line_s[reason] = now_s + 1
+            message = "The server has closed a connection."
+            self._log.warning(
+                "connection_closed", message=message, reason=reason, address=address, error=error
+            )
+
+    def collect(self) -> Iterator[Metric]:
+        """Each reason has a series from the start, so that its first increase is seen."""
+        family = CounterMetricFamily(
+            "raftudp_http_closed_connections",
+            "Connections that were closed for a limit, or for an error of the caller.",
+            labels=("reason",),
+        )
+        for reason, count in self._counts.items():
+            family.add_metric((reason,), count)
+        yield family
