@@ -155,6 +155,10 @@ class FutureRevision(NotDone):
     """The revision is higher than the current one."""
 
 
+class KeyNotFound(NotDone):
+    """The write needs a key that exists, and the key is absent. It may have expired."""
+
+
 class LeaseNotFound(NotDone):
     """There is no such lease. It may have expired."""
 

@@ -204,13 +204,20 @@ class AsyncClient(ClientBase):
         ttl: float | None = None,
         lease: LeaseOrId | None = None,
         keep_lease: bool = False,
+        must_exist: bool = False,
         timeout: float | None = None,
     ) -> Written:
         """Write a key, perhaps for a limited time. See `Client.put`."""
-        if lease is None and not keep_lease:
+        if lease is None and not keep_lease and not must_exist:
             return await self._call(calls.put(key, value, ttl), Written, timeout)
         call = self.keys.put_with_lease(
-            key, value, lease, keep_lease=keep_lease, ttl=ttl, timeout=timeout
+            key,
+            value,
+            lease,
+            keep_lease=keep_lease,
+            must_exist=must_exist,
+            ttl=ttl,
+            timeout=timeout,
         )
         return Written(*(await call)[1:])
 
@@ -313,20 +320,25 @@ class AsyncClient(ClientBase):
         key: str | bytes,
         function: Callable[[bytes | None], str | bytes | None],
         *,
+        keep_lease: bool = False,
         timeout: float | None = None,
     ) -> Item | None:
         """Replace the value by `function(value)`. See `Client.update`."""
         left = calls.TimeLeft(calls.call_timeout(timeout, self._timeout_s))
         while True:
             item = await self.get(key, timeout=left.seconds())
+            if keep_lease and item is None:
+                raise calls.absent(key)
             before, value = calls.call_update(item, function)
             if value == before:
                 return item
             if value is None:
                 if await self.delete(key, expected=before, timeout=left.seconds()):
                     return None
-            elif swapped := await self.compare_and_set(key, before, value, timeout=left.seconds()):
-                return calls.updated(key, item, value, swapped.revision)
+            elif swapped := await self.compare_and_set(
+                key, before, value, keep_lease=keep_lease, timeout=left.seconds()
+            ):
+                return calls.updated(key, item, value, swapped.revision, keep_lease=keep_lease)
 
     async def list(
         self,

@@ -27,7 +27,14 @@ from raftudp.client.results import (
     Value,
 )
 from raftudp.common.clock import monotonic_us
-from raftudp.errors import CallRejected, ClientError, ConfigurationError, InvalidRequest, NotDone
+from raftudp.errors import (
+    CallRejected,
+    ClientError,
+    ConfigurationError,
+    InvalidRequest,
+    KeyNotFound,
+    NotDone,
+)
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import INTEGER_MAXIMUM, SHARED_LEASE_MS_MAXIMUM
 from raftudp.store.commands import (
@@ -316,6 +323,11 @@ def delete_result(expected: Expected, transacted: Transacted) -> Deleted:
     return Deleted(found, transacted.revision, transacted.request_id)
 
 
+def absent(key: str | bytes) -> KeyNotFound:
+    """The error of a write that must not create its key."""
+    return KeyNotFound(f"not done: the key {key!r} is absent. It may have expired")
+
+
 def call_update(
     item: Item | None, function: Callable[[bytes | None], str | bytes | None]
 ) -> tuple[bytes | None, bytes | None]:
@@ -325,10 +337,15 @@ def call_update(
     return before, None if value is None else in_bytes(value)
 
 
-def updated(key: str | bytes, before: Item | None, value: bytes, revision: int) -> Item:
-    """A key after an ordinary write."""
+def updated(
+    key: str | bytes, before: Item | None, value: bytes, revision: int, *, keep_lease: bool
+) -> Item:
+    """A key after a write."""
     item = Item(in_bytes(key), value, revision)
-    return item.with_numbers((before.create_revision, before.version + 1, 0)) if before else item
+    if before is None:
+        return item
+    lease = before.lease if keep_lease else 0
+    return item.with_numbers((before.create_revision, before.version + 1, lease))
 
 
 class TimeLeft:

@@ -205,6 +205,7 @@ class Client(ClientBase):
         ttl: float | None = None,
         lease: LeaseOrId | None = None,
         keep_lease: bool = False,
+        must_exist: bool = False,
         timeout: float | None = None,
     ) -> Written:
         """Write a key.
@@ -214,13 +215,22 @@ class Client(ClientBase):
 
         With `lease` (a lease or its ID), the key ends with that lease. Raises LeaseNotFound if it
         has ended. With `keep_lease`, the key keeps its lease, or its time to live begins again.
+        An absent key has neither, so it is created and never expires: add `must_exist`.
+
+        With `must_exist`, raises KeyNotFound if the key is absent, and writes nothing.
         """
-        if lease is None and not keep_lease:
+        if lease is None and not keep_lease and not must_exist:
             return self._call(calls.put(key, value, ttl), Written, timeout)
         from raftudp.client.keys import blocking
 
         call = self.keys.put_with_lease(
-            key, value, lease, keep_lease=keep_lease, ttl=ttl, timeout=timeout
+            key,
+            value,
+            lease,
+            keep_lease=keep_lease,
+            must_exist=must_exist,
+            ttl=ttl,
+            timeout=timeout,
         )
         return Written(*blocking(call)[1:])
 
@@ -369,6 +379,7 @@ class Client(ClientBase):
         key: str | bytes,
         function: Callable[[bytes | None], str | bytes | None],
         *,
+        keep_lease: bool = False,
         timeout: float | None = None,
     ) -> Item | None:
         """Replace the value by `function(value)`. None means that the key is absent.
@@ -376,20 +387,27 @@ class Client(ClientBase):
         If another client changes the key at the same time, `function` is called again with the new
         value. Returns the key as `get` does.
 
+        A changed key loses its lease or time to live, and stays. With `keep_lease` it keeps them,
+        and no key is ever created: an absent one raises KeyNotFound.
+
         Raises NoAnswer if the key could not be read, and NotDone if the time was over before it was
         written: nothing was changed. After OutcomeUnknown, it may have been changed.
         """
         left = calls.TimeLeft(calls.call_timeout(timeout, self._timeout_s))
         while True:
             item = self.get(key, timeout=left.seconds())
+            if keep_lease and item is None:
+                raise calls.absent(key)
             before, value = calls.call_update(item, function)
             if value == before:
                 return item
             if value is None:
                 if self.delete(key, expected=before, timeout=left.seconds()):
                     return None
-            elif swapped := self.compare_and_set(key, before, value, timeout=left.seconds()):
-                return calls.updated(key, item, value, swapped.revision)
+            elif swapped := self.compare_and_set(
+                key, before, value, keep_lease=keep_lease, timeout=left.seconds()
+            ):
+                return calls.updated(key, item, value, swapped.revision, keep_lease=keep_lease)
 
     def list(
         self,

@@ -167,7 +167,7 @@ CHECKS: dict[str, Callable[[str, Client], None]] = {
     'client.put("workers/7", "10.0.0.7", ttl=30)': time_to_live,
     "revision=before.revision": earlier_revision,
     '"ready", lease=lease)': lease,
-    "keep_lease=True)": lease,
+    "keep_lease=True, must_exist=True)": lease,
     'client.lock("nightly", ttl=10, timeout=60)': lock,
     "threading.Thread(target=work": stopped_holder,
     "client.compare()": comparison,

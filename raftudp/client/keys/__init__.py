@@ -5,7 +5,6 @@ Other parts of raftudp use these calls. They are not for applications, and can c
 
 from raftudp.client.keys.calls import Keyspace, RangeWatch, blocking
 from raftudp.client.keys.failures import (
-    KeyNotFound,
     LeaseExists,
     LeaseForbidden,
     ReservedKey,
@@ -18,7 +17,7 @@ from raftudp.client.keys.types import (
     StepResult,
     TxnResult,
 )
-from raftudp.errors import Compacted, FutureRevision, LeaseNotFound, StoreFull
+from raftudp.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound, StoreFull
 from raftudp.store.keys.commands import Compare, DeleteRange, PutKey, Relation, Target, Txn
 from raftudp.store.keys.records import KeyValue
 

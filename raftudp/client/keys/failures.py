@@ -9,6 +9,7 @@ from raftudp.errors import (
     Compacted,
     FutureRevision,
     InvalidRequest,
+    KeyNotFound,
     LeaseNotFound,
     NoAnswer,
     NotDone,
@@ -24,10 +25,6 @@ class LeaseExists(NotDone):
 
 class LeaseForbidden(NotDone):
     """A lease has a key outside the prefixes that the caller may use."""
-
-
-class KeyNotFound(NotDone):
-    """A write would keep the value or the lease of a key that is absent."""
 
 
 class ReservedKey(NotDone):

@@ -111,6 +111,11 @@ class AsyncLease(_Kept):
         """As `Lease.lost`."""
 
 
+def confirmed_until_us(lease: Lease) -> int:
+    """The end of a lease by its latest renewal, on the boot clock."""
+    return lease._until_us
+
+
 class _Use:
     """For the client, a lease is like a lock that is about to end: `close` waits until it has."""
 

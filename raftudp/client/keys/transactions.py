@@ -22,17 +22,24 @@ def put_with_lease(
     lease: LeaseOrId | None,
     keep_lease: bool,
     expected: Expected | NoCondition,
+    *,
+    must_exist: bool = False,
 ) -> Txn:
     """Write a key with a lease, or with the one that it has. Raises InvalidRequest."""
     name = in_bytes(key)
     if not USER_KEYS.shows(name):
         raise InvalidRequest(
             f"keys below {RESERVED_PREFIX.decode()} belong to raftudp, and can't be written with"
-            " `lease` or `keep_lease`. Use another key"
+            " `lease`, `keep_lease` or `must_exist`. Use another key"
         )
-    step: PutKey | Txn = PutKey(name, in_bytes(value), 0 if lease is None else lease_id(lease))
+    put = PutKey(name, in_bytes(value), 0 if lease is None else lease_id(lease))
+    if must_exist:
+        assert isinstance(expected, NoCondition), "a condition says itself whether the key exists"
+        exists = Compare(name, b"", Target.MOD, Relation.GREATER, 0)
+        return Txn((exists,), (put._replace(keeps_lease=bool(keep_lease)),))
+    step: PutKey | Txn = put
     if keep_lease:  # an absent key has no lease to keep
-        step = Txn((_is(name, 0),), (step,), (PutKey(name, in_bytes(value), keeps_lease=True),))
+        step = Txn((_is(name, 0),), (put,), (put._replace(keeps_lease=True),))
     compares = () if isinstance(expected, NoCondition) else (_is(name, expectation(expected)),)
     return Txn(compares, (step,))
 

@@ -223,7 +223,12 @@ _TTL: Final = _parameter(
 _LIFETIME: Final = (
     _TTL,
     _parameter("lease", _LEASE_ID, "Instead of ttl: the key ends with this lease."),
-    _parameter("keep_lease", _FLAG, "Instead of ttl: the key keeps its lease or time to live."),
+    _parameter(
+        "keep_lease",
+        _FLAG,
+        "Instead of ttl: the key keeps its lease or time to live. Add `If-Match: *`. Otherwise an"
+        " absent key is created, and never expires.",
+    ),
 )
 _LEASE_IN_PATH: Final = _parameter("lease", _LEASE_ID, "The ID of the lease.", "path")
 _CONDITIONS: Final = (
