@@ -1,4 +1,4 @@
-"""The processes of the command that `raftudp lock` runs.
+"""The processes of the command that `raftudp lock` or `raftudp lease run` runs.
 
 Those are the command, all that it started, and what these started. If a process ends, the kernel
 gives its children to this one (PR_SET_CHILD_SUBREAPER). Such an orphan still belongs to the

@@ -7,11 +7,14 @@ from __future__ import annotations
 import os
 import sys
 from contextlib import suppress
-from typing import NoReturn
+from itertools import count
+from typing import Final, NoReturn
 
 from raftudp.cli.misspelt_settings import misspelt_settings
 from raftudp_shell.command_table import command_tree
 from raftudp_shell.program_arguments import separate
+
+_LEASE_RUN: Final = ["lease", "run"]
 
 
 def is_for_shell(word: str) -> bool:
@@ -29,6 +32,18 @@ def _explain_subcommand(name: str) -> None:
         main.program()
 
 
+def _run_with_lease(arguments: list[str]) -> NoReturn:
+    """`lease run` forks before it has a client, so the shell can't run it. The arguments after its
+    name stay as they are: a `--timeout` there may belong to the user's program.
+    """
+    from raftudp.cli import lease_run  # noqa: PLC0415 (other commands do not load it)
+
+    end = next(at for at in count() if separate(arguments[:at]).words == _LEASE_RUN)
+    options = separate(arguments[:end]).options
+    sys.argv[1:] = [text for one in options for text in one if text is not None] + arguments[end:]
+    lease_run.program()
+
+
 def program() -> NoReturn:
     """Run the program `raftudp`."""
     given = separate(sys.argv[1:])
@@ -44,6 +59,8 @@ def program() -> NoReturn:
     with suppress(OSError):
         for warning in misspelt_settings(os.environ):
             os.write(2, os.fsencode(f"Warning: {warning}\n"))
+    if given.words[:2] == _LEASE_RUN:
+        _run_with_lease(sys.argv[1:])
     if first == "shell":
         rest = separate(others)
         launch(rest._replace(options=[*rest.options, *given.options]), "raftudp shell")

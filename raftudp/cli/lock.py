@@ -2,22 +2,19 @@
 
 from __future__ import annotations
 
-import errno
 import os
-import shutil
-import signal
 import sys
 from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from types import FrameType
 from typing import Final, NoReturn
 
 import click
 
-from raftudp.cli.lock_supervisor import FAILED, PASSED_ON, SIGNALLED, Supervisor, cannot_run
+from raftudp.cli.supervisor import FAILED, Job, Supervisor
 from raftudp.client.calls import LOCK_TTL_S, TIMEOUT_S, TIMEOUT_S_MAXIMUM
+from raftudp.client.locks.held_lock import Held
 from raftudp.client.locks.leader_loop import wait_for
 from raftudp.client.locks.lock_progress import key_of
 from raftudp.client.udp_client import Client
@@ -105,21 +102,28 @@ def lock_command(
         )
     if forever and wait:
         raise click.UsageError("--forever waits without a time limit; leave out --wait")
-    _check(command[0])
+    job = Job(
+        command,
+        "raftudp lock",
+        f"the lock {name!r}",
+        ttl,
+        lambda token: {"RAFTUDP_LOCK_TOKEN": str(token)},
+        waits_for_background=True,
+    )
+    job.check()  # before the lock is taken: another machine may have the command
     try:
         key_of(name)
         addresses = list(client_addresses(servers))
         marker = os.environ.get("RAFTUDP_MARKER")
         connect = partial(Client, addresses, key_file=key_file, marker=marker)
         if forever:
-            sys.exit(_run_forever(connect, name, command, ttl, hold, quiet=quiet))
-        supervisor = Supervisor(command, name, ttl)
-        _handle_signals(supervisor)
+            sys.exit(_run_forever(connect, name, job, hold, quiet=quiet))
+        supervisor = Supervisor(job)
         with (
             connect() as client,
             client.lock(name, ttl=ttl, timeout=wait or TIMEOUT_S, wait=wait > 0, hold=hold) as held,
         ):
-            status = supervisor.run(held)
+            status = supervisor.run(held.token, partial(_until_us, held))
     except (ConfigurationError, InvalidRequest) as error:
         raise WrongSettings(str(error)) from error
     except LockHeld as error:
@@ -134,8 +138,7 @@ def lock_command(
 def _run_forever(
     connect: Callable[[], Client],
     name: str,
-    command: tuple[str, ...],
-    ttl: float,
+    job: Job,
     hold: float,
     *,
     quiet: bool,
@@ -143,48 +146,30 @@ def _run_forever(
     """Run the command again after each loss of the lock. Returns its last exit status."""
     status, earlier = FAILED, None
     while True:
-        supervisor = Supervisor(command, name, ttl)
-        _handle_signals(supervisor)
+        supervisor = Supervisor(job)
         if earlier is not None and earlier.is_asked_to_end:  # it got all signals until now
             return status
         if not quiet:
             _say(f"waiting for the lock {name!r}")
         with connect() as client, ExitStack() as stack:
-            held = wait_for(client.lock(name, ttl=ttl, hold=hold), stack, _say)
+            held = wait_for(client.lock(name, ttl=job.ttl_s, hold=hold), stack, _say)
             assert held is not None, "the client is open"
             if not quiet:
                 _say(f"got the lock {name!r}; starting the command")
-            status = supervisor.run(held)
+            status = supervisor.run(held.token, partial(_until_us, held))
         if supervisor.is_asked_to_end or not supervisor.has_stopped_command:
             return status
         earlier = supervisor
+
+
+def _until_us(held: Held) -> int:
+    return 0 if held.progress.is_lost else held.progress.until_us
 
 
 def _say(text: str) -> None:
     click.echo(f"raftudp lock: {text}", err=True)
 
 
-def _check(program: str) -> None:
-    """End if the command can't be run, before the lock is taken: another machine may have it."""
-    if shutil.which(program) is None:
-        is_there = "/" in program and Path(program).exists()
-        sys.exit(cannot_run(program, errno.EACCES if is_there else errno.ENOENT))
-
-
 def _refuse(error: RaftudpError, status: int) -> NoReturn:
     _say(str(error))
     sys.exit(status)
-
-
-def _handle_signals(supervisor: Supervisor) -> None:
-    """Pass signals on to the command. Before it starts, they end this program, which gives back a
-    lock that it has just got. Signals that are ignored, as by `nohup`, stay so.
-    """
-
-    def take(number: int, _frame: FrameType | None) -> None:
-        if not supervisor.pass_on(number):
-            sys.exit(SIGNALLED + number)
-
-    for number in PASSED_ON:
-        if signal.getsignal(number) is not signal.SIG_IGN:
-            signal.signal(number, take)

@@ -25,7 +25,9 @@ _OF_OTHERS: Final = (
 )
 OTHER_OPTIONS: Final = frozenset(_OF_OTHERS.split())
 """The options of all other commands. A command imports only itself, so it can't ask them."""
-_NO_OPTIONS: Final = frozenset({"NATIVE", "PARENT_PROCESS", "LOCK_TOKEN", "LOCK_GUARD", "IMAGE"})
+_NO_OPTIONS: Final = frozenset(
+    {"NATIVE", "PARENT_PROCESS", "LEASE", "LOCK_TOKEN", "LOCK_GUARD", "IMAGE"}
+)
 _OF_KUBERNETES: Final = re.compile(r"(.*_)?(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT(_[0-9]+_.*)?)")
 """Kubernetes sets such variables for each Service. One of them may have the name `raftudp`."""
 _SIMILARITY_MINIMUM: Final = 0.75

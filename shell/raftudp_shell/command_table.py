@@ -132,6 +132,7 @@ _WRITE = ShellCommand(
         _file("VALUE"),
         _EXACT,
         _detail("--new", "only if the key is absent"),
+        _detail("--must-exist", "only if the key exists; use it with --keep-lease"),
         _detail("--ttl", "delete it after 30 (seconds), 10m, 2h", "TIME"),
         *_FOR_LEASES,
     ),
@@ -173,6 +174,13 @@ _LEASES = (
         "shared_leases:grant",
         options=(CommandOption("--raw", "print only the ID"),),
         changes_state=True,
+    ),
+    ShellCommand(
+        ("lease", "run"),
+        (Argument("COMMAND", ArgumentKind.FILE, "see 'raftudp lease run --help'", repeated=True),),
+        "run a program with a new lease",
+        "shared_leases:run_program",
+        options=(_detail("--ttl", "the time to live of the lease", "TIME"),),
     ),
     ShellCommand(("lease", "renew"), (_LEASE,), "start its time again", "shared_leases:renew"),
     ShellCommand(

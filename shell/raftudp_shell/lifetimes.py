@@ -12,12 +12,14 @@ from raftudp.errors import ClientError, LeaseNotFound
 from raftudp.store.keys.items import Item
 from raftudp_shell.arguments import WrongUsage
 from raftudp_shell.context import CommandContext
+from raftudp_shell.texts import text_of, visible
 
 _UNITS_S: Final = (("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1))
 MARGIN_NOTE: Final = "the cluster adds 20% to a time to live, because clocks differ"
 """Without it, 1h12m after `--ttl 1h` looks wrong. A lease has no such margin."""
 _STAYS: Final = (
-    "The key had a lease or a time to live, and now stays. To keep that, use 'put --keep-lease'."
+    "The key had a lease or a time to live, and now stays. To keep that, use"
+    " 'put --keep-lease --must-exist'."
 )
 EXPIRY_HINT_TIMEOUT_S: Final = 0.3
 """The hint delays a write, so it is left out if the cluster is slower."""
@@ -41,13 +43,17 @@ def expiry_text(item: Item, left_s: float) -> str:
     return f"expires in {time_left_text(left_s)}; {MARGIN_NOTE}"
 
 
-def expiry_hint(context: CommandContext, key: bytes) -> str | None:
-    """Call this before an ordinary write. If that ends the key's lease or time to live, it returns
+def expiry_hint(context: CommandContext, *keys: bytes) -> str | None:
+    """Call this before an ordinary write. If that ends a key's lease or time to live, it returns
     a note for afterwards. Scripts don't pay for the question.
     """
+    if not context.is_terminal:
+        return None
     with suppress(ClientError):
-        if context.is_terminal and context.client.lifetime(key, timeout=EXPIRY_HINT_TIMEOUT_S):
-            return _STAYS
+        lifetimes = context.client.lifetimes(keys, timeout=EXPIRY_HINT_TIMEOUT_S)
+        if names := [f"'{visible(text_of(key))}'" for key, left in lifetimes if left is not None]:
+            several = f"These keys had a lease or a time to live, and now stay: {', '.join(names)}"
+            return _STAYS if len(keys) == 1 else several
     return None
 
 

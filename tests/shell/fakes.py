@@ -162,7 +162,7 @@ class FakeCluster:
         """Return the whole time to live."""
         return self.times_to_live.get(key)
 
-    def lifetimes(self, keys: Iterable[bytes]) -> Iterator[tuple[bytes, float | None]]:
+    def lifetimes(self, keys: Iterable[bytes], **_: object) -> Iterator[tuple[bytes, float | None]]:
         """The same for many keys."""
         return ((key, self.lifetime(key)) for key in keys)
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import os
 import tempfile
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
 from raftudp.client.inspection.json_fields import JsonObject
-from raftudp.errors import NotDone, RaftudpError
+from raftudp.errors import ClientError, NotDone, RaftudpError
 from raftudp.store.keys.items import Item
 from raftudp_shell.arguments import WrongUsage, typed_revision
 from raftudp_shell.command_results import CommandResult, FailedCommand, LongResult
@@ -23,9 +23,9 @@ from raftudp_shell.reserved_keys import check_printable, is_protected
 from raftudp_shell.texts import bytes_of, counted, revision_note, text_of
 from raftudp_shell.value_files import STANDARD_INPUT
 
-_LEASE: Final = (
-    "the key has a lease. An export has no leases and no times to live, so imported keys stay."
-)
+_KEYS_STAY: Final = "An export has no leases and no times to live, so imported keys stay."
+CHECKED_KEYS_MAXIMUM: Final = 1_000
+"""A list has no times to live, and each takes a request. So only the first keys are checked."""
 
 
 def run(
@@ -50,6 +50,8 @@ def run(
         path = _path_to_write(context, file, is_confirmed=bool(yes))
     pages = KeyPages(context.client, start, at)  # after the question, which may take long
 
+    without_lease: list[bytes] = []
+
     def items() -> Iterator[Item]:
         nonlocal count
         for item in pages:
@@ -61,7 +63,9 @@ def run(
             if strip_prefix and item.key.startswith(start + b"/") and not start.endswith(b"/"):
                 warnings.add("the names begin with /. To remove it too, end the prefix with /.")
             if item.lease:
-                warnings.add(_LEASE, text_of(item.key))
+                warnings.add(f"the key has a lease. {_KEYS_STAY}", text_of(item.key))
+            elif len(without_lease) <= CHECKED_KEYS_MAXIMUM:
+                without_lease.append(item.key)
             count += 1
             yield item._replace(key=item.key.removeprefix(start)) if strip_prefix else item
 
@@ -76,6 +80,7 @@ def run(
             _save(path, texts)
         text = f"done: {counted(count)} exported to {file}"
         result = CommandResult(text, [{"file": file, "keys": count, "revision": pages.revision}])
+    _warn_of_times_to_live(context, without_lease, warnings)
     for line in warnings.lines():
         context.say(line)
     context.say(pages.warning or revision_note(pages.revision))
@@ -84,6 +89,18 @@ def run(
     if prefix and not count and file == STANDARD_INPUT and not warnings.lines():
         context.say(f"No key begins with '{prefix}'. To name a file, use --file.")
     return result
+
+
+def _warn_of_times_to_live(
+    context: CommandContext, keys: list[bytes], warnings: FileWarnings
+) -> None:
+    with suppress(ClientError):  # the export itself is complete
+        for key, left_s in context.client.lifetimes(keys[:CHECKED_KEYS_MAXIMUM]):
+            if left_s is not None:
+                warnings.add(f"the key has a time to live. {_KEYS_STAY}", text_of(key))
+        if len(keys) <= CHECKED_KEYS_MAXIMUM:
+            return
+    context.say(f"Not all keys were checked for a time to live. {_KEYS_STAY}")
 
 
 def _path_to_write(context: CommandContext, file: str, *, is_confirmed: bool) -> Path:

@@ -96,6 +96,8 @@ def revert(context: CommandContext, key: str, revision: str) -> CommandResult:
     transacted = context.client.transact(expect, put, [] if put else [name])
     if not transacted.done:
         raise NotDone(f"not done: another client has just changed {visible(key)}. {to_see}")
+    if put and any(one.lease for one in history.changes if one.revision == int(revision)):
+        hint = hint or "The key had a lease at that revision. Now it has none, and never expires."
     state = "is deleted" if value is None else f"= {beginning_of(value)}"
     text = Unwrapped(f"done: {key} {state}  (revision {transacted.revision})")
     fields = submit_fields("revert", name, value, transacted.revision, DONE)

@@ -17,6 +17,7 @@ from raftudp_shell.command_results import (
     submit_fields,
 )
 from raftudp_shell.context import CommandContext
+from raftudp_shell.lifetimes import expiry_hint
 from raftudp_shell.texts import bytes_of, counted, read_command
 from raftudp_shell.words import quoted, split
 
@@ -41,12 +42,13 @@ class Parts(NamedTuple):
 def run(context: CommandContext, *texts: str) -> CommandResult:
     """`submit transaction PART...`."""
     parts = parse(texts)
+    hint = expiry_hint(context, *parts.put)
     transacted = context.client.transact(parts.expect, parts.put, parts.delete)
     if not transacted.done:
         text = "not done: a condition is not met, and nothing was changed"
         return CommandResult(text, [_fields(None, NOT_DONE)], ExitStatus.FAILED)
     text = f"done: {counted(parts.changes)} changed  (revision {transacted.revision})"
-    return CommandResult(text, [_fields(transacted.revision, DONE)])
+    return CommandResult(text, [_fields(transacted.revision, DONE)], hint=hint)
 
 
 def command_to_check(call: CommandCall) -> str:

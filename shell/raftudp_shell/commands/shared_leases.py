@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import os
+import shlex
 import time
 from collections.abc import Iterable
+from contextlib import suppress
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
@@ -61,6 +64,14 @@ def grant(context: CommandContext, duration: str, *, raw: str = "") -> CommandRe
     return _done("grant", lease, lease_text(lease.id) if raw else None)
 
 
+def run_program(_context: CommandContext, *command: str, ttl: str | None = None) -> CommandResult:
+    """`lease run` inside the shell. The real one is in raftudp/cli/lease_run.py."""
+    words = shlex.join([*(("--ttl", ttl) if ttl else ()), "--", *command])
+    raise WrongUsage(
+        f"this shell can't run programs. In a terminal or a script, run:\nraftudp lease run {words}"
+    )
+
+
 def renew(context: CommandContext, lease: str) -> CommandResult:
     """`lease renew ID`."""
     with naming_lease(context, lease):
@@ -69,6 +80,7 @@ def renew(context: CommandContext, lease: str) -> CommandResult:
 
 def keep_alive(context: CommandContext, lease: str) -> CommandResult:
     """`lease keep-alive ID`. As in the Python client, the time counts from before each request."""
+    parent = os.getppid()
     with naming_lease(context, lease):
         sent_us, info = boot_us(), context.client.renew_lease(typed_lease(lease))
         text = f"keeping the lease {lease_text(info.id)} alive, until Ctrl-C"
@@ -77,6 +89,9 @@ def keep_alive(context: CommandContext, lease: str) -> CommandResult:
         until_us = sent_us + info.ttl * 1_000_000
         while True:
             time.sleep(max(pause_s - (boot_us() - sent_us) / 1_000_000, 0))
+            if parent and parent != os.getppid():
+                parent = 0
+                _warn_of_ended_parent(info.id)
             sent_us = boot_us()
             try:
                 timeout_s = min(max((until_us - sent_us) / 1_000_000, 1), context.timeout_s)
@@ -89,6 +104,15 @@ def keep_alive(context: CommandContext, lease: str) -> CommandResult:
                     lost = f"the lease {lease_text(info.id)} was not renewed in time, and may end: "
                     raise NotDone(lost).because(error) from error
                 pause_s = RETRY_US / 1_000_000
+
+
+def _warn_of_ended_parent(lease: int) -> None:
+    text = (
+        f"Warning: process {os.getpid()} still renews the lease {lease_text(lease)}, although its"
+        " parent has ended. For a lease that ends with a program, use 'raftudp lease run'.\n"
+    )
+    with suppress(OSError):  # the terminal may be gone too, and that must not end the renewals
+        os.write(2, text.encode())
 
 
 def _done(verb: str, lease: LeaseInfo, text: str | None = None) -> CommandResult:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 
 from raftudp.client.inspection.json_fields import JsonObject, number_fields
 from raftudp.common.durations import parse_duration
+from raftudp.errors import KeyNotFound
 from raftudp_shell.arguments import CommandCall, WrongUsage, typed_revision
 from raftudp_shell.command_results import (
     DONE,
@@ -75,22 +77,38 @@ def write(
     file: str | None = None,
     exact: str = "",
     new: str = "",
+    must_exist: str = "",
     ttl: str | None = None,
     lease: str | None = None,
     keep_lease: str = "",
 ) -> CommandResult:
     """`submit write KEY VALUE [--new] [--ttl S]`, or with `--file FILE` in place of VALUE."""
     expiry = _expiry(ttl, lease, keep_lease)
-    data = given_value(context, value, file, exact)
+    if new and must_exist:
+        raise WrongUsage("give only one of --new and --must-exist")
+    name, data = bytes_of(key), given_value(context, value, file, exact)
+    hint = None if expiry or new else expiry_hint(context, name)
+    # --keep-lease creates a key in a step of its own, to know that it has.
+    condition: dict[str, Any] = {"must_exist": True} if must_exist or keep_lease else {}
     with naming_lease(context, lease):
-        if not new:
-            hint = None if expiry else expiry_hint(context, bytes_of(key))
-            revision = context.client.put(bytes_of(key), data, **expiry).revision
-            return _written("write", key, data, revision, hint)
-        swapped = context.client.compare_and_set(bytes_of(key), None, data, **expiry)
-    if swapped.swapped:
-        return _written("write", key, data, swapped.revision, None)
-    return _not_written(context, "write", key, data, "exists already. To see its value")
+        while True:
+            if not new:
+                with suppress(KeyNotFound):
+                    revision = context.client.put(name, data, **expiry, **condition).revision
+                    return _written("write", key, data, revision, hint)
+            if must_exist:
+                return _not_done("write", key, data, "is absent. It may have expired")
+            if created := context.client.compare_and_set(name, None, data, **expiry):
+                break
+            if new:
+                return _not_written(context, "write", key, data, "exists already. To see its value")
+    if keep_lease:
+        advice = "Use --lease or --ttl" if new else "To fail instead, add --must-exist"
+        context.say(
+            f"Warning: {visible(key)} was absent, so it had no lease to keep. It was created, and"
+            f" never expires. {advice}."
+        )
+    return _written("write", key, data, created.revision, None)
 
 
 def _expiry(ttl: str | None, lease: str | None, keep_lease: str) -> dict[str, Any]:
@@ -152,7 +170,11 @@ def _not_written(
     context: CommandContext, operation: str, key: str, value: bytes, reason: str
 ) -> CommandResult:
     command = context.to_copy(read_command(bytes_of(key), context.words))
-    text = f"not done: {key} {reason}, run: {command}"
+    return _not_done(operation, key, value, f"{reason}, run: {command}")
+
+
+def _not_done(operation: str, key: str, value: bytes, reason: str) -> CommandResult:
+    text = f"not done: {key} {reason}"
     fields = submit_fields(operation, bytes_of(key), value, None, NOT_DONE)
     return CommandResult(Unwrapped(text), [fields], ExitStatus.FAILED)
 

@@ -1,11 +1,12 @@
-"""Runs the command of `raftudp lock` in the care of another process, the supervisor.
+"""Runs the command of `raftudp lock` or `raftudp lease run` in the care of another process, the
+supervisor. The first process is the holder: it renews the lock or lease.
 
-The supervisor starts the command and stops it before the lock ends, also if `raftudp lock` is
+The supervisor starts the command and stops it before the lock or lease ends, also if the holder is
 killed or paused. It is the parent, so it finds all processes of the command, whatever their user,
-group or session. If the supervisor is killed, `raftudp lock` becomes the parent and ends them.
+group or session. If the supervisor is killed, the holder becomes the parent and ends them.
 
-It is a fork from a time at which `raftudp lock` has no open client. So nothing is imported while
-the lock is held, and the command gets the environment and the files of `raftudp lock`.
+It is a fork from a time at which the holder has no open client. So nothing is imported while a lock
+is held, and the command gets the environment and the files of the holder.
 """
 
 from __future__ import annotations
@@ -23,24 +24,24 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from enum import IntEnum
 from functools import partial
+from pathlib import Path
 from struct import Struct
 from threading import Thread
-from typing import Final, NoReturn
+from types import FrameType
+from typing import Final, NamedTuple, NoReturn
 
 from raftudp.cli.command_processes import CommandProcesses, adopt_orphans
-from raftudp.client.locks.held_lock import Held
 from raftudp.common.clock import boot_us
 from raftudp.runtime.parent_death_signal import kill_after
 
-TOKEN_VARIABLE: Final = "RAFTUDP_LOCK_TOKEN"  # noqa: S105  # no secret
 FAILED: Final = 125
-"""Exit status if the cluster does not answer, or the lock was lost."""
+"""Exit status if the cluster does not answer, or the lock or lease was lost."""
 NOT_EXECUTABLE: Final = 126
 NOT_FOUND: Final = 127
 SIGNALLED: Final = 128
 """A shell adds this to the number of the signal that ended a command."""
 TERMINATE_SHARE: Final = 1 / 3
-"""The command gets SIGTERM when this share of the time to live is left. The lock is renewed after a
+"""The command gets SIGTERM when this share of the time to live is left. A renewal is due after a
 third of the time, so then renewals have failed for another third.
 """
 KILL_SHARE: Final = 1 / 10
@@ -53,18 +54,41 @@ PASSED_ON: Final = (
     *(signal.SIGTERM, signal.SIGHUP, signal.SIGINT, signal.SIGQUIT),
     *(signal.SIGUSR1, signal.SIGUSR2),
 )
-"""Signals to `raftudp lock` that the command gets."""
+"""Signals to the holder that the command gets."""
 _OF_TERMINALS: Final = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
 """They pause a process."""
 
 
+class Job(NamedTuple):
+    """A command, and what it runs with."""
+
+    command: tuple[str, ...]
+    holder: str
+    """The beginning of messages: `raftudp lock`."""
+    held: str
+    """For messages: `the lock 'nightly'`."""
+    ttl_s: float
+    environment: Callable[[int], dict[str, str]]
+    """The variables for the command, from the number that `Supervisor.run` gets."""
+    waits_for_background: bool
+    """Whether the job lasts until all processes of the command have ended. Otherwise it ends with
+    the command itself, and the others go on, unless the command had to be stopped.
+    """
+
+    def check(self) -> None:
+        """End this program if the command can't be run."""
+        if shutil.which(program := self.command[0]) is None:
+            is_there = "/" in program and Path(program).exists()
+            sys.exit(_cannot_run(self, errno.EACCES if is_there else errno.ENOENT))
+
+
 class _Kind(IntEnum):
-    """What `raftudp lock` tells the supervisor, with a number."""
+    """What the holder tells the supervisor, with a number."""
 
     START = 0
-    """Start the command. The number is the fencing token."""
+    """Start the command. The number is the fencing token, or the ID of the lease."""
     UNTIL = 1
-    """The lock is held until this time of the boot clock."""
+    """The lock or lease is held until this time of the boot clock."""
     SIGNAL = 2
     """Pass on this signal."""
 
@@ -73,17 +97,18 @@ _MESSAGE: Final = Struct("!Bq")
 
 
 class Supervisor:
-    """The process that runs the command, as `raftudp lock` sees it."""
+    """The process that runs the command, as the holder sees it."""
 
-    def __init__(self, command: tuple[str, ...], lock_name: str, ttl_s: float) -> None:
-        """Start the process, but not the command."""
+    def __init__(self, job: Job) -> None:
+        """Start the process, but not the command. From now on, this handles signals."""
+        self._job = job
         self.has_stopped_command = False
-        """After `run`: whether the command was stopped because the lock ended."""
+        """After `run`: whether the command was stopped because the lock or lease ended."""
         self.is_asked_to_end = False
         """Whether a signal was passed on that asks the command to end."""
         self._has_started = False
         self._until_us = 0
-        """The end of the lock that the supervisor knows."""
+        """The end of the lock or lease that the supervisor knows."""
         adopt_orphans()
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # if it is ignored, there is no exit status
         self._channel, channel = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
@@ -94,44 +119,50 @@ class Supervisor:
         self._process = os.fork()
         if not self._process:
             self._channel.close()
-            _supervise(
-                partial(_Supervision, channel, command, lock_name, ttl_s, mask), self._report
-            )
+            _supervise(partial(_Supervision, channel, job, mask), self._report)
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         channel.close()
+        for number in PASSED_ON:
+            if signal.getsignal(number) is not signal.SIG_IGN:  # as by `nohup`
+                signal.signal(number, self._pass_on)
 
-    def run(self, held: Held) -> int:
-        """Run the command until all its processes have ended. Returns its exit status."""
+    def run(self, number: int, until_us: Callable[[], int]) -> int:
+        """Run the job. Returns the exit status of its command. `until_us` tells when the lock or
+        lease ends, on the boot clock.
+        """
         try:
-            self._tell_end(held)
+            self._tell_end(until_us())
             self._has_started = True
-            self._tell(_Kind.START, held.token)
+            self._tell(_Kind.START, number)
             while not select.select([self._channel], [], [], POLL_S)[0]:
-                self._tell_end(held)
+                self._tell_end(until_us())
         finally:
             status = self._end()
         self.has_stopped_command = bool(self._report[0])
         return status if status >= 0 else SIGNALLED - status
 
-    def pass_on(self, number: int) -> bool:
-        """Send a signal to the command. Returns False if it was not started yet."""
-        if self._has_started:
-            self.is_asked_to_end |= number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
-            self._tell(_Kind.SIGNAL, number)
-        return self._has_started
+    def _pass_on(self, number: int, _frame: FrameType | None) -> None:
+        """Send a signal to the command. Before it starts, end this program, which gives back a lock
+        or lease that it has just got.
+        """
+        if not self._has_started:
+            sys.exit(SIGNALLED + number)
+        self.is_asked_to_end |= number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
+        self._tell(_Kind.SIGNAL, number)
 
     def _end(self) -> int:
         """Stop the command, if it runs. Returns the exit status of the supervisor."""
         self._channel.close()
         status = os.waitstatus_to_exitcode(os.waitpid(self._process, 0)[1])
+        if status >= 0 and not self._job.waits_for_background:
+            return status
         processes = CommandProcesses()
         while processes.are_running():  # the supervisor was killed
             processes.send(signal.SIGKILL)
             time.sleep(KILL_AGAIN_S)
         return status
 
-    def _tell_end(self, held: Held) -> None:
-        until_us = 0 if held.progress.is_lost else held.progress.until_us
+    def _tell_end(self, until_us: int) -> None:
         if until_us != self._until_us and self._tell(_Kind.UNTIL, until_us):
             self._until_us = until_us
 
@@ -160,19 +191,11 @@ def _supervise(begin: Callable[[], _Supervision], report: mmap.mmap) -> NoReturn
 class _Supervision:
     """What the supervisor does. Signals to itself are blocked."""
 
-    def __init__(
-        self,
-        channel: socket.socket,
-        command: tuple[str, ...],
-        lock_name: str,
-        ttl_s: float,
-        mask: Iterable[int],
-    ) -> None:
+    def __init__(self, channel: socket.socket, job: Job, mask: Iterable[int]) -> None:
         self._channel: socket.socket | None = channel
-        """None if `raftudp lock` has ended."""
-        self._command = command
-        self._lock_name = lock_name
-        self._ttl_us = int(ttl_s * 1_000_000)
+        """None if the holder has ended."""
+        self._job = job
+        self._ttl_us = int(job.ttl_s * 1_000_000)
         self._mask = mask
         self._until_us = 0
         self._processes: CommandProcesses | None = None
@@ -193,13 +216,16 @@ class _Supervision:
                 return FAILED
             self._wait(CHECK_S)
         while self._processes.are_running():
+            waits_for_all = self._job.waits_for_background or self.is_stopping
+            if self._processes.status is not None and not waits_for_all:
+                break
             self._wait(self._stop_in_time(self._processes))
         status = self._processes.status
         assert status is not None, "the command itself has ended too"
         return status if status >= 0 else SIGNALLED - status
 
     def _wait(self, timeout_s: float) -> None:
-        """Wait until a process ends, or `raftudp lock` says something."""
+        """Wait until a process ends, or the holder says something."""
         channel = self._channel
         sources = [self._ended, *([] if channel is None else [channel.fileno()])]
         readable = select.select(sources, [], [], timeout_s)[0]
@@ -209,7 +235,7 @@ class _Supervision:
             self._receive(channel.recv(_MESSAGE.size))
 
     def _receive(self, data: bytes) -> None:
-        if not data:  # `raftudp lock` has ended: stop the command now
+        if not data:  # the holder has ended: stop the command now
             self._channel = None
             self._until_us = min(self._until_us, boot_us() + int(self._ttl_us * TERMINATE_SHARE))
             return
@@ -217,9 +243,11 @@ class _Supervision:
         match _Kind(kind):
             case _Kind.START if self._until_us - boot_us() <= self._ttl_us * TERMINATE_SHARE:
                 self.is_stopping = True
-                self._say(f"the command was not started: the lock {self._lock_name!r} ends")
+                self._say(f"the command was not started: {self._job.held} ends")
             case _Kind.START:
-                self._processes = CommandProcesses(_start(self._command, number, self._mask))
+                self._processes = CommandProcesses(_start(self._job, number, self._mask))
+            case _Kind.UNTIL if self.is_stopping and not self._job.waits_for_background:
+                pass  # after a late renewal, a process that ignores SIGTERM would keep the lease
             case _Kind.UNTIL:
                 self._until_us = number
             case _Kind.SIGNAL:
@@ -227,7 +255,7 @@ class _Supervision:
                     self._processes.send(number)
 
     def _stop_in_time(self, processes: CommandProcesses) -> float:
-        """Stop the command if the lock ends soon. Returns how many seconds to wait then."""
+        """Stop the command if the time ends soon. Returns how many seconds to wait then."""
         left_us = self._until_us - boot_us()
         terminate_us = left_us - int(self._ttl_us * TERMINATE_SHARE)
         kill_us = left_us - int(self._ttl_us * KILL_SHARE)
@@ -242,7 +270,7 @@ class _Supervision:
         elif is_first:
             processes.send(signal.SIGTERM, signal.SIGCONT)  # it may be paused by Ctrl-Z
         if is_first:
-            self._say(f"stopping the command: the lock {self._lock_name!r} ends")
+            self._say(f"stopping the command: {self._job.held} ends")
         if kill_us > 0:
             # The search for the processes took time, on a busy machine more than a second.
             kill_us = self._until_us - boot_us() - int(self._ttl_us * KILL_SHARE)
@@ -251,8 +279,8 @@ class _Supervision:
             self._is_refused = True
             numbers = ", ".join(map(str, refused))
             self._say(
-                f"these processes of another user can't be stopped, and may run without the lock:"
-                f" {numbers}"
+                f"these processes of another user can't be stopped, and may run without"
+                f" {self._job.held}: {numbers}"
             )
         return CHECK_S if refused else KILL_AGAIN_S
 
@@ -261,7 +289,7 @@ class _Supervision:
 
         def write() -> None:
             with suppress(OSError):
-                os.write(2, f"raftudp lock: {text}\n".encode())
+                os.write(2, f"{self._job.holder}: {text}\n".encode())
 
         with suppress(RuntimeError):  # no more threads are allowed
             writer = Thread(target=write, daemon=True)
@@ -277,7 +305,7 @@ def _has_come_from_terminal(number: int) -> bool:
     return own is not None and own.si_code > 0
 
 
-def _start(command: tuple[str, ...], token: int, mask: Iterable[int]) -> int:
+def _start(job: Job, held: int, mask: Iterable[int]) -> int:
     """Start the command. Returns its process ID."""
     supervisor = os.getpid()
     process = os.fork()
@@ -286,7 +314,7 @@ def _start(command: tuple[str, ...], token: int, mask: Iterable[int]) -> int:
     status = FAILED
     try:
         kill_after(supervisor)
-        os.environ[TOKEN_VARIABLE] = str(token)
+        os.environ.update(job.environment(held))
         # Python ignores these two, and the command would ignore them too.
         signal.signal(signal.SIGPIPE, signal.SIG_DFL)
         signal.signal(signal.SIGXFSZ, signal.SIG_DFL)
@@ -294,9 +322,9 @@ def _start(command: tuple[str, ...], token: int, mask: Iterable[int]) -> int:
             if signal.getsignal(number) is not signal.SIG_IGN:
                 signal.signal(number, signal.SIG_DFL)
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-        _execute(command)
+        _execute(job.command)
     except OSError as error:
-        status = cannot_run(command[0], error.errno)
+        status = _cannot_run(job, error.errno)
     finally:
         os._exit(status)
 
@@ -312,8 +340,8 @@ def _execute(command: tuple[str, ...]) -> NoReturn:
     os.execv("/bin/sh", ["sh", path, *command[1:]])  # noqa: S606  # likewise
 
 
-def cannot_run(program: str, number: int | None) -> int:
-    """Say why a program can't be run. Returns the exit status."""
-    sys.stderr.write(f"raftudp lock: can't run {program!r}: {os.strerror(number or 0)}\n")
+def _cannot_run(job: Job, number: int | None) -> int:
+    """Say why the command can't be run. Returns the exit status."""
+    sys.stderr.write(f"{job.holder}: can't run {job.command[0]!r}: {os.strerror(number or 0)}\n")
     sys.stderr.flush()
     return NOT_FOUND if number == errno.ENOENT else NOT_EXECUTABLE

@@ -1,0 +1,138 @@
+"""`raftudp lease run`: run a command with a lease that ends with it."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable
+from functools import cache
+from pathlib import Path
+from typing import Final, NoReturn
+
+import click
+from click.core import ParameterSource
+
+from raftudp.cli.supervisor import FAILED, TERMINATE_SHARE, Job, Supervisor
+from raftudp.client.calls import TIMEOUT_S, lease_seconds
+from raftudp.client.inspection.json_fields import lease_text
+from raftudp.client.keys.leases import Lease, confirmed_until_us
+from raftudp.client.udp_client import Client
+from raftudp.common.clock import boot_us
+from raftudp.common.durations import parse_duration
+from raftudp.common.program import (
+    SETTINGS,
+    examples,
+    key_file_option,
+    option,
+    run,
+    some_servers_option,
+    timeout_option,
+    variable,
+)
+from raftudp.common.start import start_collecting
+from raftudp.common.system import IS_LINUX
+from raftudp.errors import ConfigurationError, InvalidRequest, RaftudpError
+from raftudp_shell.entry import WrongSettings, client_addresses
+
+_NAME: Final = "raftudp lease run"
+
+
+def _seconds(text: str) -> int:
+    try:
+        return lease_seconds(parse_duration(str(text)), text)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+
+
+@click.command(
+    context_settings={**SETTINGS, "allow_interspersed_args": False},
+    epilog=examples(f"{_NAME} --ttl 30 -- ./worker.sh"),
+)
+@click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
+@some_servers_option
+@key_file_option
+@option(
+    "--ttl",
+    default="10",
+    type=_seconds,
+    metavar="SECONDS",
+    help="If this machine fails, the keys are deleted after this time. Write 10m for ten minutes.",
+)
+@timeout_option(TIMEOUT_S, "How long to wait for the cluster at the start.")
+def lease_run(
+    *, command: tuple[str, ...], servers: str, key_file: Path | None, ttl: int, timeout: float
+) -> None:
+    """Run COMMAND with a new lease. When it ends, the lease is revoked and its keys are deleted.
+
+    The environment variable RAFTUDP_LEASE has the ID, for `raftudp put KEY VALUE --lease ID`.
+    Signals are passed on. If the lease is lost, all processes of the command get SIGTERM, and then
+    SIGKILL.
+
+    Exit status: that of the command; 2 wrong usage or settings; 125 the cluster does not answer, or
+    the lease was lost; 126 or 127 the command can't be run.
+    """
+    if not IS_LINUX:
+        raise click.UsageError(
+            "this command needs Linux to stop all processes of COMMAND in time. Run it in a"
+            " container, or use `client.lease` in Python"
+        )
+    cluster = _typed(servers=servers, key_file=key_file and key_file.absolute())
+    job = Job(
+        command,
+        _NAME,
+        "the lease",
+        ttl,
+        lambda lease: {**cluster, "RAFTUDP_LEASE": lease_text(lease)},
+        # A script's background processes ignore Ctrl-C, and would keep its keys for ever.
+        waits_for_background=False,
+    )
+    job.check()
+    try:
+        addresses, marker = list(client_addresses(servers)), os.environ.get("RAFTUDP_MARKER")
+        supervisor = Supervisor(job)
+        with (
+            Client(addresses, key_file=key_file, marker=marker, timeout=timeout) as client,
+            client.lease(ttl) as lease,
+        ):
+            status = supervisor.run(lease.id, _end_of(lease))
+            if supervisor.has_stopped_command:
+                lease.check()
+                _fail("the lease was not renewed in time. To see the reason, run:\nraftudp why")
+    except (ConfigurationError, InvalidRequest) as error:
+        raise WrongSettings(str(error)) from error
+    except RaftudpError as error:
+        _fail(str(error))
+    sys.exit(status)
+
+
+def _typed(**options: object) -> dict[str, str]:
+    """The variables for those options that were typed. The command must use the same cluster."""
+    context = click.get_current_context()
+    return {
+        variable(name): str(value)
+        for name, value in options.items()
+        if context.get_parameter_source(name) is ParameterSource.COMMANDLINE
+    }
+
+
+def _end_of(lease: Lease) -> Callable[[], int]:
+    """Tells by when the command must have ended. After a revocation it has time to handle SIGTERM,
+    because a lease has no next holder.
+    """
+
+    @cache
+    def after_loss_us() -> int:
+        return min(confirmed_until_us(lease), boot_us() + int(lease.ttl * 1e6 * TERMINATE_SHARE))
+
+    return lambda: confirmed_until_us(lease) if lease.left_s else after_loss_us()
+
+
+def _fail(text: str) -> NoReturn:
+    click.echo(f"{_NAME}: {text}", err=True)
+    sys.exit(FAILED)
+
+
+def program() -> NoReturn:
+    """Run the command, with the arguments after its name."""
+    start_collecting()
+    run(lease_run, _NAME)
