@@ -64,6 +64,22 @@ AUTHORITY_EXPIRING = AUTHORITY_EXPIRED._replace(
     cause="certificate-expiring",
     problem="The authority '{it.subject}' for the clients of {servers} expires at {it.expires}.",
 )
+FILE_REFUSED = Case(
+    "file-refused",
+    "{servers} can't use {servers:its|their} {file}, so changes in it are not in force: {error}\n",
+)
+REPLICA_FILES_REFUSED = {
+    "key_file": Case(
+        "file-refused",
+        "{servers} can't use {servers:its|their} key file, so the earlier keys stay in force: see"
+        " keys_refused in the log.",
+    ),
+    "marker_file": Case(
+        "file-refused",
+        "{servers} can't use {servers:its|their} marker file: see marker_is_wrong in the log.",
+    ),
+}
+REPAIR_FILES = Case("", "Repair each file before the next restart. Servers notice the change.")
 MEMBER_DOWN = Case("member-down", "The cluster works, but {silence}: any further failure stops it.")
 SPARE_DOWN = Case("member-down", "The cluster works, but {silence}: it tolerates another failure.")
 ONLY_COPY = Case(

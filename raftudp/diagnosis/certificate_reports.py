@@ -1,4 +1,4 @@
-"""What a server for HTTP or etcd's API reports about a certificate that expires.
+"""What a server for HTTP or etcd's API reports about expiring certificates and refused files.
 
 The replicas don't know these servers. So a server writes its report into a key with a time to live.
 """
@@ -27,6 +27,32 @@ class CertificateReport(NamedTuple):
     def encode(self) -> bytes:
         """The value of its key."""
         return json.dumps(self._asdict()).encode()
+
+
+class RefusedFile(NamedTuple):
+    """A file that a running server can't use. Version 0.6.0 ignores these reports."""
+
+    file: str
+    """The label of the metric, such as `users_file`."""
+    error: str
+    server: str
+
+    def encode(self) -> bytes:
+        """The value of its key."""
+        return json.dumps(self._asdict()).encode()
+
+
+def decode_refused(values: Iterable[bytes]) -> list[RefusedFile]:
+    """Other reports, unknown fields and damaged values are left out."""
+    reports = []
+    for value in values:
+        with suppress(ValueError, RecursionError):
+            match json.loads(value):
+                case {"file": str(file), "error": str(error), "server": str(server)}:
+                    reports.append(RefusedFile(file, error, server))
+                case _:
+                    pass
+    return sorted(reports)
 
 
 def decode_reports(values: Iterable[bytes]) -> list[CertificateReport]:

@@ -8,7 +8,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftudp.consensus.trace import Action
-from raftudp.diagnosis.certificate_reports import CertificateReport
+from raftudp.diagnosis.certificate_reports import CertificateReport, RefusedFile
 from raftudp.diagnosis.commands import NOWHERE, Places, Site
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.marker.content import MarkerContent, MarkerState
@@ -87,6 +87,8 @@ class Evidence:
     """Whether an election would have ended by now."""
     certificates: Sequence[CertificateReport] = ()
     """Of servers for HTTP and etcd's API: those that have expired, or soon will."""
+    refused_files: Sequence[RefusedFile] = ()
+    """Of the same servers. Replicas tell theirs as figures."""
 
     @cached_property
     def answers(self) -> dict[str, StatusAnswer]:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
+from functools import reduce
+from itertools import groupby
 from typing import Final, assert_never, overload
 
 from raftudp.common.sentences import Names
@@ -159,7 +161,23 @@ def _with_data(evidence: Evidence) -> Finding:
         return stopped.finding(name for name in machines if machines[name] == stopped)
     if leader is None:
         return _no_leader(evidence, voters)
-    return next(filter(None, _with_leader(evidence, leader)))
+    found = next(filter(None, _with_leader(evidence, leader)))
+    if not (refused := [*_refused_files(evidence)]):
+        return found
+    files = reduce(Finding.then, [*refused, advice.REPAIR_FILES.found()])
+    # Another problem can last for days, and must not hide that a removed user still gets in.
+    is_worse = found.cause not in (advice.WORKS.cause, advice.CERTIFICATE_EXPIRING.cause)
+    return found.then(files._replace(cause="")) if is_worse else files
+
+
+def _refused_files(evidence: Evidence) -> Iterator[Finding]:
+    """Servers that have the same problem share a finding."""
+    for (file, error), reports in groupby(evidence.refused_files, lambda each: each[:2]):
+        servers, name = [each.server for each in reports], file.replace("_", " ")
+        yield advice.FILE_REFUSED.found(servers=servers, file=name, error=error)
+    for file, case in advice.REPLICA_FILES_REFUSED.items():
+        if replicas := evidence.figure(f"refused:{file}"):
+            yield case.found(servers=sorted(replicas))
 
 
 def _interrupted_recovery(evidence: Evidence) -> Finding | None:

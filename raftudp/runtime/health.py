@@ -37,6 +37,7 @@ class StatusSnapshot(NamedTuple):
     """Gauges by metric name without prefix, and then by the name of the peer."""
     disk_syncs: Histogram | None = None
     """How long writes to the log took to become durable. None without a disk."""
+    refused_files: Mapping[str, bool] = {}
 
 
 DESCRIPTIONS: Final = {

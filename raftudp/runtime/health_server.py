@@ -67,6 +67,11 @@ class StatusCollector(Collector):
             for peer, figure in by_peer.items():
                 gauge.add_metric([peer], figure)
             yield gauge
+        text = "1 while the replica can't use the file"
+        files = GaugeMetricFamily("raftudp_file_refused", text, labels=["file"])
+        for file, is_refused in snapshot.refused_files.items():
+            files.add_metric([file], is_refused)
+        yield files
         yield _durations(snapshot.durations)
         if snapshot.disk_syncs is not None:
             text = "time that a write to the log takes, with its sync"

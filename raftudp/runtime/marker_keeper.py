@@ -41,7 +41,9 @@ class MarkerKeeper:
         self._retry_us: int | None = None
         """When to repeat that attempt. None if it has succeeded."""
         self._is_busy = False
-        self._problem = self._logged = ""
+        self._logged = ""
+        self.problem = ""
+        """Why this replica can't write the file, while it must."""
 
     def update(
         self, telemetry: Telemetry, status: ServerStatus, seen: MarkerContent | None
@@ -50,6 +52,8 @@ class MarkerKeeper:
         marker = self._marker
         is_settled = status.is_open and status.is_caught_up and status.membership_committed
         is_writer = status.role is Role.LEADER or (self._is_own and status.leader is not None)
+        if not is_writer:
+            self.problem = ""
         if marker is None or self._is_busy or not is_settled or not is_writer:
             return
         # The term is part of it, because another leader may have written the file in between.
@@ -57,14 +61,14 @@ class MarkerKeeper:
         if known != self._tried or (self._retry_us is not None and self._clock() >= self._retry_us):
             self._tried, self._is_busy = known, True
             self._start(lambda: self._write(marker, status))
-        if self._problem and self._problem != self._logged:
+        if self.problem and self.problem != self._logged:
             telemetry.log_event(
                 logging.WARNING,
                 "marker_is_wrong",
                 message="The marker file is out of date, and cannot be written.",
-                what_to_do=self._problem,
+                what_to_do=self.problem,
             )
-        self._logged = self._problem
+        self._logged = self.problem
 
     def _write(self, marker: Marker, status: ServerStatus) -> None:
         try:
@@ -74,9 +78,9 @@ class MarkerKeeper:
                 is_done = wanted is not None
             else:
                 is_done = marker.replace(content, wanted) if content else marker.create(wanted)
-            self._problem = ""
+            self.problem = ""
         except FoundingError as error:
-            is_done, self._problem = False, str(error)
+            is_done, self.problem = False, str(error)
         self._retry_us = None if is_done else self._clock() + RETRY_US
         self._is_busy = False
 

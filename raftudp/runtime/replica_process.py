@@ -22,7 +22,6 @@ from raftudp import native
 from raftudp.common.clock import monotonic_us, time_of_day_us
 from raftudp.common.program import FAILED
 from raftudp.common.start import start_again
-from raftudp.common.user_files import stamp_of
 from raftudp.consensus.server import Server, ServerConfiguration
 from raftudp.consensus.vocabulary import ServerId
 from raftudp.diagnosis.commands import Places, Site
@@ -32,7 +31,7 @@ from raftudp.diagnosis.stopped_machine import StoppedMachine
 from raftudp.disk.disk_log import next_folder, set_aside_folders
 from raftudp.disk.recovery import Recovery, StoredInstance
 from raftudp.encoding.records import decode_command
-from raftudp.errors import ConfigurationError, FoundingError, KeyFileError
+from raftudp.errors import ConfigurationError, FoundingError
 from raftudp.kubernetes.api import HOST_VARIABLE, namespace_of_this_pod
 from raftudp.kubernetes.config_map_names import namespace_of
 from raftudp.limits import BODY_BYTES_MINIMUM, IDENTIFIER_BYTES
@@ -45,7 +44,7 @@ from raftudp.network.addresses import AddressBook, HostPort, look_up_for
 from raftudp.network.udp import UdpSocket
 from raftudp.replica.replica import Identity, Instance, Replica
 from raftudp.replica.storage import MemoryStorage
-from raftudp.runtime.configuration import Configuration, read_keys
+from raftudp.runtime.configuration import Configuration
 from raftudp.runtime.datagram_transport import DatagramTransport
 from raftudp.runtime.disk_storage import DiskStorage, open_disk
 from raftudp.runtime.file_worker import FileWorker
@@ -54,6 +53,7 @@ from raftudp.runtime.loop import Loop, StopSettings
 from raftudp.runtime.marker_keeper import MarkerKeeper
 from raftudp.runtime.marker_watch import MarkerWatch
 from raftudp.runtime.pod_events import pod_events
+from raftudp.runtime.replica_keys import ReplicaKeys
 from raftudp.runtime.silent_members import SILENT_US
 from raftudp.runtime.status_publisher import StatusPublisher
 from raftudp.runtime.stop_intent import stop_intent
@@ -65,8 +65,6 @@ from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.version import __version__, reported_version
-from raftudp.wire.envelope import KeyRing
-from raftudp.wire.keys import COPY_ADVICE
 
 LAST_LINES_WAIT_S: Final = 2.0
 """How long a process that ends waits for a log that is blocked."""
@@ -96,7 +94,7 @@ def _serve(configuration: Configuration, log_worker: FileWorker) -> Loop:
     _serve_http(configuration, health)
     addresses = AddressBook(configuration.name, look_up_for(udp_socket.family))
     addresses.learn(configuration.servers, now_us)
-    keys = _KeyFile(configuration.key_file)
+    keys = ReplicaKeys(configuration.key_file)
     _log_started(telemetry, configuration, udp_socket, keys)
     process = os.urandom(IDENTIFIER_BYTES)
     transport = DatagramTransport(
@@ -158,7 +156,7 @@ def _periodic_tasks(
     replica: Replica,
     transport: DatagramTransport,
     telemetry: Telemetry,
-    keys: _KeyFile,
+    keys: ReplicaKeys,
 ) -> tuple[MarkerWatch, Callable[[], None]]:
     """The function that looks after the key file and the marker file, and what it has read."""
     files = FileWorker("files", jobs_maximum=2)
@@ -170,6 +168,10 @@ def _periodic_tasks(
         keys.replace_if_changed(transport, telemetry)
         marker.check(telemetry, replica.latest_status.cluster)
         keeper.update(telemetry, replica.latest_status, marker.content)
+        telemetry.refused_files = {
+            "key_file": bool(keys.problem),
+            "marker_file": bool(marker.problem or keeper.problem),
+        }
         replica.expects_cluster = marker.tells_of_cluster
 
     return marker, run
@@ -486,7 +488,7 @@ def _log_started(
     telemetry: Telemetry,
     configuration: Configuration,
     udp_socket: UdpSocket,
-    keys: _KeyFile,
+    keys: ReplicaKeys,
 ) -> None:
     """Log the version and the settings of the replica, as the first line of its process."""
     storage = MemoryStorage if configuration.data_directory is None else DiskStorage
@@ -522,41 +524,3 @@ def _log_started(
 
 def _absolute(path: Path | None) -> str | None:
     return None if path is None else str(path.absolute())
-
-
-class _KeyFile:
-    """The shared keys. They are read again when the file changes."""
-
-    def __init__(self, path: Path | None) -> None:
-        self._path = path
-        self._stamp = self._latest_stamp = None if path is None else stamp_of(path)
-        self.ring: KeyRing | None = None if path is None else read_keys(path)
-
-    def look(self) -> None:
-        """See whether the file has changed. Any thread may call this."""
-        if self._path is not None:
-            self._latest_stamp = stamp_of(self._path)
-
-    def replace_if_changed(self, transport: DatagramTransport, telemetry: Telemetry) -> None:
-        """Use the new keys if the file has changed. If it cannot be read, keep the old ones."""
-        stamp = self._latest_stamp
-        if self._path is None or stamp is None or stamp == self._stamp:
-            return
-        self._stamp = stamp
-        try:
-            self.ring = read_keys(self._path)
-        except KeyFileError as error:
-            telemetry.log_event(
-                logging.ERROR,
-                "keys_refused",
-                message="The key file has changed, and cannot be used.",
-                why=error.problem,
-                what_to_do="the replica still uses the keys that it read before; repair the file"
-                f" before the next restart: {COPY_ADVICE}",
-            )
-            return
-        transport.replace_keys(self.ring)
-        message = "This replica uses the new keys of the key file."
-        telemetry.log_event(
-            logging.INFO, "keys_replaced", message=message, keys=self.ring.key_ids_hex()
-        )

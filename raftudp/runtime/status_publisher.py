@@ -121,6 +121,7 @@ class StatusPublisher:
             sent=_by_name(self._transport.sent),
             refused=dict(refused),
             socket_errors=dict(self._socket.errors),
+            refused_files=self._telemetry.refused_files,
             peers=self._peers(status),
             disk_syncs=None if self._disk is None else self._disk.write_durations(),
         )
@@ -145,6 +146,8 @@ class StatusPublisher:
         self._dropped, dropped_ago_us = load.dropped, now_us - self._dropped_us
         # An answer has room for few figures, so rare ones are only told if they apply.
         rare = {"dropped_ago_us": dropped_ago_us} if dropped_ago_us < DROPS_TOLD_US else {}
+        files = self._telemetry.refused_files
+        rare |= {f"refused:{file}": 1 for file, is_refused in files.items() if is_refused}
         if replica.machine_differs_at:
             rare["machine_differs_at"] = replica.machine_differs_at
         return {

@@ -249,6 +249,8 @@ class Telemetry:
         self._logged_commit = (0, 0)
         """The commit index that was logged last, and when."""
         self._latest_action: Action | None = None
+        self.refused_files: dict[str, bool] = {}
+        """Whether each file that is read again can't be used now, by the label of the metric."""
         self.leader_changes = 0
         """How often this replica saw another leader, or became the leader, since the start."""
 

@@ -9,7 +9,7 @@ from raftudp.client.results import Reported, ServerReport
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Membership
 from raftudp.diagnosis.advice import UNRESOLVED
-from raftudp.diagnosis.certificate_reports import CertificateReport
+from raftudp.diagnosis.certificate_reports import CertificateReport, RefusedFile
 from raftudp.diagnosis.commands import Places, Prompt
 from raftudp.errors import FoundingError, NameNotResolved, NoAnswer
 from raftudp.kubernetes.replica_pods import NOT_STARTED, StuckPod
@@ -24,7 +24,7 @@ PODS = {"new": (NOT_STARTED, False), "no-image": (NO_IMAGE, False), "outdated": 
 FIGURES = {"unknown_key_ago_us", "disk_write_us", "pause_us", "machine_differs_at", "future"}
 FIGURES |= {"request_wait_us", "dropped_ago_us", "lag_bytes"}
 FIGURES |= {"round_trip_us", "election_timeout_us"}
-FIGURES |= {"machine_stopped_at", "class:Pad"}
+FIGURES |= {"machine_stopped_at", "class:Pad", "refused:key_file"}
 FIGURES |= {"data_memory_bytes", "data_bytes_maximum", "data_full"}
 
 
@@ -52,6 +52,9 @@ class Situation(FakeCluster):
                     expires, has_expired, is_authority, "CN=a", "/a.crt", f"etcd-{number}:2379"
                 )
                 self.values[CERTIFICATE_REPORT_PREFIX + b"%d" % number] = report.encode(), 1
+        for number, file in enumerate(filter(None, options.get("files", "").split(","))):
+            refused = RefusedFile(file, "it has a typo", f"etcd-{number}:2379")
+            self.values[CERTIFICATE_REPORT_PREFIX + b"file%d" % number] = refused.encode(), 1
         self.addresses = {name: ADDRESSES[name] for name in self.servers}
         self.listening = {ADDRESSES[name]: False for name in self.having("stopped")}
         self.listening |= {ADDRESSES[name]: True for name in self.having("suspended")}

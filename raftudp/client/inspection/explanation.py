@@ -11,7 +11,7 @@ from typing import Final, Protocol, TypeVar
 from raftudp.client.connection.listening import listening
 from raftudp.common.clock import monotonic_s
 from raftudp.diagnosis.advice import ELECTION
-from raftudp.diagnosis.certificate_reports import decode_reports
+from raftudp.diagnosis.certificate_reports import decode_refused, decode_reports
 from raftudp.diagnosis.commands import Places
 from raftudp.diagnosis.evidence import Evidence, LocalProcesses
 from raftudp.diagnosis.finding import Finding
@@ -109,7 +109,7 @@ def gather(
 ) -> Evidence:
     """All evidence, from the status of the servers on.
 
-    `votes`: also what only `why` shows, which is refused votes and certificates that expire.
+    `votes`: also what only `why` shows, which is refused votes and the reports of gateways.
     """
     answering = [report.server for report in reports if report.answer is not None]
     told = client.ask_diagnosis(answering), client.ask_history(answering) if votes else {}
@@ -131,7 +131,10 @@ def _list_certificates(list_keys: Callable[..., _Result]) -> _Result:
 
 
 def _with_certificates(evidence: Evidence, items: Iterable[Item]) -> Evidence:
-    return replace(evidence, certificates=decode_reports(item.value for item in items))
+    values = [item.value for item in items]
+    return replace(
+        evidence, certificates=decode_reports(values), refused_files=decode_refused(values)
+    )
 
 
 def completed(evidence: Evidence) -> Evidence:

@@ -16,7 +16,7 @@ from raftudp_shell.command_results import CommandResult, FailedCommand
 from raftudp_shell.context import CommandContext
 from raftudp_shell.findings import evidence_of, stopped_servers, urgent_advice
 
-WORKS: Final = {"none", "catching-up", "removed", "store-full"}
+WORKS: Final = {"none", "catching-up", "removed", "store-full", "file-refused"}
 """Causes that keep no command waiting."""
 STATUS_TIMEOUT_S: Final = 0.5
 """A waiting command shows its reason after a second."""
