@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Final
 
 from raftudp.client.keys import LeaseNotFound
@@ -18,6 +19,9 @@ from raftudp.serving.turns import Share, pieces
 TTL_S_MINIMUM: Final = 2
 """etcd with its default settings raises shorter times to this."""
 TTL_S_MAXIMUM: Final = 9_000_000_000
+UNDECIDED_PAUSE_S: Final = 0.05
+UNDECIDED_MAXIMUM: Final = 16_384
+"""With so many renewals that the leader can't decide yet, a stream takes no further ones."""
 _KEYS: Final = field_of(pb.LeaseTimeToLiveResponse, "keys")
 _LEASES: Final = field_of(pb.LeaseLeasesResponse, "leases")
 
@@ -46,28 +50,59 @@ async def keep_alive(caller: EtcdCaller, stream: MessageStream) -> None:
     """Lease.LeaseKeepAlive. A client sends the requests for all its leases on one stream. Those
     that have arrived are renewed together, each lease once, and flow control holds back the rest.
     """
-    share = Share(caller.shared.lease_turns)
-    running = OpenStream(caller.token, requires_leader=caller.origin.requires_leader)
+    await _KeepAlive(caller, stream).run()
 
-    async def answer_all() -> None:
-        while requests := await stream.receive():
-            await share.take(len(requests))
-            leases = [request.ID for request in requests]
-            await caller.confirm()
-            if within := caller.lease_prefixes():
-                await caller.shared.lease_rights.check(dict.fromkeys(leases), within)
-            renewed = await caller.shared.renewals.renew(leases)
-            revision = max([each.revision for each in renewed.values()])
-            kind = pb.LeaseKeepAliveResponse
-            header = caller.response(kind, revision).header
-            for piece, work in pieces(leases, lambda _: 1):
-                await share.take(work)
-                await stream.send(
+
+class _KeepAlive:
+    """One stream. Answers come in order, except for leases that the leader can't decide yet."""
+
+    def __init__(self, caller: EtcdCaller, stream: MessageStream) -> None:
+        self._caller = caller
+        self._stream = stream
+        self._share = Share(caller.shared.lease_turns)
+        self._running = OpenStream(caller.token, requires_leader=caller.origin.requires_leader)
+        self._sending = asyncio.Lock()
+        self._undecided: list[int] = []
+
+    async def run(self) -> None:
+        self._running.start(self._answer_all(), is_last=True)
+        await self._caller.shared.streams.serve(self._running)
+
+    async def _answer_all(self) -> None:
+        while requests := await self._stream.receive():
+            undecided = await self._answer([request.ID for request in requests])
+            if undecided and not self._undecided:
+                self._running.start(self._ask_again())
+            self._undecided += undecided
+            while len(self._undecided) >= UNDECIDED_MAXIMUM:
+                await asyncio.sleep(UNDECIDED_PAUSE_S)
+        while self._undecided:
+            await asyncio.sleep(UNDECIDED_PAUSE_S)
+
+    async def _ask_again(self) -> None:
+        while self._undecided:
+            await asyncio.sleep(UNDECIDED_PAUSE_S)
+            asked = self._undecided.copy()
+            self._undecided[: len(asked)] = await self._answer(asked)
+
+    async def _answer(self, leases: list[int]) -> list[int]:
+        """Renew leases, and send the answers. Returns those that are undecided."""
+        caller, kind = self._caller, pb.LeaseKeepAliveResponse
+        await self._share.take(len(leases))
+        await caller.confirm()
+        if within := caller.lease_prefixes():
+            await caller.shared.lease_rights.check(dict.fromkeys(leases), within)
+        renewed = await caller.shared.renewals.renew(leases)
+        if not renewed:
+            return leases
+        header = caller.response(kind, max([each.revision for each in renewed.values()])).header
+        async with self._sending:
+            for piece, work in pieces([one for one in leases if one in renewed], lambda _: 1):
+                await self._share.take(work)
+                await self._stream.send(
                     *[kind(header=header, ID=one, TTL=renewed[one].ttl) for one in piece]
                 )
-
-    running.start(answer_all(), is_last=True)
-    await caller.shared.streams.serve(running)
+        return [one for one in leases if one not in renewed]
 
 
 async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:

@@ -13,11 +13,13 @@ from raftudp.errors import ClientError
 from raftudp.etcd import failures
 from raftudp.etcd.failures import EtcdError
 from raftudp.etcd.latest_revision import LatestRevision
+from raftudp.limits import TOKEN_RECORD_PREFIX
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.authentication import CHECK_INTERVAL_S, ValidToken
 from raftudp.serving.responses import HttpError
 
 LEADER_INTERVAL_S: Final = 1.0
+BUSY_LEADER_TIMEOUT_S: Final = 0.5
 
 
 class OpenStream:
@@ -119,10 +121,21 @@ class OpenStreams:
                 try:
                     await self.latest.refresh(requires_leader=True)
                 except ClientError:
+                    if await self._is_leader_busy():
+                        await asyncio.sleep(LEADER_INTERVAL_S)
+                        continue
                     strict = [stream for stream in self._all() if stream.requires_leader]
                     _end(strict, partial(EtcdError, *failures.NO_LEADER))
                     continue
             await asyncio.sleep(LEADER_INTERVAL_S)
+
+    async def _is_leader_busy(self) -> bool:
+        """A read also times out behind a long command, but the read of a token does not."""
+        try:
+            await self._server.client.get(TOKEN_RECORD_PREFIX, timeout=BUSY_LEADER_TIMEOUT_S)
+        except ClientError:
+            return False
+        return True
 
     def _tell_of_new_cluster(self) -> None:
         for stream in self._all():

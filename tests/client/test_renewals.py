@@ -74,14 +74,26 @@ def test_renewals_that_arrive_together_share_requests() -> None:
     asyncio.run(main())
 
 
-@pytest.mark.parametrize(("is_old", "logged"), [(False, [EXPIRING]), (True, [1, ABSENT, EXPIRING])])
-def test_the_log_is_used_if_the_leader_cannot_renew(is_old: bool, logged: list[int]) -> None:
-    """It runs version 0.5.0, or has proposed the expiry."""
+def test_the_log_is_used_if_the_leader_cannot_renew() -> None:
+    """It runs version 0.5.0."""
 
     async def main() -> None:
-        leader = Leader(is_old=is_old)
+        leader = Leader(is_old=True)
         assert await leader.renew(1, ABSENT, EXPIRING) == {1: 10, ABSENT: 0, EXPIRING: 10}
-        assert leader.logged == logged
+        assert leader.logged == [1, ABSENT, EXPIRING]
+
+    asyncio.run(main())
+
+
+def test_an_undecided_lease_does_not_hold_up_the_others() -> None:
+    """Only the call for a single lease waits for the log."""
+
+    async def main() -> None:
+        leader = Leader()
+        assert await leader.renew(1, ABSENT, EXPIRING) == {1: 10, ABSENT: 0}
+        assert not leader.logged
+        assert (await leader.renewals._space.keep_alive(EXPIRING)).ttl == 10
+        assert leader.logged == [EXPIRING]
 
     asyncio.run(main())
 

@@ -345,8 +345,9 @@ def test_questions_about_leases(start: Start) -> None:
     leases = [lease_name(number) for number in range(1, 5_000)]
     cluster.add_times(leases, HOUR_MS, are_shared=True)
     cluster.add_keys(LONG_KEYS, lease=1)
-    pages = each(cluster, w.LeaseRequest(w.NEW_CLIENT, 1, b"\0"), 64)
+    pages = each(cluster, w.LeaseRequest(w.NEW_CLIENT, 1, b"\0\0"), 64)
     assert {len(one.keys) for one in pages} == {limits.LIST_BYTES_MAXIMUM // KEY_BYTES_MAXIMUM}
+    assert all(one.more for one in each(cluster, w.LeaseRequest(w.NEW_CLIENT, 1, w.LOWEST_KEY)))
     assert all(one.more for one in each(cluster, w.LeasesRequest(0, None)))
     renewal = w.renewal_of(b"".join(leases[: w.RENEWALS_MAXIMUM]))
     assert {ttl_ms for one in each(cluster, renewal) for ttl_ms in one.ttls_ms} == {HOUR_MS}

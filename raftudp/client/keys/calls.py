@@ -402,7 +402,12 @@ class Keyspace:
 
     async def keep_alive(self, lease: int, *, timeout: float | None = None) -> LeaseInfo:
         """Start the time to live of a lease again."""
-        result = (await self.renew([lease], timeout=timeout))[lease]
+        result = (await self.renew([lease], timeout=timeout)).get(lease)
+        if result is None:
+            timeout_s = call_timeout(timeout, self._timeout_s)
+            result = renewed_in_log(
+                lease, await self._result_of(commands.KeepLease(lease), timeout_s)
+            )
         if isinstance(result, ClientError):
             raise result
         if not result.ttl:
@@ -414,11 +419,15 @@ class Keyspace:
     ) -> dict[int, LeaseInfo | ClientError]:
         """The same for many leases, with few requests and normally no log entry. A lease that does
         not exist gets the time 0.
+
+        A lease is left out if the leader has not applied its grant or end yet. That can take
+        seconds, and the others must not wait. Ask for it again.
         """
         timeout_s, size = call_timeout(timeout, self._timeout_s), wire.RENEWALS_MAXIMUM
         batches = [leases[at : at + size] for at in range(0, len(leases), size)]
         questions = [Question(wire.renewal_of(b"".join(map(lease_name, one)))) for one in batches]
         results: dict[int, LeaseInfo | ClientError] = {}
+        rest: list[commands.KeepLease] = []
         for batch, answer in zip(batches, await self.results_of(questions, timeout_s), strict=True):
             if isinstance(answer, ClientError):
                 results |= dict.fromkeys(batch, answer)
@@ -426,7 +435,9 @@ class Keyspace:
                 for lease, ttl_ms in zip(batch, answer.ttls_ms, strict=True):
                     if ttl_ms is not None:
                         results[lease] = _renewed(lease, ttl_ms, answer.revision)
-        if rest := [commands.KeepLease(lease) for lease in leases if lease not in results]:
+            else:
+                rest += map(commands.KeepLease, batch)
+        if rest:
             for keep, outcome in zip(rest, await self.results_of(rest, timeout_s), strict=True):
                 results[keep.lease] = renewed_in_log(keep.lease, outcome)
         return results
@@ -437,7 +448,7 @@ class Keyspace:
         """Raise LeaseForbidden if a lease now has a key without one of these prefixes. It reads one
         short page for each prefix at most. Raises LeaseNotFound.
         """
-        first = b""
+        first = wire.LOWEST_KEY
         while first != ABOVE_ALL_KEYS:
             page = await self._read(wire.LeaseRequest(0, lease, first), wire.LeaseAnswer, timeout)
             if not all(key.startswith(within) for key in page.keys):

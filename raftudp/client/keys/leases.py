@@ -249,9 +249,9 @@ class _Keeper(ABC):
             results = await self._keys.renew([*due], timeout=timeout_s)
         except ClientError as error:  # the client is closed
             results = dict.fromkeys(due, error)
-        for lease_id, result in results.items():
-            lease = due[lease_id]
-            if isinstance(result, ClientError):
+        for lease_id, lease in due.items():
+            result = results.get(lease_id)
+            if result is None or isinstance(result, ClientError):
                 lease._due_us = boot_us() + RETRY_US
             elif not result.ttl:
                 self._forget(lease)

@@ -38,7 +38,7 @@ class Renewals:
         self._filling: _Batch | None = None
 
     async def renew(self, leases: Iterable[int]) -> dict[int, LeaseInfo]:
-        """Start the times to live again. A lease that does not exist gets the time 0."""
+        """Start the times to live again, as `Keyspace.renew` does. The first error is raised."""
         batch_of = {lease: self._unsent.get(lease) or self._add(lease) for lease in leases}
         batches = dict.fromkeys(batch_of.values())
         for batch in batches:
@@ -53,9 +53,10 @@ class Renewals:
                     batch.task.cancel()  # it also keeps asyncio from logging an unread error
         renewed = {}
         for lease, batch in batch_of.items():
-            if isinstance(result := results[batch][lease], ClientError):
+            if isinstance(result := results[batch].get(lease), ClientError):
                 raise result
-            renewed[lease] = result
+            if result is not None:
+                renewed[lease] = result
         return renewed
 
     def _add(self, lease: int) -> _Batch:

@@ -11,8 +11,10 @@ from raftudp.consensus.vocabulary import Cluster
 from raftudp.replica.lease_expiry import LeaseExpiry, SharedLeaseExpiry
 from raftudp.replica.read_requests import Reads
 from raftudp.replica.received import Origin
+from raftudp.replica.unapplied import UnappliedCommands
 from raftudp.replica.write_requests import WriteRequests
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, replaces
+from raftudp.simulation.schedules.renewal_schedules import renewals_behind_a_long_command
 from raftudp.store import released
 from raftudp.store.commands import Delete, ExpireLease, Operation, Outcome
 from raftudp.store.keys.executor import KeyspaceExecutor
@@ -118,6 +120,27 @@ def _answer_at_once(
             self._responses.add(origin, answer)
             return
     _receive_lifetime(self, origin, request, now_us)
+
+
+@bug("renewal-after-committed-end", ["lease"], script=renewals_behind_a_long_command)
+@replaces(UnappliedCommands, "may_end")
+def _never_ends(*_: object) -> bool:
+    """The leader renews a lease whose revocation is committed, but not applied yet."""
+    return False
+
+
+@bug("renewal-misses-committed-grant", ["lease"], script=renewals_behind_a_long_command)
+@replaces(UnappliedCommands, "may_grant")
+def _never_granted(*_: object) -> bool:
+    """The leader says that a lease does not exist, although its grant is committed."""
+    return False
+
+
+@bug("token-read-before-its-removal", ["keyspace"], script=renewals_behind_a_long_command)
+@replaces(UnappliedCommands, "may_change_token")
+def _never_changed(*_: object) -> bool:
+    """The read of a token does not wait for a committed change of it."""
+    return False
 
 
 def _load_unknown(self: LeaseExpiry, now_us: int) -> int:

@@ -1,0 +1,61 @@
+"""A schedule in which urgent reads meet commands that the leader has committed, but not applied."""
+
+from __future__ import annotations
+
+from raftudp.client.requests import Get, Operation, Question
+from raftudp.client.results import Found, Value
+from raftudp.consensus.vocabulary import Cluster
+from raftudp.errors import ClientError
+from raftudp.limits import TOKEN_RECORD_PREFIX
+from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
+from raftudp.simulation.schedules.crowd_schedules import CrowdedWorld
+from raftudp.store.commands import Delete, Put
+from raftudp.store.keys.commands import DeleteRange, GrantLease, RevokeLease, Txn
+from raftudp.store.keys.shared_leases import lease_name
+from raftudp.wire.client_messages import RenewalAnswer, renewal_of
+
+TOKEN = TOKEN_RECORD_PREFIX + b"app"
+KEPT, REVOKED, GRANTED = 1, 2, 3
+TTL_MS = 600_000
+LONG_COMMAND = Txn((), (DeleteRange(b"c", b"d"),) * 32)
+
+
+def renewals_behind_a_long_command(seed: int) -> None:
+    """A revocation, a grant and the removal of a token are committed behind a long command. No
+    later answer may contradict them, and another lease is renewed at once.
+    """
+    with CrowdedWorld(3, seed) as world:
+        world.create_cluster()
+        caller = _Caller(world._new_environment([one.name for one in world.pods.running()]))
+        world._callers[caller.name] = caller
+        caller.send(Put(TOKEN, b""), GrantLease(KEPT, TTL_MS), GrantLease(REVOKED, TTL_MS))
+        world.run_until(lambda: len(caller.results) == 3)
+        caller.send(LONG_COMMAND)
+        world.run_until(lambda: world.leader.state_machine.is_applying)
+        last = world.checks.moment().committed + 3
+        caller.send(RevokeLease(REVOKED), GrantLease(GRANTED, TTL_MS), Delete(TOKEN))
+        world.run_until(lambda: world.checks.moment().committed >= last)
+        names = b"".join(map(lease_name, (KEPT, REVOKED, GRANTED)))
+        renewal, get = caller.send(Question(renewal_of(names)), Get(TOKEN))
+        world.run_until(lambda: renewal in caller.results and get in caller.results)
+        renewed, found = caller.results[renewal], caller.results[get]
+        if not isinstance(renewed, RenewalAnswer) or renewed.ttls_ms != (TTL_MS, None, None):
+            raise Violation("lease", f"a renewal behind a long command got {renewed}")
+        if not isinstance(found, Found) or found.item is not None:
+            raise Violation("keyspace", f"the read of a removed token got {found}")
+
+
+class _Caller(SimulatedCaller):
+    def __init__(self, environment: CallerEnvironment) -> None:
+        super().__init__("renewer", environment)
+        self.results: dict[int, Value | ClientError] = {}
+
+    def send(self, *operations: Operation) -> list[int]:
+        now_us = self._schedule.now_us
+        handles = [self._session.submit(one, now_us, now_us + TIMEOUT_US) for one in operations]
+        self._settle()
+        return handles
+
+    def _complete(self, handle: int, value: Value | ClientError, _: Cluster | None) -> None:
+        self.results[handle] = value
