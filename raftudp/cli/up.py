@@ -252,8 +252,9 @@ def _up(
             else:
                 _bring_back(cluster, client, before, output)
         if not commands:
-            is_recorded = _record(cluster, until_end, output)
-            _start_gateway(cluster, gateway_port, until_end, output)
+            gateway, note = _start_gateway(cluster, gateway_port, until_end)
+            is_recorded = _record(cluster, gateway, until_end, output)
+            output.note(note)
             output.note(_second_terminal(cluster, is_recorded=is_recorded))
         if etcd_port is not None:
             _start_etcd(cluster, etcd_port, until_end, output)
@@ -357,17 +358,20 @@ def _tell_set_aside(cluster: LocalCluster, output: Output) -> None:
         output.note(SET_ASIDE.found(folders=", ".join(folders)).text)
 
 
-def _start_gateway(cluster: LocalCluster, port: int, until_end: ExitStack, output: Output) -> None:
-    """Start the HTTP gateway in the background. The cluster is useful without it too."""
+def _start_gateway(
+    cluster: LocalCluster, port: int, until_end: ExitStack
+) -> tuple[LocalGateway | None, str]:
+    """Start the HTTP gateway in the background, and return it with a note for the user. The cluster
+    is useful without it too.
+    """
     try:
         gateway = until_end.enter_context(
             LocalGateway(cluster, port=port, more_routes=live_page(cluster))
         )
     except (ConfigurationError, OSError) as error:
-        output.note(f"The HTTP gateway does not run: {error}")
-        return
+        return None, f"The HTTP gateway does not run: {error}"
     taken = "" if port in (0, gateway.port) else f" (port {port} is not free)"
-    output.note(
+    return gateway, (
         f"HTTP gateway and live page{taken}, token in {gateway.token_file}:\n"
         f"{gateway.sign_in_url()}"
     )
@@ -389,11 +393,14 @@ def _start_etcd(cluster: LocalCluster, port: int, until_end: ExitStack, output: 
     )
 
 
-def _record(cluster: LocalCluster, until_end: ExitStack, output: Output) -> bool:
+def _record(
+    cluster: LocalCluster, gateway: LocalGateway | None, until_end: ExitStack, output: Output
+) -> bool:
     """Let this user's commands and clients find the cluster without options; False if it fails."""
     servers = ",".join(f"{name}={address}" for name, address in cluster.addresses.items())
+    more = () if gateway is None else (gateway.url, str(gateway.token_file.absolute()))
     try:
-        until_end.enter_context(recorded(servers, cluster.key_file, cluster.marker_file))
+        until_end.enter_context(recorded(servers, cluster.key_file, cluster.marker_file, *more))
     except OSError as error:
         output.note(f"other programs need --servers and --key-file for this cluster: {_why(error)}")
         return False

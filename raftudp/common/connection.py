@@ -35,6 +35,29 @@ class Connection(NamedTuple):
     marker: str | None
 
 
+class RunningUp(NamedTuple):
+    """The record of one `raftudp up`."""
+
+    connection: Connection
+    gateway_url: str = ""
+    """Empty if it has no gateway, or is of version 0.6.0 or older."""
+    token_file: str = ""
+
+
+def running_gateways() -> list[RunningUp]:
+    """Each `raftudp up` with a gateway, unless the environment names the servers of another."""
+    named = _given_or(None, "RAFTUDP_SERVERS")
+    return [
+        up
+        for up in _running_clusters()
+        if up.gateway_url and (not named or _addresses(named) <= _addresses(up.connection.servers))
+    ]
+
+
+def _addresses(servers: str) -> set[str]:
+    return {part.rpartition("=")[2].strip() for part in servers.split(",")}
+
+
 def find_connection(
     servers: str | None = None, key_file: str | Path | None = None, marker: str | None = None
 ) -> Connection:
@@ -48,7 +71,7 @@ def find_connection(
     marker = _given_or(marker, "RAFTUDP_MARKER")
     if servers is not None:
         return Connection(servers, key_file, marker)
-    running = _running_clusters()
+    running = [up.connection for up in _running_clusters()]
     if not running:
         raise ConfigurationError(
             "no servers given, and no `raftudp up` runs. Set RAFTUDP_SERVERS=HOST:PORT,... and"
@@ -89,9 +112,11 @@ def state_directory() -> Path:
 
 
 @contextmanager
-def recorded(servers: str, key_file: Path, marker: Path) -> Iterator[None]:
-    """Let this user's clients find a cluster while the block runs. Raises OSError."""
-    content = _SEPARATOR.join((servers, str(key_file.absolute()), str(marker.absolute())))
+def recorded(servers: str, key_file: Path, marker: Path, *gateway: str) -> Iterator[None]:
+    """Let this user's clients find a cluster while the block runs. `gateway` is the URL and the
+    token file of its gateway. Raises OSError.
+    """
+    content = _SEPARATOR.join((servers, str(key_file.absolute()), str(marker.absolute()), *gateway))
     name = os.urandom(8).hex()
     with _records_directory(create=True) as directory:
         _running_clusters()  # deletes the records of killed runs
@@ -125,17 +150,17 @@ def _records_directory(*, create: bool = False) -> Iterator[int]:
         os.close(directory)
 
 
-def _running_clusters() -> list[Connection]:
+def _running_clusters() -> list[RunningUp]:
     running = []
     with suppress(OSError), _records_directory() as directory:
         for name in os.listdir(directory):  # noqa: PTH208  # it is a descriptor
             with suppress(OSError, ValueError):
-                if name.endswith(_SUFFIX) and (connection := _read_record(directory, name)):
-                    running.append(connection)
+                if name.endswith(_SUFFIX) and (up := _read_record(directory, name)):
+                    running.append(up)
     return running
 
 
-def _read_record(directory: int, name: str) -> Connection | None:
+def _read_record(directory: int, name: str) -> RunningUp | None:
     """Read a record, or delete it if its run has ended. Raises OSError or ValueError."""
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
     with os.fdopen(os.open(name, flags, dir_fd=directory), "rb") as record:
@@ -146,7 +171,7 @@ def _read_record(directory: int, name: str) -> Connection | None:
         else:
             os.unlink(name, dir_fd=directory)
             return None
-    servers, key_file, marker, *_ = content.split(_SEPARATOR)
+    servers, key_file, marker, *gateway = content.split(_SEPARATOR)
     # With a shared home directory, the record may be of another machine and its temporary files.
     is_own = Path(key_file).stat().st_uid == os.geteuid()
-    return Connection(servers, key_file, marker) if is_own else None
+    return RunningUp(Connection(servers, key_file, marker), *gateway[:2]) if is_own else None
