@@ -8,7 +8,7 @@ import shlex
 import sys
 import time
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
@@ -17,6 +17,7 @@ import click
 
 from raftudp.cli.administration import explaining
 from raftudp.client.udp_client import Client
+from raftudp.common.connection import running_gateways
 from raftudp.common.durations import parse_duration
 from raftudp.common.program import (
     examples,
@@ -27,7 +28,7 @@ from raftudp.common.program import (
     together,
 )
 from raftudp.common.user_text import decode
-from raftudp.errors import ConfigurationError, OutcomeUnknown, TextError
+from raftudp.errors import ClientError, ConfigurationError, OutcomeUnknown, TextError
 from raftudp.gateway.gateway_settings import PORT
 from raftudp.gateway.sign_in_link import request_link
 from raftudp.limits import PASSWORD_BYTES_MAXIMUM
@@ -41,6 +42,7 @@ from raftudp_shell.entry import client_addresses
 from raftudp_shell.texts import visible
 
 _YEARS_MAXIMUM: Final = 100
+_URL: Final = f"http://127.0.0.1:{PORT}"
 
 
 def _expiry(text: str) -> int:
@@ -89,6 +91,18 @@ def _connected(
                 " find out:\nraftudp access list",
                 error.request_id,
             ) from error
+        _warn_of_all_rights(client)
+
+
+def _warn_of_all_rights(client: Client) -> None:
+    with suppress(ClientError):  # the command itself is done
+        if hosts := management.hosts_with_all_rights(client):
+            click.echo(
+                f"Warning: in the last ten minutes, `raftudp etcd` on {visible(', '.join(hosts))}"
+                " ran with all rights for certificates with unknown names."
+                f" {management.ALL_RIGHTS_ADVICE}",
+                err=True,
+            )
 
 
 @click.group(epilog=examples("raftudp access add reports --read settings/ --write reports/"))
@@ -257,17 +271,47 @@ def check(*, file: Path) -> None:
 
 
 @access.command("sign-in", epilog=examples("raftudp access sign-in --token-file token"))
-@click.option("--url", default=f"http://127.0.0.1:{PORT}", show_default=True, help="The gateway.")
+@click.option(
+    "--url", help=f"The gateway.  [default: {_URL}, or that of `raftudp up` with its token]"
+)
 @option(
     "--token-file",
-    required=True,
     type=click.Path(path_type=Path),
-    help="A file with the administrator's token, or with one from `raftudp access add`.",
+    help="A file with the administrator's token, or with one from `raftudp access add`."
+    "  [default: that of your running `raftudp up`]",
 )
-def sign_in(*, url: str, token_file: Path) -> None:
+def sign_in(*, url: str | None, token_file: Path | None) -> None:
     """Print a link that signs one browser in.
 
     The link works once, within five minutes. The browser gets the rights of the token.
     """
     with explaining("raftudp access sign-in", (), as_json=False):
-        click.echo(request_link(url, read_token_file(token_file)[0]))
+        if token_file is None:
+            url, token_file = _gateway_of_up(url)
+        token = read_token_file(token_file)[0]
+        click.echo(request_link(_url_for(token_file) if url is None else url, token))
+
+
+def _gateway_of_up(url: str | None) -> tuple[str, Path]:
+    """Its URL and token file. That token is never sent to another address."""
+    wanted = url and url.rstrip("/").replace("//localhost:", "//127.0.0.1:")
+    found = [up for up in running_gateways() if wanted in (None, up.gateway_url)]
+    if not found:
+        raise ConfigurationError(
+            "--token-file is missing, and the gateway is not that of a running `raftudp up`. Name"
+            f" its token file:\nraftudp access sign-in --url {shlex.quote(url or _URL)}"
+            " --token-file FILE"
+        )
+    if len(found) > 1:
+        choices = sorted(f"\nraftudp access sign-in --url {up.gateway_url}" for up in found)
+        raise ConfigurationError(
+            f"no --url given, and `raftudp up` runs {len(found)} times. Choose one:"
+            + "".join(choices)
+        )
+    return found[0].gateway_url, Path(found[0].token_file)
+
+
+def _url_for(token_file: Path) -> str:
+    """`raftudp up` takes another port if the usual one belongs to another program."""
+    own = (up for up in running_gateways() if Path(up.token_file).resolve() == token_file.resolve())
+    return next((up.gateway_url for up in own), _URL)

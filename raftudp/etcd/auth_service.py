@@ -11,17 +11,21 @@ from raftudp.serving.responses import HttpError
 
 
 async def authenticate(caller: EtcdCaller, request: Proto) -> Proto:
-    """Auth.Authenticate. Every server accepts the answer without state: it is a signed login of a
+    """Auth.Authenticate. Every server accepts the answer: it is a signed login of a
     user, or the token that was given as the password.
     """
     authenticator, origin = caller.server.authenticator, caller.origin
     name, password = request.name, request.password
     is_user = authenticator.users.has_password(name)
     if caller.default_name and not (is_user or name == ADMINISTRATOR or name_in(password)):
-        raise EtcdError(*failures.NOT_ENABLED)
+        # After NOT_ENABLED, the program of a removed user would go on with the default rights.
+        is_removed = await authenticator.is_removed_user(name)
+        raise EtcdError(*(failures.WRONG_PASSWORD if is_removed else failures.NOT_ENABLED))
     source = origin.connection.source(origin.address)
     try:
         identity = await authenticator.log_in(name, password, source)
+        if is_user:
+            identity = await authenticator.for_login(identity)
     except HttpError as error:
         if error.status != 401:
             raise

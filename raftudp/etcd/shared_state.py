@@ -7,6 +7,7 @@ from typing import Final
 
 from raftudp.client.keys import Range, RangeResult
 from raftudp.client.keys.renewals import Renewals
+from raftudp.etcd.all_rights_warning import warn_of_all_rights
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.key_hashes import KeyHashes
 from raftudp.etcd.lease_rights import LeaseRights
@@ -15,6 +16,7 @@ from raftudp.etcd.member_urls import MemberUrls
 from raftudp.etcd.open_streams import OpenStreams
 from raftudp.etcd.watch_sources import AllChanges, CatchUps
 from raftudp.limits import ETCD_WATCHES_MAXIMUM
+from raftudp.serving.access_upkeep import start_upkeep
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.change_feed import ChangeFeed
 from raftudp.serving.quota import Memory, Quota
@@ -31,6 +33,8 @@ class SharedState:
     def __init__(self, server: ApiServer, settings: EtcdSettings) -> None:
         space = server.client.keys
         self.settings = settings
+        start_upkeep(server, is_etcd=True)
+        server.start_task(warn_of_all_rights(server, settings))
         self.reads: SharedReads[tuple[Range, bool], RangeResult] = SharedReads(
             lambda read: space.range(read[0], stale=read[1])
         )

@@ -15,6 +15,7 @@ from raftudp.limits import (
     HTTP_WATCHES_MAXIMUM,
     LONG_CALLS_AT_A_TIME,
 )
+from raftudp.serving.access_upkeep import start_upkeep
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.quota import Quota
 from raftudp.serving.settings import TokenLimits
@@ -31,6 +32,7 @@ class Gateway:
         self.server = server
         self.request_records = RequestRecords(client, settings.timeout_s, server.start_task)
         self.sign_in = SignIn(client, server.authenticator)
+        start_upkeep(server, is_etcd=False)
         self.keys = VersionedKeys(client)
         self.watches = SharedWatches(client, server.turns)
         self.list_slots = Slots(LISTS_MAXIMUM)

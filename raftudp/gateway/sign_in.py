@@ -12,12 +12,17 @@ from urllib.parse import quote, unquote
 from raftudp.client.async_client import AsyncClient
 from raftudp.errors import ClientError
 from raftudp.limits import CODE_PREFIX, HTTP_CODES_MAXIMUM
+from raftudp.serving.access.login_record import LoginRecord
 from raftudp.serving.access.tokens import NAME, hash_of
-from raftudp.serving.authentication import Authenticator, ValidToken
+from raftudp.serving.authentication import SESSION_ENDED, Authenticator, ValidToken
 from raftudp.serving.responses import HttpError
 
 CODE_S: Final = 300
 SESSION_S: Final = 12 * 3_600
+SESSION_LEAD_S: Final = 300
+"""A session may last so much longer, so that it gets an end time of its own."""
+SIGN_OUT_AGE_S: Final = 1.0
+"""A request waits for the list of sign-outs if this gateway's copy is older."""
 STORE_TIMEOUT_S: Final = 2.0
 """If the cluster does not store a code within this time, the gateway keeps one in its memory."""
 _SIGNED: Final = re.compile(r"([A-Za-z0-9._~%-]+):([0-9]{1,12}):[0-9a-f]{64}")
@@ -25,7 +30,6 @@ _COOKIE: Final = "cookie"
 _CODE_INVALID: Final = (
     "the code was used already, or has expired. For a new link, run: raftudp access sign-in"
 )
-_COOKIE_INVALID: Final = "the session has ended. To sign in again, run: raftudp access sign-in"
 
 
 class _Issued(NamedTuple):
@@ -45,6 +49,7 @@ class SignIn:
         self._authenticator = authenticator
         self._issued: dict[bytes, _Issued] = {}
         """By the key of the code."""
+        self._latest_session: dict[str, int] = {}
 
     async def new_code(self, identity: ValidToken) -> str:
         """A code for all gateways. Without a quorum, it works only at this one."""
@@ -94,9 +99,17 @@ class SignIn:
             ) from error
         return item.value.decode(errors="replace")
 
-    def new_cookie(self, identity: ValidToken) -> str:
-        """The value of a cookie that all gateways with the same token file accept."""
-        return self._sign(identity, _COOKIE, SESSION_S)
+    async def new_cookie(self, identity: ValidToken) -> str:
+        """The value of a cookie that all gateways with the same token file accept.
+
+        Its end time is also its ID, because gateways of version 0.6.0 accept no further field.
+        """
+        identity = await self._authenticator.for_login(identity)
+        name, end_s = identity.name, int(time.time()) + SESSION_S
+        unused = min(self._latest_session.get(name, 0) + 1, end_s + SESSION_LEAD_S)
+        ended = max(self._authenticator.login_records[name].signed_out, default=0)
+        session = self._latest_session[name] = max(end_s, unused, ended + 1)
+        return self._signed(name, identity.sha256, _COOKIE, session)
 
     @property
     def cookie_suffix(self) -> str:
@@ -106,7 +119,17 @@ class SignIn:
 
     async def identify(self, cookie: str) -> ValidToken:
         """Check the value of a cookie. Raises HttpError."""
-        return await self._verify(cookie, _COOKIE, _COOKIE_INVALID)
+        identity = await self._verify(cookie, _COOKIE, SESSION_ENDED)
+        identity = identity._replace(session=int(cookie.split(":")[1]))
+        await self._authenticator.login_records.refresh(identity.name, SIGN_OUT_AGE_S)
+        self._authenticator.require_session(identity)
+        return identity
+
+    async def sign_out(self, cookie: str) -> None:
+        """End the session of a cookie at all gateways. Raises HttpError if it is not valid."""
+        identity, records = await self.identify(cookie), self._authenticator.login_records
+        records.add(identity.name, LoginRecord(signed_out=(identity.session,)))
+        await records.refresh(identity.name)
 
     def _sign(self, identity: ValidToken, purpose: str, valid_s: int) -> str:
         return self._signed(identity.name, identity.sha256, purpose, int(time.time()) + valid_s)

@@ -5,17 +5,15 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Coroutine, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
 from raftudp.client.async_client import AsyncClient
-from raftudp.errors import ClientError
+from raftudp.consensus.vocabulary import Cluster
 from raftudp.limits import (
     HTTP_BUFFER_BYTES_MAXIMUM,
-    TOKEN_RECORD_PREFIX,
 )
-from raftudp.serving.authentication import Authenticator, name_conflict
+from raftudp.serving.authentication import Authenticator
 from raftudp.serving.certificate import Certificate
 from raftudp.serving.closed_connections import ClosedConnections
 from raftudp.serving.quota import Memory
@@ -36,7 +34,7 @@ class ApiServer:
         self.settings = settings
         self.client = client
         self.log = log
-        self.authenticator = Authenticator(client, settings)
+        self.authenticator = Authenticator(client, settings, self.start_task)
         self._watched: list[WatchedFiles] = []
         self.watch_files("token_file", [settings.token_file], self.authenticator.read_token_file)
         self.certificate = None
@@ -58,12 +56,13 @@ class ApiServer:
         self.readiness_changed = asyncio.Event()
         self.statuses: dict[str, StatusAnswer] = {}
         """Of the replicas that have answered the latest check, by address."""
+        self.cluster: Cluster | None = None
+        """As the latest leader has named it. When it changes, data may have been lost."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._is_closed = False
         if settings.users_file is not None:
             users = self.authenticator.users
-            self.watch_files("users_file", users.files, users.read)
-            self.start_task(self._warn_of_hidden_tokens())
+            self.watch_files("users_file", users.files, self.authenticator.read_users_file)
         self.start_task(self._monitor())
         self.start_task(self._check_files())
 
@@ -99,23 +98,6 @@ class ApiServer:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
-    async def _warn_of_hidden_tokens(self) -> None:
-        """Once for each users file. The file can't be refused for this: it must hold without a
-        cluster, and after a restore has brought back old tokens.
-        """
-        checked = None
-        while True:
-            if (users := self.authenticator.users.by_name) is not checked:
-                with suppress(ClientError):
-                    for item in await self.client.list(TOKEN_RECORD_PREFIX):
-                        name = item.key.removeprefix(TOKEN_RECORD_PREFIX).decode(errors="replace")
-                        if name in users:
-                            message = "A user has the name of a token."
-                            error = name_conflict(name)
-                            self.log.warning("user_hides_token", message=message, error=error)
-                    checked = users
-            await asyncio.sleep(MONITOR_INTERVAL_S)
-
     async def _monitor(self) -> None:
         while True:
             await self._check_servers()
@@ -125,6 +107,7 @@ class ApiServer:
         """A client stays with its first cluster. A server must follow when that is replaced."""
         self.statuses = {one.server: one.answer for one in await self.client.status() if one.answer}
         answers = self.statuses.values()
+        self.cluster = next((one.cluster for one in answers if one.role == "leader"), self.cluster)
         if self.is_ready != bool(answers):
             self.is_ready = bool(answers)
             self.readiness_changed.set()

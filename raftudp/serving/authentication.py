@@ -25,10 +25,12 @@ from raftudp.serving.access.tokens import (
     record_key,
 )
 from raftudp.serving.access.users_file import User
+from raftudp.serving.limited_names import LimitedNames
+from raftudp.serving.login_records import LoginRecords, StartTask
 from raftudp.serving.password_checks import Source
 from raftudp.serving.responses import HttpError
 from raftudp.serving.settings import ServerSettings
-from raftudp.serving.users import Users, name_in_login
+from raftudp.serving.users import LoginKeys, Users, name_in_login
 
 RECORD_AGE_US_MAXIMUM: Final = 500_000
 """A check uses a record that was asked for at most this long before the check began."""
@@ -38,6 +40,11 @@ CHECK_INTERVAL_S: Final = 0.4
 """How often a waiting request checks its token. With both ages, this is under 1 s."""
 READS_MAXIMUM: Final = 65_536
 """So many reads of records are remembered."""
+SESSION_ENDED: Final = "the session has ended. To sign in again, run: raftudp access sign-in"
+_UNCHECKED: Final = (
+    "the token can't be checked, because the cluster does not answer. Try again. Only the"
+    " administrator's token works without a quorum"
+)
 _INVALID: Final = (
     "the token is not valid: it is incomplete, was removed, or belongs to another cluster. Ask the"
     " administrator for a new one"
@@ -66,6 +73,8 @@ class ValidToken(NamedTuple):
     """Of the token, or of the slow hash of a user's password."""
     names: Names | None = None
     """How it was found, if the caller has sent no token."""
+    session: int = 0
+    """The ID of its browser session, if it has sent a cookie."""
 
 
 class _Read(NamedTuple):
@@ -73,8 +82,8 @@ class _Read(NamedTuple):
 
     record: TokenRecord | None
     asked_us: int
-    exists: bool
-    """Also true for a record that can't be decoded."""
+    is_known: bool
+    """Whether the name has a record, also a damaged one, or had one."""
 
 
 class Authenticator:
@@ -82,15 +91,23 @@ class Authenticator:
     are used. A user hides the token with its name.
     """
 
-    def __init__(self, client: AsyncClient, settings: ServerSettings) -> None:
+    def __init__(
+        self, client: AsyncClient, settings: ServerSettings, start_task: StartTask
+    ) -> None:
         """The administrator has no token before `read_token_file`."""
         self._client = client
         self._token_file = settings.token_file
         self._timeout_s = settings.timeout_s
         self.has_users_file: Final = settings.users_file is not None
-        self.users: Final = Users(settings.users_file, settings.key_file)
+        self.takes_certificates: Final = settings.tls_client_ca_file is not None
+        self.limited: Final = LimitedNames(client)
+        self.login_records: Final = LoginRecords(client, start_task)
+        key_file = settings.key_file if self.has_users_file else None
+        keys = LoginKeys(key_file, lambda: self.administrator.sha256)
+        self.users: Final = Users(settings.users_file, keys, self.login_records)
+        self.read_users_file()
         self._latest: dict[str, _Read] = {}
-        """By name. Invented names take no memory: each has a record, or a verified certificate."""
+        """By name. Invented names take no memory: each had a record or has a certificate."""
         self._reading: dict[str, asyncio.Task[_Read | ClientError]] = {}
         self._administrator = TokenRecord(ADMINISTRATOR, ALL_RIGHTS, ())
 
@@ -98,6 +115,11 @@ class Authenticator:
         """Take the present tokens of the administrator. Raises ConfigurationError."""
         hashes = tuple(TokenHash(hash_of(token)) for token in read_token_file(self._token_file))
         self._administrator = TokenRecord(ADMINISTRATOR, ALL_RIGHTS, hashes)
+
+    def read_users_file(self) -> None:
+        """Take the present users. Raises ConfigurationError."""
+        self.users.read()
+        self.limited.add_users(self.users.by_name)
 
     @property
     def administrator(self) -> ValidToken:
@@ -138,12 +160,25 @@ class Authenticator:
                 return ValidToken(name, found[0].rights, found[1])
         raise refusal
 
+    async def for_login(self, identity: ValidToken) -> ValidToken:
+        """The caller for a new login or cookie, with the endings that other servers have recorded.
+        Raises HttpError.
+        """
+        name, before = identity.name, self.users.by_name.get(identity.name)
+        await self.login_records.refresh(name)
+        if before is None:
+            return identity
+        found = await self.users.fingerprint(name)
+        if found is None or found[0].password != before.password:
+            raise HttpError(401, _LOGIN_ENDED)
+        return ValidToken(name, found[0].rights, found[1])
+
     def login_of(self, user: ValidToken) -> str:
         """What a user sends in place of its password. It ends when the password changes."""
         return self._logins(user.name, user.sha256)[0]
 
     def _logins(self, name: str, fingerprint: bytes) -> list[str]:
-        return self.users.logins(name, fingerprint, self.administrator.sha256)
+        return self.users.keys.logins(name, fingerprint)
 
     async def _find_login(self, name: str, login: str) -> ValidToken:
         def matches(fingerprint: bytes) -> bool:
@@ -152,44 +187,76 @@ class Authenticator:
         return await self._find_user(name, matches)
 
     async def _find_user(self, name: str, matches: Callable[[bytes], bool]) -> ValidToken:
-        found = await self.users.fingerprint(name)
-        if found is None or not matches(found[1]):
-            raise HttpError(401, _LOGIN_ENDED)
-        return ValidToken(name, found[0].rights, found[1])
+        for is_first in (True, False):
+            if (found := await self.users.fingerprint(name)) is None:
+                break
+            if matches(found[1]):
+                return ValidToken(name, found[0].rights, found[1])
+            if is_first:  # the login may be newer than this server's record
+                await self.login_records.refresh(name)
+        raise HttpError(401, _LOGIN_ENDED)
 
     async def identify_by_name(self, names: Names) -> ValidToken:
         """Find the rights of a caller that has sent no token. Raises HttpError."""
         name = names.common_name
+        if not self.limited.is_loaded:
+            await self._load_marks(name or names.default)
         if names.default is not None and not await self._is_known(name):
             name = names.default
         found: User | ValidToken | None = self.users.by_name.get(name)
         if found is None and NAME.fullmatch(name):
-            found = await self._find_token(name, lambda _: True)
+            found = await self._token_named(name)
         if found is None:
             raise HttpError(
                 401,
                 f"no user or token has the name {name!r}, which the certificate or"
-                " --anonymous-token gives. Declare it in --users-file, or use `raftudp access add`",
+                " --anonymous-token gives. A name that had rights of its own gets no others."
+                " Declare it in --users-file, or use `raftudp access add`",
             )
         return ValidToken(names.common_name or name, found.rights, b"", names)
 
+    async def is_removed_user(self, name: str) -> bool:
+        """Whether a users file had this name, and this server's has not. Raises HttpError."""
+        await self._load_marks(name)
+        return name not in self.users.by_name and self.limited.was_user(name)
+
+    async def _load_marks(self, name: str | None) -> None:
+        if name != ADMINISTRATOR and name not in self.users.by_name:  # these need no quorum
+            try:
+                await self.limited.load()
+            except ClientError as error:
+                raise HttpError(503, _UNCHECKED) from error
+
+    async def _token_named(self, name: str) -> ValidToken | None:
+        """A token that a user has hidden does not count: it may allow more than that user had."""
+        found = await self._find_token(name, lambda _: True)
+        if found is not None and self.limited.was_user(name):
+            found = await self._find_token(name, lambda one: not self.limited.was_hidden(one))
+            if found is None:
+                raise HttpError(
+                    401,
+                    f"the user {name!r} was removed, and its name does not get the token that it"
+                    f" hid. To allow that:\nraftudp access rotate {shlex.quote(name)}",
+                )
+        return found
+
     async def _is_known(self, common_name: str) -> bool:
-        """Whether a certificate has rights of its own. An expired or damaged token counts, so that
-        it does not get the default rights.
-        """
-        if common_name == ADMINISTRATOR or common_name in self.users.by_name:
+        """Whether a certificate has or had rights of its own. Then it gets no default rights."""
+        if common_name == ADMINISTRATOR or self.limited.was_user(common_name):
             return True
         if not NAME.fullmatch(common_name):
             return False
         read = await self._recent(common_name, boot_us() - RECORD_AGE_US_MAXIMUM)
-        if not read.exists:
+        if not read.is_known:
             if len(self._latest) >= READS_MAXIMUM:
                 self._latest.clear()
             self._latest[common_name] = read
-        return read.exists
+        return read.is_known
 
     async def confirm(self, identity: ValidToken) -> ValidToken:
         """The caller with its present rights. Raises HttpError if it has lost any."""
+        if identity.session:
+            self.require_session(identity)
         if identity.names is None:
             present = await self.find(identity.name, _equal_to(identity.sha256))
         else:
@@ -197,6 +264,12 @@ class Authenticator:
         if not present.rights.includes(identity.rights):
             raise HttpError(401, f"the rights of {identity.name!r} have changed: try again")
         return present
+
+    def require_session(self, identity: ValidToken) -> None:
+        """Raises HttpError if its browser has signed out."""
+        self.login_records.refresh_later(identity.name, CHECK_INTERVAL_S)
+        if self.login_records[identity.name].is_signed_out(identity.session):
+            raise HttpError(401, SESSION_ENDED)
 
     async def find(self, name: str, matches: Callable[[bytes], bool]) -> ValidToken:
         """The valid token of this name whose hash `matches`. Raises HttpError."""
@@ -225,11 +298,7 @@ class Authenticator:
                 self._reading[name] = asyncio.create_task(self._read(name))
             result = await asyncio.shield(self._reading[name])
             if isinstance(result, ClientError):
-                raise HttpError(
-                    503,
-                    "the token can't be checked, because the cluster does not answer. Try again."
-                    " Only the administrator's token works without a quorum",
-                ) from result
+                raise HttpError(503, _UNCHECKED) from result
             read = result
         return read
 
@@ -237,12 +306,17 @@ class Authenticator:
         asked_us = boot_us()
         try:
             item = await self._client.get(record_key(name), timeout=self._timeout_s)
+            is_known = item is not None
+            if self.takes_certificates:
+                if is_known:
+                    self.limited.add_token(name)
+                is_known = await self.limited.had_token(name)
         except ClientError as error:
             return error
         finally:
             del self._reading[name]
         record = None if item is None else decode_record(name, item.value)
-        read = _Read(record, asked_us, item is not None)
+        read = _Read(record, asked_us, is_known)
         if item is None:
             self._latest.pop(name, None)
         else:

@@ -4,68 +4,177 @@ from __future__ import annotations
 
 import hmac
 import re
+from collections.abc import Callable
+from math import inf
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 from urllib.parse import quote, unquote
 
 from raftudp.client.connection.key_file import ClientKeys
 from raftudp.common.clock import boot_us
+from raftudp.serving.access.login_record import LoginRecord
+from raftudp.serving.access.passwords import Password
 from raftudp.serving.access.tokens import hash_of
 from raftudp.serving.access.users_file import User, read_users_file
+from raftudp.serving.login_records import LoginRecords
 from raftudp.serving.password_checks import PasswordChecks
 
 _LOGIN: Final = re.compile(r"raftudp-login\.([\w.~%-]+)\.([0-9a-f]{64})", re.ASCII)
 _PURPOSE: Final = b"raftudp logins of users"
+REFRESH_S: Final = 5.0
+"""How often the record of an active user is read. A server can miss a short change of its file."""
+
+
+class LoginKeys:
+    """The keys that sign logins. They are derived from the cluster keys, so all servers have them,
+    and what they sign is of no use for guessing a password.
+    """
+
+    def __init__(self, key_file: Path | None, other_key: Callable[[], bytes]) -> None:
+        """`other_key` is for a cluster without a key. Raises ConfigurationError."""
+        self._cluster_keys = ClientKeys(None, key_file, boot_us())
+        ring = self._cluster_keys.ring
+        self._keys = () if ring is None else tuple(ring.keys_for(_PURPOSE))
+        self._other_key = other_key
+
+    def present(self) -> tuple[bytes, ...]:
+        """One, or two during a change of the cluster key."""
+        if (ring := self._cluster_keys.take_change(boot_us())) is not None:
+            self._keys = tuple(ring.keys_for(_PURPOSE))
+        return self._keys or (self._other_key(),)
+
+    def logins(self, name: str, fingerprint: bytes) -> list[str]:
+        """The texts that prove a login. New logins get the first one."""
+        start = f"raftudp-login.{quote(name, safe='')}."
+        return [start + _mac(key, start.encode() + fingerprint) for key in self.present()]
+
+    def password_ids(self, digest: bytes) -> list[str]:
+        """What stands for a password in a login record, under each key."""
+        return [_id_of(key) + _mac(key, b"password " + digest)[:16] for key in self.present()]
+
+    def ids(self) -> tuple[str, ...]:
+        """The IDs of passwords begin with these. A server can't judge those of other keys."""
+        return tuple(map(_id_of, self.present()))
+
+
+def _mac(key: bytes, message: bytes) -> str:
+    return hmac.digest(key, message, "sha256").hex()
+
+
+def _id_of(key: bytes) -> str:
+    return _mac(key, b"key")[:8]
+
+
+class _Fingerprint(NamedTuple):
+    """It holds until the users file, the record or the keys change."""
+
+    record: LoginRecord
+    keys: tuple[bytes, ...]
+    secret: bytes
 
 
 class Users:
     """Without a file, there are none."""
 
-    def __init__(self, path: Path | None, key_file: Path | None) -> None:
-        """Raises ConfigurationError."""
+    def __init__(self, path: Path | None, keys: LoginKeys, records: LoginRecords) -> None:
+        """There are none before `read`."""
         self._path = path
         self.by_name: dict[str, User] = {}
         self.files: Final[list[Path]] = []
         """The users file, and the password files that it names now."""
         self.checks: Final = PasswordChecks()
-        self._cluster_keys = ClientKeys(None, None if path is None else key_file, boot_us())
-        ring = self._cluster_keys.ring
-        self._keys = [] if ring is None else ring.keys_for(_PURPOSE)
-        self.read()
+        self.keys: Final = keys
+        self._records = records
+        self._file_id = ""
+        self._fingerprints: dict[str, _Fingerprint] = {}
+        self._retired: dict[str, set[Password]] = {}
+        """Passwords that have left the file, until their user's record says so."""
+        self._is_compared = path is None
+        """Whether the records were searched for passwords that left before the start."""
+
+    def name_file(self, api: str) -> None:
+        """Servers with the same API and path are taken to have the same users."""
+        self._file_id = hash_of(f"{api} {self._path}")[:4].hex()
 
     def read(self) -> None:
         """Take the present users. After a ConfigurationError, the earlier ones stay."""
-        if self._path is not None:
-            self.by_name = read_users_file(self._path)
-            users = self.by_name.values()
-            self.files[:] = self._path, *(one.password_file for one in users if one.password_file)
-            self.checks.keep_only({user.password for user in users})
+        if self._path is None:
+            return
+        before, self.by_name = self.by_name, read_users_file(self._path)
+        self._fingerprints.clear()
+        for name, user in before.items():
+            if user.password is not None and user.password != self._password_of(name):
+                self._retired.setdefault(name, set()).add(user.password)
+        users = self.by_name.values()
+        self.files[:] = self._path, *(one.password_file for one in users if one.password_file)
+        self.checks.keep_only({user.password for user in (*users, *before.values())})
+
+    def _password_of(self, name: str) -> Password | None:
+        return self.by_name[name].password if name in self.by_name else None
 
     def has_password(self, name: str) -> bool:
         """Whether there is a user with this name who can log in."""
-        return name in self.by_name and self.by_name[name].password is not None
+        return self._password_of(name) is not None
 
     async def fingerprint(self, name: str) -> tuple[User, bytes] | None:
-        """The user as it is now, with a secret that changes when its password does."""
+        """The user as it is now, with a secret that changes when its logins end."""
         while (user := self.by_name.get(name)) is not None and user.password is not None:
+            known = self._fingerprints.get(name)
+            if known and known.record is self._records[name] and known.keys == self.keys.present():
+                self._records.refresh_later(name, REFRESH_S)
+                return user, known.secret
+            await self._records.refresh(name, 0.0 if name in self._retired else inf)
+            await self._end_retired(name)
             digest = await self.checks.digest_of(user.password)
             if self.by_name.get(name) is user:
-                return user, hash_of(digest.hex())
+                self._fingerprints[name] = self._use(name, digest)
         return None
 
-    def logins(self, name: str, fingerprint: bytes, other_key: bytes) -> list[str]:
-        """The texts that prove a login. New logins get the first one.
+    def _use(self, name: str, digest: bytes) -> _Fingerprint:
+        ids = self.keys.password_ids(digest)
+        endings = self._records[name].counter(ids) // 2
+        self._count(name, ids, 2 * endings + 1)
+        # Before the first ending, it is the secret of version 0.6.0.
+        secret = hash_of(f"{digest.hex()}.{endings}" if endings else digest.hex())
+        return _Fingerprint(self._records[name], self.keys.present(), secret)
 
-        Each is signed with a cluster key, so all servers accept it, and it is of no use for
-        guessing the password. `other_key` is for a cluster without a key.
-        """
-        if (ring := self._cluster_keys.take_change(boot_us())) is not None:
-            self._keys = ring.keys_for(_PURPOSE)
-        start = f"raftudp-login.{quote(name, safe='')}."
-        message = start.encode() + fingerprint
-        return [
-            start + hmac.digest(key, message, "sha256").hex() for key in self._keys or [other_key]
-        ]
+    def _count(self, name: str, ids: list[str], counter: int) -> None:
+        self._records.add(name, LoginRecord({(one, self._file_id): counter for one in ids}))
+
+    async def _end_retired(self, name: str) -> None:
+        while passwords := self._retired.get(name):
+            password = next(iter(passwords))
+            ids = self.keys.password_ids(await self.checks.digest_of(password))
+            if password in passwords:  # another task may have been faster
+                passwords.remove(password)
+                counter = self._records[name].counter(ids) or 1  # version 0.6.0 records no use
+                self._count(name, ids, counter + counter % 2)
+        self._retired.pop(name, None)
+
+    async def end_old_logins(self) -> None:
+        """Record the end of passwords that the file no longer has. Raises ClientError."""
+        for name in [*self._retired]:
+            await self._records.exchange(name)
+            await self._end_retired(name)
+        if not self._is_compared:
+            # All records are taken now: later ones may be about a newer file than this server's.
+            for name, record in [
+                (one, self._records[one]) for one in await self._records.read_all()
+            ]:
+                await self._end_absent(name, record)
+            self._is_compared = True
+
+    async def _end_absent(self, name: str, record: LoginRecord) -> None:
+        used = {
+            password: counter
+            for (password, file), counter in record.counters.items()
+            if file == self._file_id and counter % 2 and password.startswith(self.keys.ids())
+        }
+        if used and (present := self._password_of(name)) is not None:
+            for password in self.keys.password_ids(await self.checks.digest_of(present)):
+                used.pop(password, None)
+        for password, counter in used.items():
+            self._count(name, [password], counter + 1)
 
 
 def name_in_login(text: str) -> str | None:

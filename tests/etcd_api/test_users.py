@@ -17,7 +17,7 @@ from raftudp.serving import password_checks
 from raftudp.serving.access import passwords
 from raftudp.serving.access.tokens import new_token
 from raftudp.serving.settings import TokenLimits
-from raftudp.serving.users import Users
+from raftudp.serving.users import LoginKeys
 from raftudp.serving.watched_files import CHECK_INTERVAL_S
 from tests.etcd_api.raw_http2 import RawClient, json_fields, serve
 from tests.etcd_api.test_watches import Watches
@@ -118,12 +118,12 @@ def test_logins_follow_a_change_of_the_cluster_key(
     monkeypatch.setattr(key_file, "CHECK_US", 0)
     keys, old, new = users.with_name("key"), "1" * 64, "2" * 64
     keys.write_text(old)
-    running = Users(users, keys)
-    (before,) = running.logins("app", b"", b"")
+    running = LoginKeys(keys, bytes)
+    (before,) = running.logins("app", b"")
     keys.write_text(f"{new}\n{old}")
-    after, still = running.logins("app", b"", b"")
+    after, still = running.logins("app", b"")
     keys.write_text(new)
-    assert still == before != after and running.logins("app", b"", b"") == [after]
+    assert still == before != after and running.logins("app", b"") == [after]
 
 
 @pytest.mark.parametrize("last", [APP, "[users]"], ids=["fewer rights", "no user"])

@@ -23,7 +23,12 @@ from raftudp.limits import KIB
 from raftudp.serving.access.rights import Right
 from raftudp.serving.proxies import is_https, public_path, public_url
 from raftudp.serving.requests import header
-from raftudp.serving.responses import DONE, HttpError, json_response
+from raftudp.serving.responses import DONE, NOT_DONE, HttpError, json_response
+
+_COPIES_STAY: Final = (
+    "this browser is signed out, but a copy of its cookie stays valid, because the cluster does not"
+    " answer. To end all sessions of the token, replace it"
+)
 
 
 async def _new_code(request: Request, caller: Caller) -> Response:
@@ -46,12 +51,13 @@ async def _sign_in(request: Request) -> Response:
         identity = await sign_in.redeem(body["code"].strip())
     else:
         raise HttpError(400, 'the code is a text: write {"code": "CODE"}')
+    cookie = await sign_in.new_cookie(identity)
     caller = caller_of(request, identity)
     caller.audit("sign-in")
     response = await _describe(request, caller)
     response.set_cookie(
         cookie_names(request)[0],
-        sign_in.new_cookie(identity),
+        cookie,
         max_age=SESSION_S,
         path=public_path(request) or "/",
         secure=is_https(request),
@@ -78,6 +84,12 @@ async def _describe(request: Request, caller: Caller) -> Response:
 
 async def _sign_out(request: Request) -> Response:
     response = json_response({"outcome": DONE})
+    for cookie in filter(None, map(request.cookies.get, cookie_names(request))):
+        try:
+            await gateway_of(request).sign_in.sign_out(cookie)
+        except HttpError as error:
+            if error.status != 401:
+                response = json_response({"error": _COPIES_STAY, "outcome": NOT_DONE}, error.status)
     for name, path in zip(cookie_names(request), (public_path(request) or "/", "/"), strict=True):
         if name in request.cookies:  # the name depends on the token file, so strangers don't get it
             response.delete_cookie(name, path, httponly=True, samesite="strict")

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import replace
+from typing import Final
 
 from raftudp.client.udp_client import Client
-from raftudp.errors import ConfigurationError, NotDone
+from raftudp.errors import ClientError, ConfigurationError, NotDone, StoreFull
 from raftudp.limits import (
+    ALL_RIGHTS_REPORT_PREFIX,
     KEY_BYTES_MAXIMUM,
     NAME_BYTES_MAXIMUM,
+    TOKEN_MARK_PREFIX,
     TOKEN_PREFIXES_MAXIMUM,
     TOKEN_RECORD_PREFIX,
 )
@@ -27,6 +31,12 @@ from raftudp.serving.access.tokens import (
     record_key,
 )
 from raftudp.store.keys.visibility import USER_KEYS
+
+ALL_RIGHTS_ADVICE: Final = (
+    "After a loss of the cluster's data, that includes names that had limited rights. Declare the"
+    " certificates in --users-file, and don't use --anonymous-token administrator: see"
+    " raftudp/docs/etcd.md#who-gets-in"
+)
 
 
 def rights_from(read: Sequence[str], write: Sequence[str], others: Iterable[Right]) -> Rights:
@@ -73,7 +83,14 @@ def add_token(client: Client, name: str, rights: Rights, expires_s: int | None =
             f"the token {name!r} exists already. For other rights, use another name or remove it"
             f" first. For a new token with the same rights:\nraftudp access rotate {name}"
         )
+    with suppress(ClientError):  # the token must not be lost; its removal writes the mark too
+        _mark(client, name)
     return token
+
+
+def _mark(client: Client, name: str) -> None:
+    """From now on, a certificate with this name never gets the default rights."""
+    client.update(TOKEN_MARK_PREFIX + name.encode(), lambda value: value or b"")
 
 
 def rotate_token(client: Client, name: str, expires_s: int | None = None) -> str:
@@ -111,8 +128,25 @@ def remove_one_token(client: Client, name: str, *, is_old: bool) -> None:
 
 def remove_token(client: Client, name: str) -> None:
     """Delete the record, with both tokens during a rotation. An unknown name is an error."""
-    if not client.delete(_checked_key(name)):
+    key = _checked_key(name)
+    if client.get(key) is None:
         raise _absent(name)
+    try:
+        _mark(client, name)
+    except StoreFull:
+        client.put(key, b"")  # such a record allows nothing, and needs no room
+        raise StoreFull(
+            f"the token {name!r} no longer works, but it stays in the list, because the store is"
+            " full. Delete some keys, and run the same command again"
+        ) from None
+    if not client.delete(key):
+        raise _absent(name)
+
+
+def hosts_with_all_rights(client: Client) -> list[str]:
+    """Where a server for etcd's API has recently given all rights to unknown certificates."""
+    keys = (item.key for item in client.list(ALL_RIGHTS_REPORT_PREFIX))
+    return [key.removeprefix(ALL_RIGHTS_REPORT_PREFIX).decode(errors="replace") for key in keys]
 
 
 def list_tokens(client: Client) -> dict[str, TokenRecord | None]:

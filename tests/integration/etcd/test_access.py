@@ -16,10 +16,12 @@ import grpc
 import pytest
 
 from raftudp import LocalCluster
+from raftudp.cli.access import access
 from raftudp.errors import ConfigurationError
 from raftudp.serving.access.management import add_token, remove_token, rights_from
 from raftudp.serving.certificate import Certificate
 from raftudp.serving.settings import ServerSettings
+from tests.command_runner import CommandRunner
 from tests.gateway.authority import Authority
 from tests.integration.etcd.clients import BY_NAME, Grpc, Json
 from tests.integration.etcd.servers import administrator_token, etcdctl, log_of, server
@@ -244,6 +246,17 @@ def test_every_certificate_of_the_authority_and_nobody_else(
         add_token(tokens, "expired", rights_from([""], [], []), expires_s=1)
         with caller(*authority.issue("expired")) as client:
             assert client.error("Range", key=b"a") == DENIED
+        add_token(tokens, "removed", rights_from([""], [], []))
+        named = (
+            "--servers",
+            ",".join(cluster.addresses.values()),
+            f"--key-file={cluster.key_file}",
+        )
+        assert (
+            "--users-file" in CommandRunner().invoke(access, ["remove", "removed", *named]).stderr
+        )
+        with caller(*authority.issue("removed")) as client:
+            assert client.error("DeleteRange", key=b"a") == DENIED
         with caller(*own, token=token) as client:
             assert client.error("Put", key=b"other") == DENIED
         with caller(*Authority(tmp_path, "foreign").issue("stranger")) as client:

@@ -111,7 +111,7 @@ def test_wrong_settings(
 
 
 def test_up_prints_a_link_also_if_the_port_is_taken(tmp_path: Path) -> None:
-    """The link works once."""
+    """The link works once. `access sign-in` finds the gateway without options."""
     with socket.create_server(("127.0.0.1", 0)) as taken:
         options = ("--replicas", "1", "--gateway-port", str(taken.getsockname()[1]))
         with started_up(tmp_path, *options) as process:
@@ -119,6 +119,11 @@ def test_up_prints_a_link_also_if_the_port_is_taken(tmp_path: Path) -> None:
             port, code = next(filter(None, map(link.search, process.stderr))).groups()
             answers = [Http(int(port))("POST /v1/session", {"code": code}) for _ in range(2)]
             assert [answer.status for answer in answers] == [200, 401]
+            sign_in = [sys.executable, "-m", "raftudp", "access", "sign-in"]
+            printed = subprocess.check_output(sign_in, env=environment(tmp_path), text=True)
+            assert (
+                Http(int(port))("POST /v1/session", {"code": link.search(printed)[2]}).status == 200
+            )
             process.communicate("exit\n", TIMEOUT_S)
             assert process.returncode == 0
 

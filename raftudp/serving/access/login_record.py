@@ -1,0 +1,63 @@
+"""What the cluster stores about the logins and browser sessions of one name.
+
+A record only grows, and `merged` gives the same result in any order. So servers can change their
+copies without a quorum, and write them back after the cluster has lost data.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from raftudp.limits import SIGN_OUTS_MAXIMUM
+
+
+@dataclass(frozen=True, slots=True)
+class LoginRecord:
+    """It has no secrets."""
+
+    counters: Mapping[tuple[str, str], int] = field(default_factory=dict)
+    """By the ID of a password, and the ID of the users file that has it. Half of a counter says how
+    often the logins have ended. It is odd while the password is in use.
+    """
+    signed_out: tuple[int, ...] = ()
+    """The latest sessions that were ended, sorted. A session's ID is its end time."""
+
+    def counter(self, passwords: Collection[str]) -> int:
+        """The highest counter of these IDs."""
+        return max(
+            (count for key, count in self.counters.items() if key[0] in passwords), default=0
+        )
+
+    def is_signed_out(self, session: int) -> bool:
+        """Sessions before those of a full record count too, because they may have been in it."""
+        ended = self.signed_out
+        return session in ended or (len(ended) >= SIGN_OUTS_MAXIMUM and session < ended[0])
+
+    def merged(self, other: LoginRecord) -> LoginRecord:
+        """All that one of the two says."""
+        higher = {key: max(one, self.counters.get(key, 0)) for key, one in other.counters.items()}
+        sessions = sorted({*self.signed_out, *other.signed_out})[-SIGN_OUTS_MAXIMUM:]
+        return LoginRecord({**self.counters, **higher}, tuple(sessions))
+
+
+def encode_logins(record: LoginRecord) -> bytes:
+    """The value of the record's key."""
+    counters = [(*key, count) for key, count in sorted(record.counters.items())]
+    return json.dumps({"counters": counters, "signed_out": record.signed_out}).encode()
+
+
+def decode_logins(value: bytes | None) -> LoginRecord:
+    """An absent or damaged record is empty, so servers replace it by their copies."""
+    with suppress(ValueError, TypeError, LookupError, OverflowError, RecursionError):
+        fields = json.loads(value or b"")
+        return LoginRecord(
+            {
+                (str(password), str(file)): int(count)
+                for password, file, count in fields["counters"]
+            },
+            tuple(sorted(map(int, fields["signed_out"]))),
+        )
+    return LoginRecord()

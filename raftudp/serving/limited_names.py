@@ -1,0 +1,82 @@
+"""Remembers which names had rights of their own, so that they never get the default rights.
+
+Each fact is an empty key, called a mark. Marks are never deleted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from raftudp.client.async_client import AsyncClient
+from raftudp.limits import TOKEN_MARK_PREFIX, USER_MARK_PREFIX
+from raftudp.serving.access.tokens import TokenRecord, hash_of
+
+
+class LimitedNames:
+    """The marks that one server knows. Its coroutines raise ClientError."""
+
+    def __init__(self, client: AsyncClient) -> None:
+        self._client = client
+        self._marks: set[bytes] = set()
+        self._unsaved: set[bytes] = set()
+        self.is_loaded = False
+
+    async def load(self) -> None:
+        """Read the marks of users, but only once. While servers get a users file one after the
+        other, those without it must not take its users for removed ones.
+        """
+        if not self.is_loaded:
+            self._marks.update(item.key for item in await self._client.list(USER_MARK_PREFIX))
+            self.is_loaded = True
+
+    def add_users(self, names: Iterable[str]) -> None:
+        """The users file has these names."""
+        for name in names:
+            self._add(_user_mark(name))
+
+    def was_user(self, name: str) -> bool:
+        """Whether this server has had such a user, or another one before this one started."""
+        return _user_mark(name) in self._marks
+
+    def add_hidden(self, record: TokenRecord) -> None:
+        """A user has the name of this token."""
+        for token in record.hashes:
+            self._add(_hidden_mark(token.sha256))
+
+    def was_hidden(self, sha256: bytes) -> bool:
+        """Whether a user has hidden this token."""
+        return _hidden_mark(sha256) in self._marks
+
+    def add_token(self, name: str) -> None:
+        """There is a token with this name. `raftudp access` of version 0.6.0 writes no mark."""
+        self._add(TOKEN_MARK_PREFIX + name.encode())
+
+    async def had_token(self, name: str) -> bool:
+        """Call this after the record was found absent: its mark is written before it is deleted."""
+        mark = TOKEN_MARK_PREFIX + name.encode()
+        if mark not in self._marks and await self._client.get(mark) is not None:
+            self._marks.add(mark)
+        return mark in self._marks
+
+    def _add(self, mark: bytes) -> None:
+        if mark not in self._marks:
+            self._marks.add(mark)
+            self._unsaved.add(mark)
+
+    def save_again(self) -> None:
+        """The cluster may have lost marks."""
+        self._unsaved |= self._marks
+
+    async def save(self) -> None:
+        """Write the marks that the cluster lacks."""
+        for mark in [*self._unsaved]:
+            await self._client.update(mark, lambda value: value or b"")
+            self._unsaved.discard(mark)
+
+
+def _user_mark(name: str) -> bytes:
+    return USER_MARK_PREFIX + b"name/" + name.encode(errors="surrogatepass")
+
+
+def _hidden_mark(sha256: bytes) -> bytes:
+    return USER_MARK_PREFIX + b"hid/" + hash_of(sha256.hex())[:8].hex().encode()

@@ -1,0 +1,126 @@
+"""Keeps a server's copies of login records equal to those in the cluster.
+
+Users and the administrator need no quorum. So no request fails here: if the cluster does not
+answer in time, the copy decides.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from dataclasses import dataclass, field
+from math import inf
+from typing import Any, Final, TypeAlias
+
+from raftudp.client.async_client import AsyncClient
+from raftudp.errors import ClientError, StoreFull
+from raftudp.limits import LOGIN_RECORD_PREFIX
+from raftudp.serving.access.login_record import LoginRecord, decode_logins, encode_logins
+
+StartTask: TypeAlias = Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
+PATIENCE_S: Final = 1.0
+"""Requests wait for so long for one exchange with the cluster."""
+OUTAGE_S: Final = 5.0
+"""After an exchange has failed, they don't wait for so long."""
+
+
+@dataclass(slots=True)
+class _Copy:
+    record: LoginRecord = field(default_factory=LoginRecord)
+    exchange: asyncio.Task[None] | None = None
+    began_s: float = -inf
+    """Of the latest exchange."""
+    read_s: float = -inf
+    """When the latest successful exchange began."""
+    failed_s: float = -inf
+
+
+class LoginRecords:
+    """By name. Callers pass only the names of real users and tokens."""
+
+    def __init__(self, client: AsyncClient, start_task: StartTask) -> None:
+        self._client = client
+        self._start_task = start_task
+        self._clock = asyncio.get_running_loop().time
+        self._copies: defaultdict[str, _Copy] = defaultdict(_Copy)
+        self._unsaved: set[str] = set()
+
+    def __getitem__(self, name: str) -> LoginRecord:
+        return self._copies[name].record
+
+    def add(self, name: str, news: LoginRecord) -> None:
+        """Change the copy now. The next exchange saves it."""
+        copy = self._copies[name]
+        if (merged := copy.record.merged(news)) != copy.record:
+            copy.record = merged
+            self._unsaved.add(name)
+
+    def refresh_later(self, name: str, age_s: float) -> None:
+        """Begin an exchange, unless one runs or began less than `age_s` ago."""
+        copy, now_s = self._copies[name], self._clock()
+        if copy.exchange is None and now_s - copy.began_s >= age_s:
+            copy.began_s, copy.exchange = now_s, self._start_task(self._run(name, copy))
+
+    async def refresh(self, name: str, age_s: float = 0.0) -> None:
+        """Wait for an exchange, unless a successful one began less than `age_s` ago."""
+        copy, since_s = self._copies[name], self._clock() - age_s
+        for _ in range(1 if copy.exchange is None else 2):  # a running one may be too old
+            if copy.read_s > since_s:
+                return
+            self.refresh_later(name, 0.0)
+            left_s = copy.began_s + PATIENCE_S - self._clock()
+            if copy.exchange and left_s > 0 and self._clock() - copy.failed_s > OUTAGE_S:
+                await asyncio.wait([copy.exchange], timeout=left_s)
+
+    async def _run(self, name: str, copy: _Copy) -> None:
+        try:
+            if copy.read_s == -inf:  # this needs no quorum
+                with suppress(ClientError):
+                    item = await self._client.get(_key_of(name), stale=True, timeout=PATIENCE_S / 2)
+                    self._learn(name, None if item is None else item.value)
+            with suppress(StoreFull):
+                await self.exchange(name)
+            copy.read_s, copy.failed_s = copy.began_s, -inf
+        except ClientError:
+            copy.failed_s = self._clock()
+        finally:
+            copy.exchange = None
+
+    def _learn(self, name: str, value: bytes | None) -> LoginRecord:
+        """Merge a stored record into the copy, and return the stored one."""
+        stored = decode_logins(value)
+        self._copies[name].record = self[name].merged(stored)
+        return stored
+
+    async def exchange(self, name: str) -> None:
+        """Read the record, and write what it lacks. Raises ClientError."""
+
+        def merge(value: bytes | None) -> bytes | None:
+            return value if self._learn(name, value) == self[name] else encode_logins(self[name])
+
+        item = await self._client.update(_key_of(name), merge)
+        if item is None or decode_logins(item.value) == self[name]:
+            self._unsaved.discard(name)
+
+    async def read_all(self) -> list[str]:
+        """Returns the names that have a record. Raises ClientError."""
+        names = []
+        for item in await self._client.list(LOGIN_RECORD_PREFIX):
+            names.append(item.key.removeprefix(LOGIN_RECORD_PREFIX).decode(errors="replace"))
+            self._learn(names[-1], item.value)
+        return names
+
+    def save_again(self) -> None:
+        """The cluster may have lost records."""
+        self._unsaved.update(self._copies)
+
+    async def save(self) -> None:
+        """Write the changed copies. Raises ClientError."""
+        for name in [*self._unsaved]:
+            await self.exchange(name)
+
+
+def _key_of(name: str) -> bytes:
+    return LOGIN_RECORD_PREFIX + name.encode()

@@ -1,0 +1,53 @@
+"""`raftudp access`: where `sign-in` sends a token, and the removal of a token from a full store."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from raftudp.cli import access
+from raftudp.common.connection import recorded
+from raftudp.errors import StoreFull
+from raftudp.serving.access.management import remove_token
+from raftudp.serving.access.tokens import record_key
+from tests.command_runner import CommandRunner
+
+ONE, TWO = "http://127.0.0.1:1", "http://127.0.0.1:2"
+
+
+def test_the_token_of_up_goes_only_to_its_gateway(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Of several, --url or RAFTUDP_SERVERS chooses one."""
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    monkeypatch.setattr(access, "request_link", lambda url, _: f"asked {url}")
+    token = tmp_path / "token"
+    token.write_text("a" * 16)
+
+    def run(*options: str) -> str:
+        result = CommandRunner().invoke(access.access, ["sign-in", *options])
+        assert result.exit_code == (0 if result.stdout else 2)
+        return (result.stdout or result.stderr).strip()
+
+    assert "--token-file FILE" in run()
+    assert run("--token-file", str(token)) == "asked http://127.0.0.1:8080"
+    with recorded("a=one:1", token, token, ONE, str(token)):
+        assert run() == run("--token-file", str(token)) == f"asked {ONE}"
+        assert "--token-file FILE" in run("--url", TWO)
+        with recorded("a=two:1", token, token, TWO, str(token)):
+            assert f"sign-in --url {TWO}" in run()
+            assert run("--url", TWO) == f"asked {TWO}"
+            monkeypatch.setenv("RAFTUDP_SERVERS", "two:1")
+            assert run() == f"asked {TWO}"
+        assert "--token-file FILE" in run()
+
+
+def test_a_record_is_emptied_if_its_mark_has_no_room() -> None:
+    """The token ends, and its name stays limited."""
+    client = Mock(**{"update.side_effect": StoreFull("full")})
+    with pytest.raises(StoreFull, match="no longer works"):
+        remove_token(client, "app")
+    client.put.assert_called_once_with(record_key("app"), b"")
+    client.delete.assert_not_called()
