@@ -145,6 +145,7 @@ etcd:
   # Accept client certificates that were signed by ca.crt in that Secret. The common name names a token.
   clientCertificates: false
   # As etcd's --client-cert-auth: admit every certificate that was signed by ca.crt, and nobody else.
+  # Set usersSecret too. Without it, certificates with unknown names have all rights.
   clientCertAuth: false
   # As for the gateway. Both can have the same Secret.
   usersSecret: ""

@@ -23,6 +23,7 @@ from raftudp.etcd.loading import etcd_api
 from raftudp.limits import KEY_FILE_BYTES_MAXIMUM
 from raftudp.network.addresses import HostPort, parse_host_port
 from raftudp.runtime.configuration import configuration_from
+from raftudp.serving.access.tokens import ADMINISTRATOR
 from raftudp.serving.settings import listen_on
 from raftudp.systemd import installation
 from raftudp.systemd.machine_files import (
@@ -237,6 +238,16 @@ def _tell_of_etcd(address: HostPort, settings: str) -> None:
         click.echo(
             "It has no TLS, so others in the network can read passwords and values. To add TLS,"
             f" edit /{SETTINGS}/{ETCD}.env."
+        )
+    values = dict(re.findall(r"^\s*RAFTUDP_(\w+)=[\"']?([^\"'\s]*)", settings, re.MULTILINE))
+    is_required = values.get("CLIENT_CERT_AUTH", "").lower() in ("1", "true", "t", "yes", "y", "on")
+    own = EtcdSettings(values.get("ANONYMOUS_TOKEN"), client_cert_auth=is_required)
+    default = own.default_name(has_users_file=bool(values.get("USERS_FILE")))
+    if default == ADMINISTRATOR and values.get("TLS_CLIENT_CA_FILE"):
+        click.echo(
+            "Warning: a certificate with an unknown name has all rights. Declare the certificates"
+            f" in RAFTUDP_USERS_FILE, without RAFTUDP_ANONYMOUS_TOKEN, in /{SETTINGS}/{ETCD}.env.",
+            err=True,
         )
 
 

@@ -44,7 +44,7 @@ KINDS = (CONFIG_MAPS, CONFIG_MAPS, SECRETS, SECRETS, EVENTS)
 PAGE = 300
 MANUAL = (ROOT / "raftudp/docs/kubernetes-store.md").read_text()
 SAVE, RESTORE, START, API_SERVER = map(dedent, re.findall(r"```sh\n(.*?)```", MANUAL, re.DOTALL))
-CREATE_TOKEN, SERVE = START.split("\n", 1)
+CREATE_FILES, SERVE = re.split(r"\n(?=raftudp etcd )", START)
 SHORT_LEASES = (b"/registry/masterleases/", b"/registry/peerserverleases/")
 """These keys expire some seconds after the API server has stopped."""
 
@@ -211,7 +211,7 @@ def test_raftudp_replaces_the_etcd_of_a_running_kubernetes(tmp_path: Path) -> No
             keys, revision = operator.stored()
 
         operator.run(RESTORE)
-        operator.run(CREATE_TOKEN)
+        operator.run(CREATE_FILES)
         for port, server in servers.items():
             server.enter_context(operator.server(port))
         restored_keys, restored_revision = operator.stored()
