@@ -19,6 +19,16 @@ def summary(head: str, changes: Iterable[ConditionalChange]) -> str:
     return "\n".join((head, *kinds))
 
 
+def summary_of_counts(head: str, *counts: tuple[int, Iterable[bytes]]) -> str:
+    """Like `summary`, from the number and the first keys of those that are added and changed."""
+    kinds = count_changes(())
+    for kind, (count, first_keys) in zip(kinds, counts, strict=False):
+        for key in first_keys:
+            kind.add(key)
+        kind.keys = count
+    return "\n".join((head, *(visible(f"- {kind}") for kind in kinds if kind.keys)))
+
+
 def make_changes(context: CommandContext, changes: Iterable[ConditionalChange], count: int) -> None:
     """Change each of the `count` keys if it still has the value that was read.
 

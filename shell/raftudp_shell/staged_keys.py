@@ -10,12 +10,16 @@ import sqlite3
 import tempfile
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from itertools import starmap
-from typing import Final
+from itertools import chain, starmap
+from typing import Any, Final
 
 from raftudp.client.requests import ConditionalChange
-from raftudp.limits import KEY_MEMORY_BYTES
+from raftudp.limits import KEY_MEMORY_BYTES, KIB, MIB
 
+_BATCH_ROWS: Final = 256
+"""Older versions of SQLite allow 999 values in a statement."""
+_BATCH_BYTES: Final = 256 * KIB
+_FILTER_BYTES: Final = 2 * MIB
 _TABLES: Final = """
     PRAGMA journal_mode = OFF;
     PRAGMA cache_size = -8192;  -- KiB
@@ -26,22 +30,64 @@ _TABLES: Final = """
 """
 
 
+class _Batch:
+    """Collects the rows for a table, because a statement costs much more than a row."""
+
+    def __init__(self, database: sqlite3.Connection, table: str) -> None:
+        self._database, self._table, self._bytes = database, table, 0
+        self.rows: Final[dict[bytes, tuple[Any, ...]]] = {}
+        """By their first column, the key."""
+
+    def add(self, row: tuple[Any, ...], size_bytes: int) -> None:
+        self.rows[row[0]] = row
+        self._bytes += size_bytes
+        if len(self.rows) == _BATCH_ROWS or self._bytes >= _BATCH_BYTES:
+            self.write()
+
+    def write(self) -> None:
+        if rows := [*self.rows.values()]:
+            start = f"REPLACE INTO {self._table} VALUES "  # noqa: S608  # the name is a constant
+            marks = f"({','.join('?' * len(rows[0]))})"
+            if len(rows) == _BATCH_ROWS:
+                self._database.execute(start + ",".join([marks] * len(rows)), [*chain(*rows)])
+            else:  # a cached statement for each number of rows would keep its values in memory
+                self._database.executemany(start + marks, rows)
+            self.rows.clear()
+            self._bytes = 0
+
+
 class StagedKeys:
     """All methods raise `sqlite3.Error` if the file can't be written."""
 
     def __init__(self, database: sqlite3.Connection, prefix: bytes) -> None:
         self.prefix: Final = prefix
         """`get` and assignments take a key of the file. All others have this before it."""
-        self._run = database.execute
+        self._database = database
+        self._wanted = _Batch(database, "wanted")
+        self._changes = _Batch(database, "changes")
+        self._questions = _Batch(database, "questions")
+        self._seen = bytearray(_FILTER_BYTES)
+        """A Bloom filter with one bit for each key, so that most new keys need no query."""
         database.executescript(_TABLES)
+
+    def _run(self, statement: str, values: tuple[object, ...] = ()) -> sqlite3.Cursor:
+        for batch in (self._wanted, self._changes, self._questions):
+            batch.write()
+        return self._database.execute(statement, values)
 
     def get(self, key: bytes, /) -> bytes | None:
         """The value that the file has for a key."""
-        row = self._run("SELECT value FROM wanted WHERE key = ?", (self.prefix + key,)).fetchone()
-        return None if row is None else bytes(row[0])
+        bit = hash(key) % (8 * _FILTER_BYTES)
+        if not self._seen[bit >> 3] & 1 << (bit & 7):
+            return None
+        key, query = self.prefix + key, "SELECT value FROM wanted WHERE key = ?"
+        row = self._wanted.rows.get(key) or self._database.execute(query, (key,)).fetchone()
+        return None if row is None else bytes(row[-1])
 
     def __setitem__(self, key: bytes, value: bytes, /) -> None:
-        self._run("REPLACE INTO wanted VALUES (?, ?)", (self.prefix + key, value))
+        bit = hash(key) % (8 * _FILTER_BYTES)
+        self._seen[bit >> 3] |= 1 << (bit & 7)
+        self._wanted.add((self.prefix + key, value), len(key) + len(value))
 
     def wanted(self) -> Iterator[tuple[bytes, bytes]]:
         """The keys of the file with their values, sorted."""
@@ -51,7 +97,7 @@ class StagedKeys:
         """Note that a key must be written."""
         # As the leader counts it for its limit.
         growth = len(value) - (-KEY_MEMORY_BYTES - len(key) if present is None else len(present))
-        self._run("INSERT INTO changes VALUES (?, ?, ?)", (key, growth, present))
+        self._changes.add((key, growth, present), len(key) + len(present or b""))
 
     def add_rewrite(self, key: bytes) -> None:
         """Note that a key must be written, also if it has the wanted value already."""
@@ -67,6 +113,14 @@ class StagedKeys:
             (is_growing,),
         )
         return starmap(ConditionalChange, rows)
+
+    def first_keys(self, count: int, *, is_new: bool) -> list[bytes]:
+        """The smallest keys that are added, or changed."""
+        rows = self._run(
+            "SELECT key FROM changes WHERE (present IS NULL) = ? ORDER BY key LIMIT ?",
+            (is_new, count),
+        )
+        return [key for (key,) in rows]
 
     def count(self, *, is_growing: bool | None = None, is_new: bool | None = None) -> int:
         """The number of writes of this kind."""
@@ -84,7 +138,7 @@ class StagedKeys:
 
     def add_question(self, key: bytes) -> None:
         """Note that the time to live of a key must be asked for."""
-        self._run("INSERT INTO questions VALUES (?)", (key,))
+        self._questions.add((key,), len(key))
 
     def questions(self) -> Iterator[bytes]:
         """The keys of `add_question`."""

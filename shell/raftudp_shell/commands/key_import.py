@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from raftudp.administration.backup_file import FIRST_BYTES
+from raftudp.administration.replacement import EXAMPLES
 from raftudp.client.inspection.data_use import DataUse, data_use
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.sizes import size_text
@@ -30,7 +31,7 @@ from raftudp_shell.command_results import DONE, NOT_DONE, CommandResult, FailedC
 from raftudp_shell.context import CommandContext
 from raftudp_shell.key_files.file_warnings import shown_name
 from raftudp_shell.key_files.formats import KeyFile, check_format, read_keys
-from raftudp_shell.many_changes import make_changes, summary
+from raftudp_shell.many_changes import make_changes, summary_of_counts
 from raftudp_shell.reserved_keys import is_protected
 from raftudp_shell.texts import bytes_of, counted, text_of
 from raftudp_shell.value_files import ENCODING_ADVICE, STANDARD_INPUT, read_chunks
@@ -128,7 +129,11 @@ def _import(
         known = ", which the cluster has already" if keys else ""
         return CommandResult(f"nothing to import: {source} has {counted(keys)}{known}", objects)
     head = f"Importing {source} {'would' if dry_run else 'will'} change this cluster:"
-    plan = summary(head, staged.changes())
+    plan = summary_of_counts(
+        head,
+        (added, staged.first_keys(min(added, EXAMPLES), is_new=True)),
+        (changed, staged.first_keys(min(changed, EXAMPLES), is_new=False)),
+    )
     if comparison.expiring:
         plan += (
             f"\n  The lease or time to live is removed from {counted(comparison.expiring)}, such"

@@ -36,6 +36,8 @@ def _whole_value(pattern: str) -> re.Pattern[str]:
     return re.compile(rf"[ \t]*({pattern}){_LINE_END}", re.DOTALL)
 
 
+_SIMPLE_VALUE = re.compile(r"""[^\n'"`\\#$]*+(?=\n)""")
+"""It has no character with a special meaning in any dialect."""
 _IN_SINGLE_QUOTES = _whole_value(_SINGLE)
 _IN_DOUBLE_QUOTES = _whole_value(_DOUBLE)
 _IN_BACKTICKS = _whole_value(r"`[^`]*`")
@@ -139,6 +141,8 @@ def _name_of(word: str) -> str:
 
 def _value_at(text: str, start: int) -> tuple[str, int, str]:
     """A value, where it ends, and a warning ('' if there is none)."""
+    if value := _SIMPLE_VALUE.match(text, start):
+        return value[0].strip(" \t"), value.end(), ""
     # The exact text comes first, so that 'C:\temp\' ends at its second quote, as in a shell.
     if value := _IN_SINGLE_QUOTES.match(text, start):
         return value[1][1:-1], value.end(), ""

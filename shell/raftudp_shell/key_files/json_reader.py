@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import json
-from base64 import b64decode
+import re
+from binascii import a2b_base64
+from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from itertools import islice
 from typing import Any, Final
 
 from raftudp.client.inspection.json_fields import bytes_from_json
 from raftudp_shell.key_files.file_warnings import FileWarnings, shown_name
 from raftudp_shell.key_files.json_tokens import (
     Number,
+    documents,
     elements,
     field_names,
     has_document,
@@ -27,6 +31,10 @@ _KNOWN_FIELDS: Final = frozenset(
     ("key", "Key", "value", "flags", "Flags", "lease", "create_revision", "mod_revision")
 ) | {"header", "kvs", "more"}
 """The fields of an outer object that can have a meaning."""
+_ENTRY_FIELDS: Final = ("key", "value")
+_ETCD_ENTRY = re.compile(r'\{\s*"(?:key|create_revision)"')
+"""How an entry usually begins. Unlike a whole answer of etcd, it can be read at once."""
+_MEMBERS_READ_AHEAD: Final = 1_000
 _INCOMPLETE: Final = (
     'etcd left out keys when it wrote this file ("more": true). To get all keys, run'
     " `etcdctl get` without --limit."
@@ -51,45 +59,62 @@ def read_json(
     fields: dict[str, None] = {}
     """Those of all entries of the format jsonl."""
     try:
-        name = name or _format_of(window.text)
-        while has_document(window):
-            for line, entry in _entries(name, window, warnings):
-                try:
-                    add(*_pair(name, entry))
-                except ValueError as error:
-                    raise ValueError(f"{_place(line, name, entry)}: {_reason(error)}") from None
-                count, has_values = count + 1, has_values or name != "etcd" or "value" in entry
-                if name == "jsonl":
+        is_guessed, name = name is None, name or _format_of(window.text)
+        entries = _entries(name, window, warnings, is_guessed=is_guessed)
+        for line, entry in entries:
+            try:
+                add(*_pair(name, entry))
+            except ValueError as error:
+                # A missing bracket makes an entry look wrong. The syntax after it shows the cause.
+                deque(islice(entries, _MEMBERS_READ_AHEAD), maxlen=0)
+                raise ValueError(f"{_place(line, name, entry)}: {_reason(error)}") from None
+            count, has_values = count + 1, has_values or name != "etcd" or "value" in entry
+            if name == "jsonl":
+                if len(entry) > len(_ENTRY_FIELDS):
                     fields.update(dict.fromkeys(entry))
-                elif name != "json":
-                    _warn_of_unused(name, entry, warnings)
+            elif name != "json":
+                _warn_of_unused(name, entry, warnings)
     except RecursionError:
         raise ValueError("the JSON is nested too deeply") from None
     for field in fields:
-        if field not in ("key", "value"):
+        if field not in _ENTRY_FIELDS:
             warnings.add(_OTHER_FIELDS + (_AS_KEYS if count == 1 else ""), field)
     return bool(count) and not has_values
 
 
 def _first_document(text: str) -> tuple[object, bool]:
     """As much of the first document as shows the format, and whether another one follows."""
-    window = TextWindow([text])
+    window = TextWindow.of_whole(text)
     fields: dict[str, object] = {}
     is_list = has_document(window) and next_character(window) == "["
     with suppress(ValueError):  # the text is cut off, or the reader will report the fault
         if is_list:
             return next(([read_value(window)] for _ in elements(window)), []), False
-        for field in field_names(window):
+        for number, field in enumerate(field_names(window)):
+            if number == _MEMBERS_READ_AHEAD:  # no entry and no answer of etcd has so many
+                return {}, False
             if field == "kvs" and next_character(window) == "[":
                 fields[field] = []
-                if isinstance(fields.get("header"), dict):
-                    break
-                for _ in elements(window):
-                    read_value(window)
+                if isinstance(fields.get("header"), dict) or _is_long_list(window):
+                    return {"header": {}, "kvs": []}, False
             else:
                 fields[field if field in _KNOWN_FIELDS else ""] = read_value(window)
         return fields, has_document(window)
     return ([] if is_list else fields), False
+
+
+def _is_long_list(window: TextWindow) -> bool:
+    """Pass the list that begins here, unless it is too long for a value or has no proper end."""
+    start = window.position
+    try:
+        for _ in elements(window):
+            read_value(window)
+    except ValueError:
+        # A short list may be cut off too, if it begins near the end of the text.
+        if window.is_too_long(len(window.text) - start):
+            return True
+        raise
+    return window.is_too_long(window.position - start)
 
 
 def _format_of(text: str) -> str:
@@ -124,19 +149,30 @@ def _format_of(text: str) -> str:
             return "jsonl" if has_more else "json"
 
 
-def _entries(name: str, window: TextWindow, warnings: FileWarnings) -> Iterator[tuple[int, Any]]:
-    """The line and the JSON of each key in the document that begins here."""
-    match name, next_character(window):
-        case "json", "{":
+def _entries(
+    name: str, window: TextWindow, warnings: FileWarnings, *, is_guessed: bool
+) -> Iterator[tuple[int, Any]]:
+    """The line and the JSON of each key in the file."""
+    for number, first in enumerate(documents(window)):
+        if name == "json":
+            if number and is_guessed:
+                raise ValueError(
+                    f"line {window.line()}: more JSON follows after the end of the object. Remove"
+                    " it, or add --format json to import the fields of all objects"
+                )
+            if first != "{":
+                if first != "[":
+                    read_value(window)  # it may be no JSON at all
+                raise ValueError('the format json is one object, such as {"NAME": "VALUE"}')
             for field in field_names(window):
                 yield window.line(), (field, read_value(window))
-        case "json", _:
-            raise ValueError('the format json is one object, such as {"NAME": "VALUE"}')
-        case "etcd", "{":
-            yield from _etcd_entries(window, warnings)
-        case _, "[":
+        elif first == "[":
             yield from _listed_entries(window)
-        case _:
+        elif (
+            name == "etcd" and first == "{" and not _ETCD_ENTRY.match(window.text, window.position)
+        ):
+            yield from _etcd_entries(window, warnings, needs_header=is_guessed and not number)
+        else:
             yield window.line(), read_value(window)
 
 
@@ -144,7 +180,9 @@ def _listed_entries(window: TextWindow) -> Iterator[tuple[int, Any]]:
     return ((window.line(), read_value(window)) for _ in elements(window))
 
 
-def _etcd_entries(window: TextWindow, warnings: FileWarnings) -> Iterator[tuple[int, Any]]:
+def _etcd_entries(
+    window: TextWindow, warnings: FileWarnings, *, needs_header: bool
+) -> Iterator[tuple[int, Any]]:
     """The object is an answer of etcd, or one of its entries."""
     line, has_list = window.line(), False
     fields: dict[str, object] = {}
@@ -156,29 +194,39 @@ def _etcd_entries(window: TextWindow, warnings: FileWarnings) -> Iterator[tuple[
             fields[field if field in _KNOWN_FIELDS else ""] = read_value(window)
     if fields.get("more"):
         warnings.add(_INCOMPLETE)
+    if has_list and needs_header and "header" not in fields:
+        raise ValueError(
+            'the list "kvs" is too long for one value, and the "header" of etcd is missing. If the'
+            " list has entries of etcd, add --format etcd"
+        )
     if not has_list and "header" not in fields:
         yield line, fields
 
 
 def _pair(name: str, entry: Any) -> tuple[bytes, bytes]:
-    match name, entry:
-        case "json", (key, value):
-            return bytes_of(key), _value(value)
-        case "jsonl", {"key": key, "value": value}:
-            return bytes_from_json(key), _value(value)
-        # `consul kv export` writes the first form, and Consul's HTTP API the second.
-        case "consul", {"key": str(key), "value": value} | {"Key": str(key), "Value": value}:
-            return bytes_of(key), _from_base64(value or "", "value", name)
-        case "etcd", {"key": key}:  # etcd leaves out an empty value
-            value = entry.get("value", "")
-            return _from_base64(key, "key", name), _from_base64(value, "value", name)
-        case _:
-            raise ValueError('an object with "key" and "value" is expected')
+    # Without `match`, whose patterns for dictionaries cost as much as the decoding of an entry.
+    if name == "json":
+        return bytes_of(entry[0]), _value(entry[1])
+    if isinstance(entry, dict):
+        if name == "jsonl" and "key" in entry and "value" in entry:
+            key = entry["key"]
+            return key.encode() if isinstance(key, str) else bytes_from_json(key), _value(
+                entry["value"]
+            )
+        if name == "etcd" and "key" in entry:
+            value = entry.get("value", "")  # etcd leaves out an empty value
+            return _from_base64(entry["key"], "key", name), _from_base64(value, "value", name)
+        if name == "consul":
+            # `consul kv export` writes the first form, and Consul's HTTP API the second.
+            for key, value in (("key", "value"), ("Key", "Value")):
+                if isinstance(entry.get(key), str) and value in entry:
+                    return bytes_of(entry[key]), _from_base64(entry[value] or "", "value", name)
+    raise ValueError('an object with "key" and "value" is expected')
 
 
 def _from_base64(text: Any, field: str, name: str) -> bytes:
     try:
-        return b64decode(text, validate=True)
+        return a2b_base64(text, strict_mode=True)
     except (ValueError, TypeError):
         raise ValueError(
             f"the {field} is not base64, as the format {name} requires. If the entries are text,"
@@ -187,9 +235,11 @@ def _from_base64(text: Any, field: str, name: str) -> bytes:
 
 
 def _value(value: object) -> bytes:
+    if isinstance(value, str):
+        return value.encode()
     if value is None:
         raise ValueError('the value is null; write "" for an empty one, or remove the entry')
-    if isinstance(value, str) or (isinstance(value, dict) and value.keys() == {"base64"}):
+    if isinstance(value, dict) and value.keys() == {"base64"}:
         return bytes_from_json(value)
     return _json_text(value).encode()
 
@@ -210,8 +260,10 @@ def _json_text(value: object) -> str:
 def _warn_of_unused(name: str, entry: Any, warnings: FileWarnings) -> None:
     """Name a key that has flags in Consul, or a lease in etcd. Revisions mean nothing here."""
     fields, reason = (("flags", "Flags"), _FLAGS) if name == "consul" else (("lease",), _LEASE)
-    if any(entry.get(field, "0") != "0" for field in fields):
-        warnings.add(reason, _key_of(name, entry))
+    for field in fields:
+        if entry.get(field, "0") != "0":
+            warnings.add(reason, _key_of(name, entry))
+            return
 
 
 # -- errors ---------------------------------------------------------------------------------------
@@ -234,7 +286,7 @@ def _key_of(name: str, entry: Any) -> str | None:
         case ("json", (str(key), _)) | (_, {"key": str(key)} | {"Key": str(key)}):
             if name == "etcd":
                 with suppress(ValueError):
-                    return text_of(b64decode(key, validate=True))
+                    return text_of(a2b_base64(key, strict_mode=True))
             return key
         case _:
             return None

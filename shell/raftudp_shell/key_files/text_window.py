@@ -20,16 +20,25 @@ class TextWindow:
         """The number of the line at the position `_counted`."""
         self._dropped_columns = 0
         """The characters of the first line of `text` that are before it."""
+        self._filled_until = 0
+        """`is_filled` holds for the positions before this one."""
         self.fill()
+
+    @classmethod
+    def of_whole(cls, text: str) -> TextWindow:
+        """A window that never moves, because it has all of this text."""
+        window = cls(())
+        window.text, window._filled_until = text, len(text) + 1
+        return window
 
     @property
     def is_filled(self) -> bool:
         """Whether an entry at `position` is in `text` completely, unless it is too long."""
-        return self.has_end or len(self.text) - self.position > IMPORT_ENTRY_CHARACTERS_MAXIMUM
+        return self.position < self._filled_until
 
     def fill(self) -> None:
         """Read more if that is needed for `is_filled`. This moves `position`."""
-        if self.is_filled:
+        if self.position < self._filled_until:
             return
         self._line, self._dropped_columns = self.line(), self.column() - 1
         pieces = [self.text[self.position :]]
@@ -43,6 +52,12 @@ class TextWindow:
             pieces.append(piece)
             characters += len(piece)
         self.text = "".join(pieces)
+        self._filled_until = characters + (1 if self.has_end else -IMPORT_ENTRY_CHARACTERS_MAXIMUM)
+
+    @staticmethod
+    def is_too_long(characters: int) -> bool:
+        """Whether this is more than one entry may have."""
+        return characters > IMPORT_ENTRY_CHARACTERS_MAXIMUM
 
     def line(self) -> int:
         """The number of the line at `position`."""
