@@ -100,7 +100,7 @@ def machine_files(root: Path, wanted: MachineSettings) -> dict[str, MachineFile]
     replica = {**servers, **({"RAFTUDP_HTTP": wanted.metrics} if wanted.metrics else {})}
     files = {KEY: MachineFile(_key(root, wanted), SECRET_MODE)}
     settings = {wanted.name: replica}
-    units = ["raftudp@.service"]
+    units = ["raftudp@.service", "raftudp-retry@.service"]
     for name, is_wanted in wanted.api_servers.items():
         if has_part(root, name, is_wanted=is_wanted):
             settings[name] = servers
@@ -110,7 +110,7 @@ def machine_files(root: Path, wanted: MachineSettings) -> dict[str, MachineFile]
         files[TOKEN] = MachineFile(token, SECRET_MODE)
     if has_part(root, "backup", is_wanted=wanted.has_backups):
         settings["backup"] = servers
-        units += ["raftudp-backup.service", "raftudp-backup.timer"]
+        units += ["raftudp-backup.service", "raftudp-backup.timer", "raftudp-backup-retry.service"]
     for name, values in settings.items():
         path = f"{SETTINGS}/{name}.env"
         text = _existing(root, path)
