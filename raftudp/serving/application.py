@@ -93,7 +93,7 @@ class Application:
             return response
         message = "A request failed because of a bug."
         self.server.log.error("http_failed", message=message, exc_info=error)
-        text = "the request failed because of a bug in raftudp: report it with the gateway's log"
+        text = "the request failed because of a bug in raftudp: report it with the server's log"
         return HttpError(500, text, outcome=UNKNOWN).response()
 
     def count(

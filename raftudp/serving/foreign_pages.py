@@ -24,7 +24,7 @@ def refuse_foreign_pages(request: Request, allowed_hosts: frozenset[str]) -> Non
         raise HttpError(
             403,
             f"the host name {_PORT.sub('', host)!r} is not allowed: use localhost or an IP address,"
-            f" or start the gateway with --allow-host {_site_of(origin or '') or host}",
+            f" or start the server with --allow-host {_site_of(origin or '') or host}",
         )
     if origin is not None:
         site = _site_of(origin)
@@ -34,10 +34,10 @@ def refuse_foreign_pages(request: Request, allowed_hosts: frozenset[str]) -> Non
         relation = header(request, b"sec-fetch-site") or "none"
         is_foreign = relation not in ("none", "same-origin") and request.scope["path"] != "/"
     if is_foreign:
-        text = "pages of other sites can't use the gateway"
+        text = "pages of other sites can't use the server"
         if site := _site_of(origin or ""):
             text += (
-                ". If this is its own page behind a proxy, start the gateway with --allow-host"
+                ". If this is its own page behind a proxy, start the server with --allow-host"
                 f" {site}"
             )
         raise HttpError(403, text)

@@ -40,7 +40,7 @@ class KnownCaller:
             await self._connection.urgent_share.take(MESSAGE_WORK)
             await self.confirm()
             await asyncio.sleep(CHECK_INTERVAL_S - clock() % CHECK_INTERVAL_S)  # all wake together
-        raise HttpError(503, "this gateway is stopping: send the request again")
+        raise HttpError(503, "this server is stopping: send the request again")
 
     async def confirm(self) -> None:
         """Refuse the request if its token has ended since it was checked."""

@@ -89,9 +89,9 @@ async def _wait_for_memory(request: Request, size_bytes: int) -> None:
     except TimeoutError:
         error = HttpError(
             429,
-            f"this gateway has reached its limit of {memory.maximum:,} bytes of large bodies, and"
+            f"this server has reached its limit of {memory.maximum:,} bytes of large bodies, and"
             f" this one has waited for {HTTP_TRANSFER_TIMEOUT_S} s: try again later, or run more"
-            " gateways",
+            " servers",
         )
         raise error.naming_top_token(memory.by_token()) from None
 

@@ -161,7 +161,7 @@ def list_tokens(client: Client) -> dict[str, TokenRecord | None]:
 def _checked_key(name: str) -> bytes:
     if name == ADMINISTRATOR:
         raise ConfigurationError(
-            f"{name!r} is the token in the gateway's --token-file: change that file, or use"
+            f"{name!r} is the token in the server's --token-file: change that file, or use"
             " another name"
         )
     if not NAME.fullmatch(name):
