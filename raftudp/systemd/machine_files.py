@@ -41,6 +41,7 @@ _ETCD_HINTS: Final = f"""\
 #RAFTUDP_TLS_CERTIFICATE_FILE=/{SETTINGS}/tls/server.crt
 #RAFTUDP_TLS_KEY_FILE=/{SETTINGS}/tls/server.key
 #RAFTUDP_TLS_CLIENT_CA_FILE=/{SETTINGS}/tls/ca.crt
+# Use CLIENT_CERT_AUTH with USERS_FILE. Without it, certificates with unknown names have all rights.
 #RAFTUDP_CLIENT_CERT_AUTH=true
 #RAFTUDP_USERS_FILE=/{SETTINGS}/users.toml
 """

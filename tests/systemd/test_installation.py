@@ -143,6 +143,18 @@ def test_etcds_api_is_started(machine: Machine, listener: socket.socket) -> None
     assert machine.calls[-1] == "systemctl try-restart raftudp-etcd.service"
 
 
+def test_all_rights_for_certificates_get_a_warning(
+    machine: Machine, listener: socket.socket
+) -> None:
+    """An empty variable names no users file."""
+    machine.set_up(*etcd_options(listener))
+    file = machine.root / "etc/raftudp/etcd-api.env"
+    safe = file.read_text().replace("#RAFTUDP_", "RAFTUDP_")
+    for more in ("", "RAFTUDP_USERS_FILE=", 'RAFTUDP_ANONYMOUS_TOKEN="administrator"'):
+        file.write_text(f"{safe}{more}\n")
+        assert ("all rights" in machine.set_up("--etcd").stderr) == bool(more)
+
+
 def test_the_port_of_a_running_etcd_is_refused(machine: Machine, listener: socket.socket) -> None:
     """Otherwise its answer would be taken for that of the new server."""
     machine.program("systemctl", "exit 3")
