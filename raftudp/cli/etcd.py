@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -11,8 +12,10 @@ import click
 from raftudp.cli.serving_command import FILE, run_server, server_options, server_settings
 from raftudp.common.program import examples, option
 from raftudp.common.start import loading
+from raftudp.common.user_text import split_list
 from raftudp.errors import ConfigurationError
 from raftudp.etcd.etcd_settings import PORT, parse_etcd_settings
+from raftudp.etcd.etcd_variables import dropped_restrictions
 from raftudp.etcd.loading import etcd_api
 from raftudp.network.addresses import parse_host_port
 from raftudp_shell.entry import WrongSettings
@@ -43,6 +46,19 @@ from raftudp_shell.entry import WrongSettings
     " Probes and metrics need no certificate.",
 )
 @option(
+    "--client-crl-file",
+    type=FILE,
+    help="Refuse the client certificates in this revocation list (PEM or DER).",
+)
+@option(
+    "--client-cert-allowed-hostname",
+    default="",
+    show_default=False,
+    metavar="HOST,...",
+    help="With --client-cert-auth: refuse certificates that have none of these names or IP"
+    " addresses as a subject alternative name.",
+)
+@option(
     "--advertise-urls",
     default="",
     show_default=False,
@@ -62,6 +78,8 @@ def etcd(
     anonymous_token: str | None,
     tls_client_ca_file: Path | None,
     client_cert_auth: bool,
+    client_crl_file: Path | None,
+    client_cert_allowed_hostname: str,
     advertise_urls: str,
     answer_bytes_maximum: str | None,
     **options: Any,
@@ -81,13 +99,28 @@ def etcd(
         raise WrongSettings(
             "--client-cert-auth needs --tls-client-ca-file, with the authorities of the clients"
         )
+    if client_crl_file is not None and tls_client_ca_file is None:
+        raise WrongSettings(
+            "--client-crl-file needs --tls-client-ca-file, with the authorities of the clients"
+        )
+    if client_cert_allowed_hostname and not client_cert_auth:
+        raise WrongSettings("--client-cert-allowed-hostname needs --client-cert-auth")
+    given = click.get_current_context().params
+    variables = {f"RAFTUDP_{name.upper()}": value for name, value in given.items()}
     try:
         own = parse_etcd_settings(anonymous_token, advertise_urls, answer_bytes_maximum)
         own = replace(own, listen=parse_host_port(options["listen"]))
         settings = server_settings(options)
         with loading():
             api = etcd_api(replace(own, client_cert_auth=client_cert_auth))
-        settings = replace(settings, tls_client_ca_file=tls_client_ca_file, has_http2=True)
+        settings = replace(
+            settings,
+            tls_client_ca_file=tls_client_ca_file,
+            has_http2=True,
+            client_crl_file=client_crl_file,
+            client_hostnames=tuple(split_list(client_cert_allowed_hostname)),
+            warnings=tuple(dropped_restrictions(os.environ, variables)),
+        )
         run_server(settings, api, options)
     except ConfigurationError as error:
         raise WrongSettings(str(error)) from error

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import logging
 import signal
 import socket
 from collections.abc import Callable
@@ -12,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from raftudp.client.connection.key_file import key_ring
+from raftudp.client.connection import key_file
 from raftudp.common.program import (
     key_file_option,
     option,
@@ -32,6 +33,7 @@ from raftudp.serving.settings import (
     listen_on,
     parse_networks,
     parse_token_limits,
+    require_cluster_key,
 )
 from raftudp_shell.entry import WrongSettings, client_addresses
 
@@ -55,6 +57,12 @@ _OPTIONS: Final = (
     ),
     option("--tls-certificate-file", type=FILE, help="Serve HTTPS with this certificate (PEM)."),
     option("--tls-key-file", type=FILE, help="The private key of the certificate (PEM)."),
+    option(
+        "--tls-min-version",
+        type=click.Choice(("TLS1.2", "TLS1.3")),
+        default="TLS1.2",
+        help="The oldest version of TLS that callers may use.",
+    ),
     option(
         "--allow-host",
         default="",
@@ -121,7 +129,10 @@ def server_settings(options: dict[str, Any]) -> ServerSettings:
         raise WrongSettings(f"--token-file is missing. {HOW_TO_CREATE}")
     if (options["tls_certificate_file"] is None) != (options["tls_key_file"] is None):
         raise WrongSettings("HTTPS needs both --tls-certificate-file and --tls-key-file")
-    _require_cluster_key(options["key_file"])
+    needs_tls_1_3 = options["tls_min_version"] == "TLS1.3"
+    if needs_tls_1_3 and options["tls_certificate_file"] is None:
+        raise WrongSettings("--tls-min-version needs --tls-certificate-file and --tls-key-file")
+    require_cluster_key(options["key_file"])
     return ServerSettings(
         tuple(client_addresses(options["servers"])),
         options["key_file"],
@@ -134,6 +145,7 @@ def server_settings(options: dict[str, Any]) -> ServerSettings:
         parse_networks("--trusted-proxies", options["trusted_proxies"]),
         parse_token_limits("--watches-per-token", options["watches_per_token"]),
         users_file=options["users_file"],
+        needs_tls_1_3=needs_tls_1_3,
     )
 
 
@@ -145,20 +157,12 @@ def run_server(settings: ServerSettings, api: Api, options: dict[str, Any]) -> N
         from raftudp.serving.running import serve  # noqa: PLC0415  # it needs the extra
     address = parse_host_port(options["listen"])
     log = ServerLog(options["log_format"], options["log_level"])
+    logging.getLogger(key_file.__name__).disabled = True  # the log has `key_file_invalid`
     # Thousands of waiting requests are no garbage. Scans of them would delay all others.
     gc.freeze()
     gc.set_threshold(YOUNG_OBJECTS_MAXIMUM)
     with _listen(address) as listener:
         uvloop.run(serve(settings, api, listener, log, _handle_signals))
-
-
-def _require_cluster_key(key_file: Path | None) -> None:
-    keys = key_ring(None, key_file)
-    if keys is not None and keys.is_for_applications:
-        raise WrongSettings(
-            f"{key_file} has an application key, which can't read the records of tokens: give the"
-            " cluster key with --key-file"
-        )
 
 
 def _listen(address: HostPort) -> socket.socket:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Coroutine, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,12 +19,14 @@ from raftudp.serving.certificate import Certificate
 from raftudp.serving.closed_connections import ClosedConnections
 from raftudp.serving.quota import Memory
 from raftudp.serving.server_log import ServerLog
-from raftudp.serving.settings import ServerSettings
+from raftudp.serving.settings import ServerSettings, require_cluster_key
+from raftudp.serving.tls_refusals import TlsRefusals
 from raftudp.serving.turns import Turns
 from raftudp.serving.watched_files import CHECK_INTERVAL_S, WatchedFiles
 from raftudp.wire.client_messages import StatusAnswer
 
 MONITOR_INTERVAL_S: Final = 1.0
+RESTART_PAUSE_S: Final = 5.0
 
 
 class ApiServer:
@@ -35,12 +38,20 @@ class ApiServer:
         self.client = client
         self.log = log
         self.authenticator = Authenticator(client, settings, self.start_task)
-        self._watched: list[WatchedFiles] = []
+        self.watched: list[WatchedFiles] = []
         self.watch_files("token_file", [settings.token_file], self.authenticator.read_token_file)
+        if settings.key_file is not None and settings.key_file.is_file():
+            # The client reads this file by itself, but does not tell if it is refused.
+            check = partial(require_cluster_key, settings.key_file)
+            self.watch_files("key_file", [settings.key_file], check)
+        self.tls_refusals = TlsRefusals(log)
         self.certificate = None
         if settings.tls_certificate_file is not None:
             self.certificate = Certificate(settings.tls_certificate_file, settings)
             self.watch_files("certificate", self.certificate.paths, self.certificate.load)
+            if (path := settings.client_crl_file) is not None:
+                load = partial(self.certificate.load_revoked, path)
+                self.watch_files("revocation_list", [path], load)
         self.closed_connections = ClosedConnections(log)
         self.turns = Turns()
         """For new work."""
@@ -63,8 +74,8 @@ class ApiServer:
         if settings.users_file is not None:
             users = self.authenticator.users
             self.watch_files("users_file", users.files, self.authenticator.read_users_file)
-        self.start_task(self._monitor())
-        self.start_task(self._check_files())
+        self.keep_running(self._monitor)
+        self.keep_running(self._check_files)
 
     def start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run this in the background, until the server ends at the latest."""
@@ -75,13 +86,29 @@ class ApiServer:
             task.cancel()
         return task
 
+    def keep_running(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        """Like `start_task`, for work that the server can't do without: it restarts if it fails."""
+
+        async def run() -> None:
+            while True:
+                try:
+                    return await work()
+                except Exception:
+                    message = "A background task failed because of a bug. It starts again."
+                    self.log.exception("http_failed", message=message)
+                if self.stopping.is_set():
+                    return None
+                await asyncio.sleep(RESTART_PAUSE_S)
+
+        self.start_task(run())
+
     def watch_files(self, name: str, paths: Sequence[Path], load: Callable[[], None]) -> None:
         """Call `load` now, and whenever the files change. See `WatchedFiles`."""
-        self._watched.append(WatchedFiles(name, paths, load, self.log))
+        self.watched.append(WatchedFiles(name, paths, load, self.log))
 
     def reload(self) -> None:
         """Read all files again now, whether they have changed or not."""
-        are_valid = [files.reload() for files in self._watched]
+        are_valid = [files.reload() for files in self.watched]
         if all(are_valid):
             self.log.info("reloaded", message="The server has read its files again.")
 
@@ -123,8 +150,5 @@ class ApiServer:
     async def _check_files(self) -> None:
         while True:
             await asyncio.sleep(CHECK_INTERVAL_S)
-            for files in self._watched:
-                try:
-                    files.check()
-                except Exception:  # the other files must still be checked
-                    self.log.exception("http_failed", message="A file was not read: this is a bug.")
+            for files in self.watched:
+                files.check()

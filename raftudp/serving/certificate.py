@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import ssl
+import sys
 import warnings
 from collections.abc import Iterable
 from contextlib import suppress
@@ -16,7 +17,9 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
 from raftudp.errors import ConfigurationError
+from raftudp.serving.client_rules import Revoked, first_revoked, has_allowed_name, read_revoked
 from raftudp.serving.settings import ServerSettings
+from raftudp.serving.tls_refusals import Reason, Refusal
 
 WARNING_TIME_MAXIMUM: Final = timedelta(days=30)
 _PEM: Final = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
@@ -41,20 +44,6 @@ class _Context(ssl.SSLContext):
     """In DER."""
 
 
-class _LatestContext(ssl.SSLContext):
-    """Gives each new connection to the latest context.
-
-    To change the context in `sni_callback` is not enough. Sessions would stay with the first one,
-    and a caller could resume its session after its authority was removed.
-    """
-
-    latest: _Context
-
-    def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
-        """The event loop calls this for each connection."""
-        return self.latest.wrap_bio(*arguments, **options)
-
-
 class Certificate:
     """A certificate, its key, and the authorities for clients, from files in PEM format."""
 
@@ -64,8 +53,14 @@ class Certificate:
         self._settings = settings
         paths = certificate_file, settings.tls_key_file, settings.tls_client_ca_file
         self.paths = [*filter(None, paths)]
-        self.context = _LatestContext(ssl.PROTOCOL_TLS_SERVER)
-        """For the server."""
+        self.context = _Context(ssl.PROTOCOL_TLS_SERVER)
+        """For new connections. Each has its own sessions, so none outlasts an authority."""
+        self.has_rules = bool(settings.client_crl_file or settings.client_hostnames)
+        """Whether clients of a trusted authority can be refused."""
+        self.loads = 0
+        """When this rises, open connections must be checked again."""
+        self._revoked: Revoked = {}
+        self._parsed_authorities: list[x509.Certificate] = []
         self.expiries: dict[str, Expiry] = {}
         """The first to expire in the files `certificate` and `authority`."""
 
@@ -77,40 +72,56 @@ class Certificate:
             _ask_for_certificates(context, path)
             # A renewed authority replaces the one with the same name.
             found["authority"] = [*{each.subject: each for each in _expiries(path)}.values()]
-        self.context.latest = context
+        self.context, self._parsed_authorities = context, _parsed(context.authorities)
+        self.loads += 1
         self.expiries = {file: min(each) for file, each in found.items() if each}
 
-    @property
-    def authorities(self) -> frozenset[bytes]:
-        """Those for new connections."""
-        return self.context.latest.authorities
+    def load_revoked(self, path: Path) -> None:
+        """Apart from `load`, so that a faulty certificate does not hold back a revocation."""
+        self._revoked = read_revoked(path)
+        self.loads += 1
 
-    def accepts(self, connection: ssl.SSLObject, now_s: float) -> bool:
+    def check_new(self, connection: ssl.SSLObject, now_s: float) -> Refusal | None:
         """Checks what the handshake that has just ended may not have checked.
 
         It can have begun before the files changed. If it resumed a session, it checked nothing.
         """
-        if connection.session_reused and (peer := connection.getpeercert()):
-            has_expired = ssl.cert_time_to_seconds(str(peer["notAfter"])) < now_s
-            return not has_expired and self.still_trusts(connection)
-        return self.still_trusts(connection)
+        peer: dict[str, Any] | None = connection.getpeercert()
+        if not peer:
+            return None
+        if connection.session_reused and ssl.cert_time_to_seconds(peer["notAfter"]) < now_s:
+            return Refusal(Reason.EXPIRED, "the certificate of its session has expired")
+        names, allowed = peer.get("subjectAltName", ()), self._settings.client_hostnames
+        if allowed and not has_allowed_name(names, allowed):
+            text = "its certificate has no name of --client-cert-allowed-hostname"
+            return Refusal(Reason.NAME_NOT_ALLOWED, text)
+        return self.check_open(connection)
 
-    def still_trusts(self, connection: ssl.SSLObject) -> bool:
-        """False if the authority of the caller's certificate may have been removed."""
-        context = connection.context
+    def check_open(self, connection: ssl.SSLObject) -> Refusal | None:
+        """Whether the caller's certificate was revoked, or its authority may have been removed."""
+        context, authorities = connection.context, self.context.authorities
         assert isinstance(context, _Context), "only those are used"
-        if context.authorities <= self.authorities:
-            return True
         if (certificate := connection.getpeercert(binary_form=True)) is None:
-            return True
-        # Before Python 3.13, the intermediate certificates that the caller has sent are not known.
-        chain = getattr(connection, "get_verified_chain", list)() or [certificate]
-        return any(_is_signed_by(each, self.authorities) for each in chain)
+            return None
+        if not context.authorities <= authorities:
+            chain = _chain(connection, "get_verified_chain") or [certificate]
+            if not any(_is_signed_by(each, authorities) for each in chain):
+                return Refusal(Reason.UNKNOWN_AUTHORITY, "its authority was removed")
+        if any(self._revoked.values()):
+            chain = _chain(connection, "get_unverified_chain") or [certificate]
+            if len(sent := _parsed(chain)) < len(chain):
+                text = "its certificate is malformed, so the revocation list can't be checked"
+                return Refusal(Reason.INVALID_CERTIFICATE, text)
+            if revoked := first_revoked(self._revoked, sent, self._parsed_authorities):
+                return Refusal(Reason.REVOKED, f"the certificate {revoked} is revoked")
+        return None
 
     def _new_context(self) -> _Context:
         """A new context each time: one that failed to load a key can't be used any more."""
         context = _Context(ssl.PROTOCOL_TLS_SERVER)
         context.set_ciphers("ECDHE+AESGCM:ECDHE+CHACHA20")
+        if self._settings.needs_tls_1_3:
+            context.minimum_version = ssl.TLSVersion.TLSv1_3
         key_file = self._settings.tls_key_file
         try:
             # Without a password, OpenSSL would ask for one at the terminal.
@@ -151,6 +162,16 @@ def _ask_for_certificates(context: _Context, path: Path) -> None:
     context.authorities = frozenset((*context.get_ca_certs(binary_form=True), *_read(path)))
 
 
+def _chain(connection: ssl.SSLObject, method: str) -> list[bytes]:
+    """The caller's certificates, in DER. A resumed session has no verified chain."""
+    if sys.version_info >= (3, 13):
+        chain = getattr(connection, method)()
+    else:  # these versions have the same methods, but not in public
+        found = getattr(vars(connection)["_sslobj"], method)() or ()
+        chain = [ssl.PEM_cert_to_DER_cert(each.public_bytes()) for each in found]
+    return [*chain]
+
+
 def _read(path: Path) -> list[bytes]:
     """The certificates in a file, in DER. None from a pipe, which OpenSSL has emptied."""
     try:
@@ -168,6 +189,7 @@ def _parsed(certificates: Iterable[bytes]) -> list[x509.Certificate]:
             with suppress(ValueError, x509.InvalidVersion):
                 parsed = x509.load_der_x509_certificate(certificate)
                 parsed.subject.rfc4514_string()  # names are parsed only now
+                parsed.issuer.rfc4514_string()
                 found.append(parsed)
     return found
 

@@ -44,6 +44,7 @@ from raftudp.serving.request_heads import (
 from raftudp.serving.requests import HAS_WHOLE_BODY
 from raftudp.serving.responses import HttpError
 from raftudp.serving.stall_timer import CHECKS_PER_TIMEOUT, PAUSE_S
+from raftudp.serving.tls_refusals import Reason
 from raftudp.serving.turns import CALL_WORK, Share
 
 CONNECTION: Final = "raftudp.connection"
@@ -86,17 +87,20 @@ class Connections:
         await asyncio.gather(*self.tasks, *closed, return_exceptions=True)
 
     async def close_untrusted(self, certificate: Certificate) -> None:
-        """Close those whose client certificate is from an authority that was removed."""
-        count = 0
+        """Close those whose client certificate was revoked, or whose authority was removed."""
+        server, count = self.application.server, 0
+        share = Share(server.urgent_turns)
         for connection in [*self.open]:
+            await share.take(CALL_WORK)  # each may need the check of a signature
             tls = connection.tls
-            if tls and connection in self.open and not certificate.still_trusts(tls):
+            if tls and connection in self.open and (refusal := certificate.check_open(tls)):
                 connection.transport.abort()
-                count += 1
-            await asyncio.sleep(0)  # each may need the check of a signature
+                address = (connection.common_scope["client"] or ("",))[0]
+                server.tls_refusals.note(refusal, address, time.monotonic())
+                count += refusal.reason is Reason.UNKNOWN_AUTHORITY
         if count:
             message = "An authority was removed. The connections of its clients were closed."
-            self.application.server.log.info("authority_removed", message=message, closed=count)
+            server.log.info("authority_removed", message=message, closed=count)
 
     def make_room(self, new: Connection) -> bool:
         """At the limit, close the connection that has been idle longest. False if none is idle."""
@@ -174,11 +178,7 @@ class Connection(asyncio.Protocol):
         self._connections.open.add(self)
         self._check_later()
         self.tls: ssl.SSLObject | None = transport.get_extra_info("ssl_object")
-        certificate = self._connections.application.server.certificate
-        if certificate and self.tls and not certificate.accepts(self.tls, time.time()):
-            self._parser = None
-            self.transport.abort()
-        elif self._connections.is_closing:
+        if self._connections.is_closing:
             transport.close()
         elif not self._connections.make_room(self):
             text = (

@@ -111,6 +111,26 @@ class _Expiries(Collector):
         yield family
 
 
+class _Refusals(Collector):
+    """The files and the clients that the server has refused."""
+
+    def __init__(self, server: ApiServer) -> None:
+        self._server = server
+
+    def collect(self) -> Iterator[Metric]:
+        text = "1 while the file can't be used, and its earlier contents stay in force."
+        files = GaugeMetricFamily("raftudp_http_file_refused", text, labels=("file",))
+        for each in self._server.watched:
+            files.add_metric((each.name,), bool(each.error))
+        yield files
+        text = "Clients that were refused because of TLS or their certificate."
+        clients = CounterMetricFamily("raftudp_http_tls_refusals", text, labels=("reason",))
+        if self._server.certificate is not None:
+            for reason, count in self._server.tls_refusals.counts.items():
+                clients.add_metric((reason.value,), count)
+        yield clients
+
+
 class Probes:
     """The probes and metrics of one server."""
 
@@ -121,6 +141,7 @@ class Probes:
         self.answers = Answers()
         registry.register(self.answers)
         registry.register(server.closed_connections)
+        registry.register(_Refusals(server))
         if server.certificate is not None:
             registry.register(_Expiries(server.certificate))
         if gauges.others is not None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import resource
 import socket
-import time
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, TypeAlias
@@ -13,19 +12,19 @@ from typing import Any, Final, TypeAlias
 from raftudp.client.async_client import AsyncClient
 from raftudp.limits import HTTP_CONNECTIONS_MAXIMUM
 from raftudp.network.addresses import HostPort
-from raftudp.serving.api_server import MONITOR_INTERVAL_S, ApiServer
+from raftudp.serving.api_server import ApiServer
 from raftudp.serving.certificate import Certificate
 from raftudp.serving.connections import Connections
-from raftudp.serving.expiry_warnings import ExpiryWarnings
+from raftudp.serving.problem_reports import ProblemReports
 from raftudp.serving.server_log import ServerLog
 from raftudp.serving.settings import ServerSettings
+from raftudp.serving.tls_listener import TlsListener
+from raftudp.serving.watched_files import CHECK_INTERVAL_S
 from raftudp.version import __version__
 
 Api: TypeAlias = Callable[[ApiServer], Connections]
 """Makes a server the HTTP gateway, or the server for etcd's API."""
 _BACKLOG: Final = 2_048
-_TLS_SHUTDOWN_TIMEOUT_S: Final = 86_400
-"""The default of 30 s would cut off the last answer to a slow reader. `Connection` ends stalls."""
 
 
 async def serve(
@@ -52,22 +51,15 @@ async def serve(
         try:
             connections = api(server)
             on_start(server)
-            tls = server.certificate.context if server.certificate else None
-            url = f"{'https' if tls else 'http'}://{HostPort(*listener.getsockname()[:2])}"
-            accepting = await loop.create_server(
-                connections.new,
-                sock=listener,
-                ssl=tls,
-                backlog=_BACKLOG,
-                ssl_shutdown_timeout=_TLS_SHUTDOWN_TIMEOUT_S if tls else None,
-            )
+            scheme = "https" if server.certificate else "http"
+            url = f"{scheme}://{HostPort(*listener.getsockname()[:2])}"
+            accepting = await _accept(server, connections, listener)
             message = f"The server listens at {url}."
             log.info("started", message=message, url=url, version=__version__)
-            if server.certificate is not None:
-                name = f"{socket.gethostname()}:{listener.getsockname()[1]}"
-                warnings = ExpiryWarnings(name, client, log)
-                server.start_task(_warn_of_expiry(server.certificate, warnings))
-                server.start_task(_follow_authorities(server.certificate, connections))
+            for warning in settings.warnings:
+                log.warning("doubtful_setting", message=warning)
+            reports = ProblemReports(f"{socket.gethostname()}:{listener.getsockname()[1]}", server)
+            server.keep_running(reports.follow)
             await server.stopping.wait()
             accepting.close()
             await connections.close(settings.timeout_s + 1)
@@ -76,19 +68,24 @@ async def serve(
     log.info("stopped", message="The server has stopped.")
 
 
-async def _warn_of_expiry(certificate: Certificate, warnings: ExpiryWarnings) -> None:
-    while True:
-        await warnings.update(certificate.expiries, time.time())
-        await asyncio.sleep(MONITOR_INTERVAL_S)
+async def _accept(
+    server: ApiServer, connections: Connections, listener: socket.socket
+) -> asyncio.Server | TlsListener:
+    if (certificate := server.certificate) is None:
+        loop = asyncio.get_running_loop()
+        return await loop.create_server(connections.new, sock=listener, backlog=_BACKLOG)
+    server.keep_running(partial(_follow_trust, certificate, connections))
+    listener.listen(_BACKLOG)
+    return TlsListener(listener, connections.new, certificate, server.tls_refusals, server.log)
 
 
-async def _follow_authorities(certificate: Certificate, connections: Connections) -> None:
-    checked = certificate.authorities
+async def _follow_trust(certificate: Certificate, connections: Connections) -> None:
+    checked = 0
     while True:
-        await asyncio.sleep(MONITOR_INTERVAL_S)
-        if certificate.authorities != checked:
-            checked = certificate.authorities
+        if certificate.loads != checked:
+            checked = certificate.loads
             await connections.close_untrusted(certificate)
+        await asyncio.sleep(CHECK_INTERVAL_S)
 
 
 def _log_failure(log: ServerLog, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

@@ -10,6 +10,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_network
 from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 
+from raftudp.client.connection.key_file import key_ring
 from raftudp.common.user_text import split_list
 from raftudp.errors import ConfigurationError
 from raftudp.network.addresses import HostPort
@@ -57,6 +58,12 @@ class ServerSettings:
     """Callers may show a certificate that one of these authorities has signed."""
     has_http2: bool = False
     users_file: Path | None = None
+    client_crl_file: Path | None = None
+    client_hostnames: tuple[str, ...] = ()
+    """If there are any, a client's certificate must be valid for one of them."""
+    needs_tls_1_3: bool = False
+    warnings: tuple[str, ...] = ()
+    """About doubtful settings, for the log."""
 
 
 def parse_token_limits(option: str, text: str) -> TokenLimits:
@@ -83,6 +90,16 @@ def parse_networks(option: str, text: str) -> tuple[Network, ...]:
             f"{option} {text!r} is not valid: write IP addresses or networks, such as"
             " 127.0.0.1,10.0.0.0/8"
         ) from None
+
+
+def require_cluster_key(key_file: Path | None) -> None:
+    """Raise ConfigurationError unless a server can use the keys in this file."""
+    keys = key_ring(None, key_file)
+    if keys is not None and keys.is_for_applications:
+        raise ConfigurationError(
+            f"{key_file} has an application key, which can't read the records of tokens: give the"
+            " cluster key with --key-file"
+        )
 
 
 def require_extra() -> None:

@@ -27,12 +27,13 @@ class WatchedFiles:
         """Calls `load`, which reads the files and uses them, or raises ConfigurationError and
         changes nothing. The events in the log are `NAME_changed` and `NAME_invalid`.
         """
-        self._name = name
+        self.name = name
         self._paths = paths
         self._load = load
         self._log = log
         self._seen = self._used = self._digests()
-        self._error = ""
+        self.error = ""
+        """Why the present files are not in use. Empty if they are."""
         load()
 
     def check(self) -> None:
@@ -41,29 +42,45 @@ class WatchedFiles:
         Files that could not be used are tried again each time.
         """
         before, self._seen = self._seen, self._digests()
-        if self._seen == before and (self._seen != self._used or self._error):
+        if self._seen == before and (self._seen != self._used or self.error):
             self.reload()
 
     def reload(self) -> bool:
         """Load the files now. False if they can't be used; each reason is logged once."""
         self._seen = self._digests()
-        what = self._name.replace("_", " ")
-        if any(map(_is_pipe, self._paths)):  # to open it again could block the server
-            self._used = self._seen
-            return True
+        what = self.name.replace("_", " ")
         try:
-            self._load()
-        except ConfigurationError as error:
-            if str(error) != self._error:
+            self._load_again()
+        except Exception as error:  # after a bug, the files are not in use either
+            text = str(error)
+            if not isinstance(error, ConfigurationError):
+                text = f"{self._paths[0]} was not read because of a bug ({type(error).__name__})"
+                if text != self.error:
+                    self._log.exception("http_failed", message=f"{text}.")
+            if text != self.error:
                 message = f"The {what} is not valid. The last valid one stays in use."
-                self._log.warning(f"{self._name}_invalid", message=message, error=str(error))
-            self._error = str(error)
+                self._log.warning(f"{self.name}_invalid", message=message, error=text)
+            self.error = text
             return False
-        if self._seen != self._used or self._error:
+        if self._seen != self._used or self.error:
             files = [*map(str, self._paths)]
-            self._log.info(f"{self._name}_changed", message=f"The new {what} is used.", files=files)
-        self._used, self._error = self._seen, ""
+            self._log.info(f"{self.name}_changed", message=f"The new {what} is used.", files=files)
+        self._used, self.error = self._seen, ""
         return True
+
+    def _load_again(self) -> None:
+        """To open a pipe again could block the server."""
+        pipes = [*filter(_is_pipe, self._paths)]
+        if not pipes:
+            self._load()
+            return
+        for path, seen, used in zip(self._paths, self._seen, self._used, strict=False):
+            if seen != used and path not in pipes:
+                raise ConfigurationError(
+                    f"{path} has changed, but the pipe {pipes[0]} can't be read again: restart the"
+                    " server"
+                )
+        self._used = self._seen
 
     def _digests(self) -> list[bytes | None]:
         return [*map(_digest_of, self._paths)]

@@ -51,6 +51,17 @@ class Authority:
         files[1].write_bytes(key.private_bytes(pem, form, serialization.NoEncryption()))
         return files
 
+    def revoke(self, *files: Path, is_der: bool = False) -> bytes:
+        """A list of these certificates. It is past its next update, which must not matter."""
+        then, name = datetime(2020, 1, 1, tzinfo=UTC), f"CN={self._name}"
+        serials = [x509.load_pem_x509_certificate(one.read_bytes()).serial_number for one in files]
+        entries = [x509.RevokedCertificateBuilder(serial, then).build() for serial in serials]
+        signed = x509.CertificateRevocationListBuilder(
+            x509.Name.from_rfc4514_string(name), then, then + timedelta(1), [], entries
+        ).sign(self._key, hashes.SHA256())
+        encodings = serialization.Encoding
+        return signed.public_bytes(encodings.DER if is_der else encodings.PEM)
+
 
 def write_bundle(path: Path, *files: Path) -> None:
     """Give a file the contents of all these."""

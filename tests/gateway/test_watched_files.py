@@ -6,6 +6,7 @@ import json
 import os
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -101,3 +102,21 @@ def test_a_pipe_is_not_read_again(reader: Reader) -> None:
     reader.check(3)
     assert reader.files.reload()
     assert reader.loaded == ["one."]
+
+
+def test_a_change_beside_a_pipe_is_refused(tmp_path: Path) -> None:
+    """It can't be loaded, so it must not look as if it were in force."""
+    os.mkfifo(pipe := tmp_path / "pipe")
+    (path := tmp_path / "file").write_text("one")
+    files = WatchedFiles("text", [pipe, path], lambda: None, Mock())
+    path.write_text("two")
+    assert not files.reload() and "restart" in files.error
+    path.write_text("one")
+    assert files.reload() and not files.error
+
+
+def test_a_bug_is_a_refusal_too(reader: Reader) -> None:
+    """It is logged once, and not at each check."""
+    reader.path.write_bytes(b"\xff.")
+    assert reader.check(5) == ["http_failed", "text_invalid"]
+    assert "UnicodeDecodeError" in reader.files.error

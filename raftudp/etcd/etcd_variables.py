@@ -1,0 +1,32 @@
+"""Finds restrictions in etcd's own environment variables that this server would not have."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+_REPLACEMENTS: Final = {
+    "ETCD_CERT_FILE": "TLS_CERTIFICATE_FILE",
+    "ETCD_AUTO_TLS": "TLS_CERTIFICATE_FILE",
+    "ETCD_TRUSTED_CA_FILE": "CLIENT_CERT_AUTH",  # with it, etcd requires a certificate too
+    "ETCD_CLIENT_CERT_AUTH": "CLIENT_CERT_AUTH",
+    "ETCD_CLIENT_CRL_FILE": "CLIENT_CRL_FILE",
+    "ETCD_CLIENT_CERT_ALLOWED_HOSTNAME": "CLIENT_CERT_ALLOWED_HOSTNAME",
+    "ETCD_TLS_MIN_VERSION": "TLS_MIN_VERSION",
+    "ETCD_CIPHER_SUITES": "TLS_MIN_VERSION",  # etcd's list does not apply to TLS 1.3
+}
+_UNRESTRICTED: Final = ("", "none", "false", "f", "0", "tls1.2")
+
+
+def dropped_restrictions(of_etcd: Mapping[str, str], own: Mapping[str, object]) -> list[str]:
+    """A warning for each. Both arguments have values by the names of variables."""
+    return [
+        f"{theirs} restricts the clients of etcd, but raftudp does not read it. Set RAFTUDP_{ours}"
+        + ("=TLS1.3" if ours == "TLS_MIN_VERSION" else "")
+        for theirs, ours in _REPLACEMENTS.items()
+        if _restricts(of_etcd.get(theirs)) and not _restricts(own.get(f"RAFTUDP_{ours}"))
+    ]
+
+
+def _restricts(value: object) -> bool:
+    return str(value).lower() not in _UNRESTRICTED

@@ -1,0 +1,81 @@
+"""Which certificates of a trusted authority are refused: by revocation lists, and by their names.
+
+OpenSSL's own check of revocation lists is not used. Unlike etcd, it refuses all clients of an
+authority that has no list, or whose list is past its next update.
+"""
+
+from __future__ import annotations
+
+import warnings
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Final, TypeAlias
+
+from cryptography import x509
+
+from raftudp.common.user_files import read_limited
+from raftudp.errors import ConfigurationError
+from raftudp.limits import REVOCATION_LIST_BYTES_MAXIMUM
+
+Revoked: TypeAlias = dict[x509.Name, set[int]]
+"""Serial numbers, by the issuer of their list."""
+_BEGIN: Final = b"-----BEGIN X509 CRL-----"
+
+
+def read_revoked(path: Path) -> Revoked:
+    """One list in DER format, or several in PEM format. Raises ConfigurationError.
+
+    As in etcd, signatures and dates are not checked: a list can only take rights away.
+    """
+    revoked: Revoked = {}
+    try:
+        data = read_limited(path, REVOCATION_LIST_BYTES_MAXIMUM)
+        with warnings.catch_warnings(action="ignore"):  # they would not be lines of the log
+            lists = [x509.load_pem_x509_crl(_BEGIN + each) for each in data.split(_BEGIN)[1:]]
+            for each in lists or [x509.load_der_x509_crl(data)]:
+                revoked.setdefault(each.issuer, set()).update(one.serial_number for one in each)
+    except (OSError, ValueError, x509.InvalidVersion) as error:
+        why = error.strerror if isinstance(error, OSError) else "it is incomplete, or is no list"
+        raise ConfigurationError(
+            f"{path} can't be used as a revocation list ({why}): give one list in DER format, or"
+            " lists in PEM format"
+        ) from None
+    return revoked
+
+
+def first_revoked(
+    revoked: Revoked, sent: Sequence[x509.Certificate], authorities: Sequence[x509.Certificate]
+) -> str | None:
+    """Describes the revoked certificate on which a client depends, if there is one.
+
+    As in etcd, only the serial number counts for the certificates that the client has sent. It can
+    leave out an intermediate one that is among the server's authorities, so those are checked too.
+    """
+    with warnings.catch_warnings(action="ignore"):  # about serial numbers below 1
+        found = [one for one in sent if any(one.serial_number in each for each in revoked.values())]
+        issuers, seen = [each.issuer for each in sent], set()
+        while issuers and not found:
+            seen.add(name := issuers.pop())
+            named = [each for each in authorities if each.subject == name]
+            if all(each.serial_number in revoked.get(each.issuer, ()) for each in named):
+                found = named
+            issuers += [each.issuer for each in named if each.issuer not in seen]
+        if not found:
+            return None
+        return f"'{found[0].subject.rfc4514_string()}' (serial number {found[0].serial_number:X})"
+
+
+def has_allowed_name(names: Collection[tuple[str, str]], allowed: Iterable[str]) -> bool:
+    """Whether a certificate with these `subjectAltName`s is valid for one of the allowed hosts."""
+    return any(_matches(kind, name, host) for kind, name in names for host in allowed)
+
+
+def _matches(kind: str, name: str, host: str) -> bool:
+    with suppress(ValueError):
+        address = ip_address(host.strip("[]"))
+        return kind == "IP Address" and ip_address(name.strip()) == address
+    host = host.lower().removesuffix(".")
+    _, dot, domain = host.partition(".")
+    return kind == "DNS" and name.lower() in (host, f"*.{domain}" if dot else host)

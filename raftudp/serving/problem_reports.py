@@ -1,0 +1,105 @@
+"""Tells `why` about refused files, and `why` and the log about certificates that expire."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import Final
+
+from raftudp.diagnosis.certificate_reports import CertificateReport, RefusedFile
+from raftudp.diagnosis.judgement import expiring_certificate
+from raftudp.errors import ClientError
+from raftudp.limits import CERTIFICATE_REPORT_PREFIX, CERTIFICATE_REPORT_S
+from raftudp.serving.api_server import MONITOR_INTERVAL_S, ApiServer
+from raftudp.serving.certificate import Expiry
+
+LOG_INTERVAL_S: Final = 3_600
+WRITE_INTERVAL_S: Final = CERTIFICATE_REPORT_S / 3
+WRITE_TIMEOUT_S: Final = 2.0
+ERROR_LENGTH_MAXIMUM: Final = 500
+
+
+class ProblemReports:
+    """The reports of one server. While it has no problem, it writes nothing."""
+
+    def __init__(self, name: str, server: ApiServer) -> None:
+        """`name` is this one's among all servers of the cluster."""
+        self._name = name
+        self._server = server
+        self._prefix = CERTIFICATE_REPORT_PREFIX + f"{name}/".encode()
+        self._expiring: dict[str, CertificateReport] = {}
+        self._written: dict[bytes, bytes | None] | None = None
+        """Its keys in the store, once they were listed. A key with None is written again."""
+        self._logged_s = self._renewed_s = 0.0
+
+    async def follow(self) -> None:
+        """Report until this is cancelled. Then take the reports back."""
+        certificate = self._server.certificate
+        try:
+            while True:
+                await self.update(certificate.expiries if certificate else {}, time.time())
+                await asyncio.sleep(MONITOR_INTERVAL_S)
+        finally:
+            if self._written:
+                with suppress(ClientError):
+                    await self._write({})
+
+    async def update(self, expiries: Mapping[str, Expiry], now_s: float) -> None:
+        """Tell what has changed, and repeat the rest from time to time."""
+        before = self._expiring
+        self._expiring = {
+            file: self._report(file, expiry, now_s)
+            for file, expiry in expiries.items()
+            if now_s >= expiry.warning_s
+        }
+        if self._expiring != before or abs(now_s - self._logged_s) >= LOG_INTERVAL_S:
+            self._logged_s = now_s
+            self._write_log()
+        if not self._written:
+            self._renewed_s = now_s
+        elif abs(now_s - self._renewed_s) >= WRITE_INTERVAL_S:
+            self._renewed_s, self._written = now_s, dict.fromkeys(self._written)
+        values = {file: report.encode() for file, report in self._expiring.items()}
+        for files in self._server.watched:
+            if files.error:
+                report = RefusedFile(files.name, files.error[:ERROR_LENGTH_MAXIMUM], self._name)
+                values[f"refused/{files.name}"] = report.encode()
+        with suppress(ClientError):  # the next update tries again
+            await self._write({self._prefix + name.encode(): one for name, one in values.items()})
+
+    def _report(self, file: str, expiry: Expiry, now_s: float) -> CertificateReport:
+        return CertificateReport(
+            f"{datetime.fromtimestamp(expiry.expires_s, UTC):%Y-%m-%dT%H:%M:%SZ}",
+            now_s > expiry.expires_s,
+            file == "authority",
+            expiry.subject,
+            str(expiry.path),
+            self._name,
+        )
+
+    def _write_log(self) -> None:
+        for file, report in self._expiring.items():
+            message = expiring_certificate([report]).text
+            fields = {"file": file, "path": report.path, "expires": report.expires}
+            if report.has_expired:
+                self._server.log.error("certificate_expired", message=message, **fields)
+            else:
+                self._server.log.warning("certificate_expiring", message=message, **fields)
+
+    async def _write(self, wanted: Mapping[bytes, bytes]) -> None:
+        client = self._server.client
+        if self._written is None:  # a process that was killed may have left reports
+            left = await client.list(self._prefix, stale=True, timeout=WRITE_TIMEOUT_S)
+            self._written = dict.fromkeys(item.key for item in left)
+        for key in self._written.keys() - wanted.keys():
+            self._written[key] = None  # the outcome may stay unknown
+            await client.delete(key, timeout=WRITE_TIMEOUT_S)
+            del self._written[key]
+        for key, value in wanted.items():
+            if self._written.get(key) != value:
+                self._written[key] = None
+                await client.put(key, value, ttl=CERTIFICATE_REPORT_S, timeout=WRITE_TIMEOUT_S)
+                self._written[key] = value

@@ -1,0 +1,168 @@
+"""Accepts connections with TLS, and tells a refused client and the log why it was refused.
+
+The servers of asyncio and uvloop can't do that. After a failed handshake, they close the connection
+without sending OpenSSL's alert, and report neither the error nor the address.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import ssl
+import time
+import weakref
+from collections.abc import Callable
+from contextlib import nullcontext, suppress
+from contextvars import ContextVar
+from typing import Any, Final
+
+from raftudp.serving.certificate import Certificate
+from raftudp.serving.server_log import ServerLog
+from raftudp.serving.tls_alerts import AlertWriter
+from raftudp.serving.tls_refusals import WITHOUT_TLS, Refusal, TlsRefusals, refusal_of
+
+LINGER_S: Final = 1.0
+"""A refused client may still be sending. A close would cause a reset, which discards the alert."""
+ACCEPT_PAUSE_S: Final = 1.0
+_SHUTDOWN_TIMEOUT_S: Final = 86_400
+"""The default of 30 s would cut off the last answer to a slow reader. `Connection` ends stalls."""
+_USE_TLS: Final = b"This port needs TLS: use a URL with https://\n"
+_PLAIN_ANSWER: Final = (
+    b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: text/plain\r\n"
+    b"content-length: %d\r\n\r\n%b" % (len(_USE_TLS), _USE_TLS)
+)
+_ON_REFUSAL: Final[ContextVar[Callable[[Refusal], None]]] = ContextVar("on_refusal")
+"""The event loop passes nothing else from a connection to its `wrap_bio`."""
+
+
+class _Handshake:
+    """Takes the place of `do_handshake` for one connection, until that has a result."""
+
+    def __init__(
+        self,
+        certificate: Certificate,
+        tls: ssl.SSLObject,
+        incoming: ssl.MemoryBIO,
+        outgoing: ssl.MemoryBIO,
+    ) -> None:
+        self._certificate = certificate
+        self._incoming, self._outgoing = incoming, outgoing
+        self._on_refusal = _ON_REFUSAL.get()
+        # With a cycle, the memory of refused clients would wait for the garbage collector.
+        self._tls: ssl.SSLObject = weakref.proxy(tls)
+        self._alerts = AlertWriter(self._tls)
+        self._is_refused = False
+
+    def step(self) -> None:
+        """For the event loop, a refused handshake never ends. So it sends the alert."""
+        if self._incoming.pending and not self._is_refused:
+            if (refusal := self._continue()) is None:
+                del vars(self._tls)["do_handshake"]
+                return
+            self._is_refused = True
+            self._on_refusal(refusal)
+        self._incoming.read()
+        raise ssl.SSLWantReadError
+
+    def _continue(self) -> Refusal | None:
+        """Raises SSLWantReadError until the handshake has a result."""
+        try:
+            with self._alerts.noting_secret() if self._certificate.has_rules else nullcontext():
+                ssl.SSLObject.do_handshake(self._tls)
+        except ssl.SSLWantReadError:
+            raise
+        except ssl.SSLError as error:
+            if (failure := refusal_of(error)) is WITHOUT_TLS:
+                self._send_instead(_PLAIN_ANSWER)
+            return failure
+        if refusal := self._certificate.check_new(self._tls, time.time()):
+            self._send_instead(self._alerts.record(refusal.reason))
+        return refusal
+
+    def _send_instead(self, data: bytes) -> None:
+        self._outgoing.read()
+        self._outgoing.write(data)
+
+
+class _LatestContext(ssl.SSLContext):
+    """Gives each new connection to the context of the latest files.
+
+    To change the context in `sni_callback` is not enough. Sessions would stay with the first one,
+    and a caller could resume its session after its authority was removed.
+    """
+
+    certificate: Certificate
+
+    def wrap_bio(
+        self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, *_others: Any, **_options: Any
+    ) -> ssl.SSLObject:
+        """The event loop calls this for each connection."""
+        tls = self.certificate.context.wrap_bio(incoming, outgoing, server_side=True)
+        vars(tls)["do_handshake"] = _Handshake(self.certificate, tls, incoming, outgoing).step
+        return tls
+
+
+class TlsListener:
+    """Accepts connections until it is closed. A protocol hears only of accepted clients."""
+
+    def __init__(
+        self,
+        listener: socket.socket,
+        new_protocol: Callable[[], asyncio.Protocol],
+        certificate: Certificate,
+        refusals: TlsRefusals,
+        log: ServerLog,
+    ) -> None:
+        self._listener = listener
+        self._new_protocol = new_protocol
+        self._refusals = refusals
+        self._log = log
+        self._context = _LatestContext(ssl.PROTOCOL_TLS_SERVER)
+        self._context.certificate = certificate
+        self._loop = asyncio.get_running_loop()
+        self._handshakes: set[asyncio.Task[None]] = set()
+        listener.setblocking(False)
+        self._listen_after(0)
+
+    def close(self) -> None:
+        """Close the port, and end the handshakes that are running."""
+        self._start.cancel()
+        self._loop.remove_reader(self._listener)
+        self._listener.close()
+        for task in self._handshakes:
+            self._loop.call_soon(task.cancel)  # it must start first, to close its socket
+
+    def _listen_after(self, pause_s: float) -> None:
+        loop = self._loop
+        self._start = loop.call_later(pause_s, loop.add_reader, self._listener, self._accept)
+
+    def _accept(self) -> None:
+        """One in each event-loop iteration, so that handshakes don't delay running requests."""
+        try:
+            tcp, address = self._listener.accept()
+        except (BlockingIOError, ConnectionError):
+            return
+        except OSError as error:  # such as too many open files
+            message = "The server can't accept connections. It tries again."
+            self._log.warning("accept_failed", message=message, error=str(error))
+            self._loop.remove_reader(self._listener)
+            self._listen_after(ACCEPT_PAUSE_S)
+            return
+        task = self._loop.create_task(self._connect(tcp, address[0]))
+        self._handshakes.add(task)
+        task.add_done_callback(self._handshakes.discard)
+
+    async def _connect(self, tcp: socket.socket, address: str) -> None:
+        def on_refusal(refusal: Refusal) -> None:
+            self._refusals.note(refusal, address, time.monotonic())
+            timeout.reschedule(self._loop.time() + LINGER_S)
+
+        _ON_REFUSAL.set(on_refusal)
+        with suppress(OSError):  # it was refused or has gone, as the check of a load balancer does
+            async with asyncio.timeout(None) as timeout:
+                await self._loop.connect_accepted_socket(
+                    self._new_protocol,
+                    tcp,
+                    ssl=self._context,
+                    ssl_shutdown_timeout=_SHUTDOWN_TIMEOUT_S,
+                )

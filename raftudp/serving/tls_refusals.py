@@ -1,0 +1,87 @@
+"""Why callers are refused by TLS: the reasons, their metric and their lines in the log."""
+
+from __future__ import annotations
+
+import ssl
+from collections import defaultdict
+from enum import StrEnum, auto
+from typing import Final, NamedTuple
+
+from raftudp.serving.server_log import ServerLog
+
+LOG_INTERVAL_S: Final = 60
+LOGGED_ADDRESSES_MAXIMUM: Final = 10
+"""For each reason and interval. Anybody who reaches the port can cause these lines."""
+_TIME_ERRORS: Final = (9, 10)
+_ISSUER_ERRORS: Final = (2, 7, 18, 19, 20, 21)
+"""OpenSSL's `X509_V_ERR_` numbers."""
+
+
+class Reason(StrEnum):
+    """The label of the metric."""
+
+    EXPIRED = auto()
+    UNKNOWN_AUTHORITY = auto()
+    REVOKED = auto()
+    NAME_NOT_ALLOWED = auto()
+    INVALID_CERTIFICATE = auto()
+    NO_CERTIFICATE = auto()
+    PLAIN_TEXT = auto()
+    CLIENT_ALERT = auto()
+    PROTOCOL = auto()
+
+
+class Refusal(NamedTuple):
+    """Why one caller is refused."""
+
+    reason: Reason
+    text: str
+
+
+WITHOUT_CERTIFICATE: Final = Refusal(Reason.NO_CERTIFICATE, "it has sent no certificate")
+WITHOUT_TLS: Final = Refusal(Reason.PLAIN_TEXT, "it does not use TLS. Give it a URL with https://")
+
+
+def refusal_of(error: ssl.SSLError) -> Refusal:
+    """Explains why OpenSSL has ended a handshake."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        if error.verify_code in _ISSUER_ERRORS:
+            text = f"its authority is not in --tls-client-ca-file ({error.verify_message})"
+            return Refusal(Reason.UNKNOWN_AUTHORITY, text)
+        reason = Reason.EXPIRED if error.verify_code in _TIME_ERRORS else Reason.INVALID_CERTIFICATE
+        return Refusal(reason, f"its certificate is not valid ({error.verify_message})")
+    words = (error.reason or "unknown error").lower().replace("_", " ")
+    if " alert " in words:
+        text = f"it has ended the handshake ({words}). Check that it trusts this server"
+        return Refusal(Reason.CLIENT_ALERT, text)
+    if words in ("http request", "https proxy request", "wrong version number"):
+        return WITHOUT_TLS
+    return Refusal(Reason.PROTOCOL, f"the handshake has failed ({words})")
+
+
+class TlsRefusals:
+    """Counts all refusals, and logs the first of each address and reason in an interval."""
+
+    def __init__(self, log: ServerLog) -> None:
+        self._log = log
+        self.counts = dict.fromkeys(Reason, 0)
+        self._logged: defaultdict[Reason, set[str]] = defaultdict(set)
+        self._interval_end_s = float("-inf")
+
+    def note(self, refusal: Refusal, address: str, now_s: float) -> None:
+        """`now_s` is monotonic."""
+        self.counts[refusal.reason] += 1
+        if now_s >= self._interval_end_s:
+            self._interval_end_s = now_s + LOG_INTERVAL_S
+            self._logged.clear()
+        logged = self._logged[refusal.reason]
+        if address not in logged and len(logged) < LOGGED_ADDRESSES_MAXIMUM:
+            logged.add(address)
+            self._log.warning(
+                "tls_refused",
+                message="A client was refused.",
+                address=address,
+                reason=refusal.reason.value,
+                error=refusal.text,
+                total=self.counts[refusal.reason],
+            )
