@@ -64,7 +64,13 @@ _STATUS = ShellCommand(
     "server_status",
     options=(CommandOption("--live", "update it every second, with the latest events"),),
 )
-_WHY = ShellCommand(("why",), (), "why the cluster fails, and what to do", "why")
+_WHY = ShellCommand(
+    ("why",),
+    (),
+    "why the cluster fails, and what to do",
+    "why",
+    options=(CommandOption("--check", "fail if there is any problem"),),
+)
 _START = ShellCommand(
     ("start",),
     (_NAME._replace(repeated=True),),

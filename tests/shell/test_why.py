@@ -8,9 +8,11 @@ import pytest
 
 from raftudp.client.session.roster import Roster
 from raftudp.diagnosis.advice import QUORUM_LOST
+from raftudp.diagnosis.certificate_reports import CertificateReport
 from raftudp.diagnosis.commands import Places, Prompt
 from raftudp.diagnosis.failed_request import Condition
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
+from raftudp.limits import CERTIFICATE_REPORT_PREFIX
 from raftudp.local.process_failure import ProcessFailure
 from raftudp_shell.command_results import ExitStatus
 from raftudp_shell.commands.why import reason_to_wait
@@ -27,6 +29,15 @@ def test_for_people(capsys: Captured) -> None:
     assert cause == "No cluster was created yet."
     assert servers == ["  ss-0: is empty", "  ss-1: is empty", "  ss-2: is empty"]
     assert following == "Next, run:" and command.startswith("raftudp init --servers ss-0=")
+
+
+def test_check_fails_for_each_problem() -> None:
+    """For a script that watches the cluster."""
+    cluster = FakeCluster()
+    assert run(cluster, "why --check") is ExitStatus.DONE
+    report = CertificateReport("2020-01-01T00:00:00Z", True, False, "CN=a", "/a", "host:1")
+    cluster.values[CERTIFICATE_REPORT_PREFIX + b"a"] = report.encode(), 1
+    assert run(cluster, "why --check") is ExitStatus.FAILED
 
 
 def test_for_programs(capsys: Captured) -> None:

@@ -12,7 +12,7 @@ from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.reports import Explanation
 from raftudp.diagnosis.server_lines import explanation_of
 from raftudp.errors import NoAnswer, NotDone, RaftudpError
-from raftudp_shell.command_results import CommandResult, FailedCommand
+from raftudp_shell.command_results import CommandResult, ExitStatus, FailedCommand
 from raftudp_shell.context import CommandContext
 from raftudp_shell.findings import evidence_of, stopped_servers, urgent_advice
 
@@ -22,8 +22,8 @@ STATUS_TIMEOUT_S: Final = 0.5
 """A waiting command shows its reason after a second."""
 
 
-def run(context: CommandContext) -> CommandResult:
-    """`why`."""
+def run(context: CommandContext, *, check: str = "") -> CommandResult:
+    """`why`. Without `--check` it succeeds for each cause, because scripts read its answer."""
     evidence, found = investigate(lambda: evidence_of(context, votes=True))
     explanation = explanation_of(evidence, found)
     servers = [f"  {each.name}: {each.text}" for each in explanation.servers]
@@ -36,7 +36,8 @@ def run(context: CommandContext) -> CommandResult:
     is_command_first = context.is_terminal and remedy is not None and servers
     details = [*steps, "\nServers:", *servers] if is_command_first else [*servers, *steps]
     lines = [explanation.text, *details]
-    return CommandResult("\n".join(filter(None, lines)), [why_fields(explanation)])
+    status = ExitStatus.failed_if(bool(check) and found.cause != "none")
+    return CommandResult("\n".join(filter(None, lines)), [why_fields(explanation)], status)
 
 
 def failed_fields(_failed: FailedCommand) -> JsonObject:
