@@ -147,6 +147,8 @@ etcd:
   # As etcd's --client-cert-auth: admit every certificate that was signed by ca.crt, and nobody else.
   # Set usersSecret too. Without it, certificates with unknown names have all rights.
   clientCertAuth: false
+  # As etcd's --client-crl-file: a Secret with a revocation list in the field ca.crl.
+  clientCrlSecret: ""
   # As for the gateway. Both can have the same Secret.
   usersSecret: ""
   disruptionBudget: true

@@ -19,6 +19,7 @@ from raftudp.common.user_files import read_limited
 from raftudp.common.user_text import decode
 from raftudp.errors import ConfigurationError, RaftudpError, TextError
 from raftudp.etcd.etcd_settings import EtcdSettings
+from raftudp.etcd.etcd_variables import SETTINGS_OF_ETCD, dropped_restrictions, variables_in
 from raftudp.etcd.loading import etcd_api
 from raftudp.limits import KEY_FILE_BYTES_MAXIMUM
 from raftudp.network.addresses import HostPort, parse_host_port
@@ -141,6 +142,15 @@ def setup(
         raise WrongSettings(f"nothing was changed: {error}") from None
     except (RaftudpError, OSError) as error:
         raise click.ClickException(f"the setup is not complete: {error}") from None
+    if etcd:
+        _warn_of_dropped_restrictions(root or Path("/"))
+
+
+def _warn_of_dropped_restrictions(root: Path) -> None:
+    own = root / SETTINGS / f"{ETCD}.env"
+    for path in SETTINGS_OF_ETCD:
+        for text in dropped_restrictions(variables_in(root / path), variables_in(own)):
+            click.echo(f"Warning: {root / path}: {text} in {own}.", err=True)
 
 
 def _read(option: str, path: str | None) -> str | None:

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Final
 
+SETTINGS_OF_ETCD: Final = ("etc/default/etcd", "etc/etcd/etcd.conf")
+"""Where the packages of Debian and Red Hat have them."""
+_VARIABLE: Final = re.compile(r"""^[ \t]*(?:export )?(\w+) *= *["']?([^"'\s]*)""", re.MULTILINE)
 _REPLACEMENTS: Final = {
     "ETCD_CERT_FILE": "TLS_CERTIFICATE_FILE",
     "ETCD_AUTO_TLS": "TLS_CERTIFICATE_FILE",
@@ -26,6 +31,14 @@ def dropped_restrictions(of_etcd: Mapping[str, str], own: Mapping[str, object]) 
         for theirs, ours in _REPLACEMENTS.items()
         if _restricts(of_etcd.get(theirs)) and not _restricts(own.get(f"RAFTUDP_{ours}"))
     ]
+
+
+def variables_in(path: Path) -> dict[str, str]:
+    """Those in a file of settings for systemd. There are none if it can't be read."""
+    try:
+        return dict(_VARIABLE.findall(path.read_text("utf-8-sig", errors="replace")))
+    except OSError:
+        return {}
 
 
 def _restricts(value: object) -> bool:

@@ -43,6 +43,7 @@ _ETCD_HINTS: Final = f"""\
 #RAFTUDP_TLS_CLIENT_CA_FILE=/{SETTINGS}/tls/ca.crt
 # Use CLIENT_CERT_AUTH with USERS_FILE. Without it, certificates with unknown names have all rights.
 #RAFTUDP_CLIENT_CERT_AUTH=true
+#RAFTUDP_CLIENT_CRL_FILE=/{SETTINGS}/tls/ca.crl
 #RAFTUDP_USERS_FILE=/{SETTINGS}/users.toml
 """
 _COMMAND_HEADER: Final = (

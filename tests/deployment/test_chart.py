@@ -42,7 +42,7 @@ EVERYTHING = (
     "prometheusRule.enabled=true,grafanaDashboard.enabled=true,etcd.enabled=true",
     "commonLabels.team=shop,commonLabels.year=2026,commonAnnotations.owner=me",
     "gateway.replicaCount=2,gateway.usersSecret=users,etcd.usersSecret=users",
-    "etcd.tlsSecret=tls,etcd.clientCertAuth=true",
+    "etcd.tlsSecret=tls,etcd.clientCertAuth=true,etcd.clientCrlSecret=crl",
 )
 
 
@@ -220,6 +220,7 @@ def test_prometheus_reaches_replicas_and_gateways() -> None:
         ("machine.configMap=bank", "--set machine.class=MODULE:CLASS"),
         ("gateway.ingress.enabled=true", "gateway.ingress.host=HOST"),
         ("etcd.enabled=true,etcd.clientCertificates=true", "etcd.tlsSecret=NAME"),
+        ("etcd.enabled=true,etcd.clientCrlSecret=crl", "etcd.clientCertAuth=true"),
         ("etcd.enabled=true,etcd.clientCertAuth=true", "etcd.tlsSecret=NAME"),
         ("serviceAccount.create=false", "serviceAccount.name=NAME"),
         ("prometheusRule.enabled=true", "--set serviceMonitor.enabled=true"),
@@ -407,7 +408,8 @@ def test_servers_read_certificates_and_users_from_whole_secrets() -> None:
     pods = pod_specs(templated(*EVERYTHING))
     assert environment_of(pods["a-raftudp-etcd"])["RAFTUDP_CLIENT_CERT_AUTH"] == "true"
     common = {"TLS_CERTIFICATE": "tls", "TLS_KEY": "tls", "USERS": "users"}
-    for name, files in (("http", common), ("etcd", common | {"TLS_CLIENT_CA": "tls"})):
+    of_clients = {"TLS_CLIENT_CA": "tls", "CLIENT_CRL": "crl"}
+    for name, files in (("http", common), ("etcd", common | of_clients)):
         pod = pods[f"a-raftudp-{name}"]
         secrets = {one["name"]: one["secret"]["secretName"] for one in pod["volumes"]}
         mounts = {one["mountPath"]: one for one in pod["containers"][0]["volumeMounts"]}

@@ -112,6 +112,18 @@ groups:
           summary: "{{ $labels.job }} had no backup for 26 hours."
           description: Take one now with `raftudp backup`. Then read the log of the CronJob or the timer that should have taken it.
 
+      - alert: RaftudpFileRefused
+        expr: |
+          group by (namespace, job, instance, pod, file) (
+            raftudp_file_refused{job=~".+"} == 1 or raftudp_http_file_refused{job=~".+"} == 1
+          )
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ or $labels.pod $labels.instance }} can't use its {{ $labels.file }}, so changes in it are not in force."
+          description: Run `raftudp why`, and repair the file before the next restart. Users and keys that you removed from it still work.
+
       # The rest is about gateways and servers for etcd's API.
       - alert: RaftudpNoServerReady
         expr: |

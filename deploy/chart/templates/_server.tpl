@@ -130,6 +130,11 @@ spec:
               mountPath: /etc/raftudp/tls
               readOnly: true
             {{- end }}
+            {{- if $values.clientCrlSecret }}
+            - name: revoked
+              mountPath: /etc/raftudp/revoked
+              readOnly: true
+            {{- end }}
             {{- if $values.usersSecret }}
             - name: users
               mountPath: /etc/raftudp/users
@@ -149,6 +154,12 @@ spec:
                 path: token
         {{- with $values.tlsSecret }}
         - name: tls
+          secret:
+            secretName: {{ . }}
+            defaultMode: 0440
+        {{- end }}
+        {{- with $values.clientCrlSecret }}
+        - name: revoked
           secret:
             secretName: {{ . }}
             defaultMode: 0440

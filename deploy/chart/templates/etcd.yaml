@@ -16,6 +16,12 @@
 {{- end -}}
 {{- end -}}
 {{- if $etcd.clientCertAuth }}{{ $_ := set $settings "RAFTUDP_CLIENT_CERT_AUTH" "true" }}{{ end -}}
+{{- if $etcd.clientCrlSecret -}}
+{{- if not (or $etcd.clientCertAuth $etcd.clientCertificates) -}}
+{{- fail "etcd.clientCrlSecret needs client certificates. Add --set etcd.clientCertAuth=true." -}}
+{{- end -}}
+{{- $_ := set $settings "RAFTUDP_CLIENT_CRL_FILE" "/etc/raftudp/revoked/ca.crl" -}}
+{{- end -}}
 # etcd's API at {{ $names.prefix }}-etcd:{{ $etcd.service.port }}. The port has gRPC and JSON, so its name is not `http`: a service mesh
 # would take that for HTTP/1.1 only.
 {{ include "raftudp.server" (list . $etcd (dict "component" "etcd" "command" "etcd" "port" 2379 "portName" "client" "settings" $settings)) }}
