@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Hashable
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.consensus.state import NEVER
 from raftudp.limits import MIB, REPEATED_WITHIN_US
@@ -26,6 +26,15 @@ READERS_MAXIMUM: Final = 8_192
 INTERVAL_US: Final = 250_000
 
 
+class _Hold(NamedTuple):
+    """A reader needs the changes after a revision, until a time."""
+
+    after: int
+    until_us: int
+    is_shared: bool = False
+    """Whether it stands for several lists. Then a last page does not say that all have ended."""
+
+
 class HistoryRelease:
     """For one instance. Revisions are log indexes here."""
 
@@ -33,8 +42,7 @@ class HistoryRelease:
         self._state_machine = state_machine
         self.now_us = 0
         """The caller sets it before anything is read."""
-        self._readers: OrderedDict[Hashable, tuple[int, int]] = OrderedDict()
-        """Each needs the changes after a revision, until a time."""
+        self._readers: OrderedDict[Hashable, _Hold] = OrderedDict()
         self.given_up = 0
         """The latest `Compact` that `note_compact` has seen."""
         self._recent = (0, 0)
@@ -47,23 +55,27 @@ class HistoryRelease:
         """Call this when the history's `given_up` differs."""
         self.given_up, self.next_deadline_us = self._state_machine.history.given_up, 0
 
-    def note_page(self, reader: Hashable, revision: int, *, has_more: bool) -> None:
+    def note_page(self, reader: Hashable, revision: int, *, is_first: bool, has_more: bool) -> None:
         """A page of a list was read. The last one may be lost, and be asked for again."""
-        if has_more or (reader, revision) in self._readers:
-            wait_us = NEXT_PAGE_US if has_more else REPEATED_WITHIN_US
-            self._hold((reader, revision), revision, wait_us)
+        hold, soon_us = self._readers.get((reader, revision)), self.now_us + REPEATED_WITHIN_US
+        if hold is None and not has_more:
+            return
+        is_shared = hold is not None and hold.until_us > soon_us and (is_first or hold.is_shared)
+        until_us = self.now_us + NEXT_PAGE_US if has_more or is_shared else soon_us
+        self._hold((reader, revision), _Hold(revision, until_us, is_shared))
 
     def note_watch(self, after: int) -> None:
         """A watch has got only a part of the changes after this revision."""
         interval = self.now_us // INTERVAL_US  # its watches count as one reader
-        earlier, _ = self._readers.get(interval, (after, 0))
-        self._hold(interval, min(after, earlier), REPEATED_WITHIN_US)
+        if earlier := self._readers.get(interval):
+            after = min(after, earlier.after)
+        self._hold(interval, _Hold(after, self.now_us + REPEATED_WITHIN_US))
 
-    def _hold(self, reader: Hashable, after: int, wait_us: int) -> None:
+    def _hold(self, reader: Hashable, hold: _Hold) -> None:
         readers = self._readers
-        readers[reader] = after, self.now_us + wait_us
+        readers[reader] = hold
         readers.move_to_end(reader)
-        if len(readers) > READERS_MAXIMUM or next(iter(readers.values()))[1] <= self.now_us:
+        if len(readers) > READERS_MAXIMUM or next(iter(readers.values())).until_us <= self.now_us:
             readers.popitem(last=False)
 
     def step(self, now_us: int) -> int:
@@ -72,7 +84,7 @@ class HistoryRelease:
         if now_us >= self._recent[1]:
             self._settled = min(self._recent[0], self.given_up)
             self._recent = self.given_up, now_us + LATEST_KEPT_US
-        held = [after for after, until_us in self._readers.values() if until_us > now_us]
+        held = [after for after, until_us, _ in self._readers.values() if until_us > now_us]
         unread, changes = min([self.given_up, *held]), store.history.changes
         # A watch may still start with the changes of the revision that `Compact` has named.
         work = (

@@ -125,7 +125,8 @@ def _keep_history(
         index = page.revision
         if not page.has_indexes:
             index = revisions.continued(index) - revisions.offset
-        release.note_page((origin.process, wanted.fetch.end), index, has_more=has_more)
+        reader = origin.process, wanted.fetch.end
+        release.note_page(reader, index, is_first=wanted.entries is None, has_more=has_more)
 
 
 def _is_of_old_client(request: RangeRead) -> bool:

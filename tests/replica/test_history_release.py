@@ -113,6 +113,17 @@ def test_compact_does_not_stop_a_list_that_has_begun(store: Store, is_finished: 
     assert store.changes_mib < 2
 
 
+def test_the_end_of_one_list_does_not_stop_an_equal_one(store: Store) -> None:
+    """The callers of a server have the same process, and often the same range and revision."""
+    slow, fast = store.page(b"k"), store.page(b"a")
+    store.page(b"k49", fast.revision)
+    store.write(1)
+    store.compact(30 * SECOND)
+    assert store.page(b"k20", slow.revision).page.keys
+    store.cluster.run(61 * SECOND)
+    assert store.changes_mib < 2
+
+
 def test_compact_does_not_stop_a_watch_that_is_catching_up(store: Store) -> None:
     """What it has read is freed."""
     place = Place(store.keys.revision)
