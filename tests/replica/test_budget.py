@@ -12,7 +12,7 @@ from raftudp.encoding.changes import decode_changes
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.encoding.records import decode_command
 from raftudp.encoding.snapshots import SnapshotDecoder
-from raftudp.feature_level import KEYSPACE
+from raftudp.feature_level import KEYSPACE, LEVEL_SUPPORTED
 from raftudp.limits import REPEATED_WITHIN_US, UNAPPLIED_SHARES_MAXIMUM
 from raftudp.replica import intake, range_requests, write_requests
 from raftudp.replica.applier import Applier
@@ -40,8 +40,13 @@ KEYS = [b"key-%03d" % number for number in range(200)]
 ALL_KEYS = k.Range(b"key", b"kez", None, False)
 
 
-def small_shares(size: int = 1, compaction: Compaction = Compaction()) -> InMemoryCluster:  # noqa: B008  # immutable
-    cluster = InMemoryCluster(size, compaction, body_bytes=60_000).create_cluster()
+def small_shares(
+    size: int = 1,
+    compaction: Compaction = Compaction(),  # noqa: B008  # immutable
+    level: int = LEVEL_SUPPORTED,
+) -> InMemoryCluster:
+    cluster = InMemoryCluster(size, compaction, body_bytes=60_000)
+    cluster.run_version(level).create_cluster()
     InMemoryClient(cluster).command(cluster.leader(), w.RaiseLevel(KEYSPACE))
     for node in cluster.nodes.values():
         node.replica.budget.share = SHARE

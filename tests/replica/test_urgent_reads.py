@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.feature_level import KEYSPACE, LEVEL_SUPPORTED
 from raftudp.limits import TOKEN_RECORD_PREFIX
 from raftudp.store.commands import CompareAndSet, Delete, Operation, Put, PutLeased, Transaction
 from raftudp.store.keys import commands as k
@@ -20,14 +20,15 @@ GET_TOKEN = w.Read(False, (w.GetRequest(1, TOKEN),))
 class BusyLeader:
     """It has a token, and the lease 7 with one key."""
 
-    def __init__(self) -> None:
-        self.cluster = small_shares()
+    def __init__(self, level: int = LEVEL_SUPPORTED) -> None:
+        self.cluster = small_shares(level=level)
         self.leader = self.cluster.leader()
-        InMemoryClient(self.cluster).command(self.leader, w.RaiseLevel(LEVEL_SUPPORTED))
+        InMemoryClient(self.cluster).command(self.leader, w.RaiseLevel(level))
         self.writer, self.reader = self.cluster.connect(), self.cluster.connect()
         leased = k.Txn((), (k.PutKey(b"leased", b"", 7),))
         self.writer.execute(Put(TOKEN, b"old"), k.GrantLease(7, 10_000), leased)
         self.finish()
+        assert state_of(self.leader).level == level
 
     def begin(self, *waiting: Operation) -> None:
         """Begin a long command. These are committed behind it."""
@@ -109,6 +110,37 @@ def test_the_read_of_a_token_waits_for_its_change(
     busy.begin(change)
     assert not busy.ask(GET_TOKEN)
     assert only(busy.finish(), w.ReadAnswer).results[0].value == value
+
+
+@pytest.mark.parametrize("is_changed", [False, True])
+def test_the_read_of_a_token_at_the_level_of_version_0_5(is_changed: bool) -> None:
+    """An upgraded cluster may still have it. The change is a command in several entries."""
+    busy = BusyLeader(KEYSPACE)
+    busy.writer.execute(k.Txn((), tuple(k.PutKey(b"%d" % n, b"", 7) for n in range(2_000))))
+    busy.finish()
+    begin(busy.writer, k.RevokeLease(7))
+    if is_changed:
+        busy.writer.execute(Put(TOKEN, bytes(20_000)))
+        assert not busy.ask(GET_TOKEN)
+        assert only(busy.finish(), w.ReadAnswer).results[0].value != b"old"
+    else:
+        assert only(busy.ask(GET_TOKEN), w.ReadAnswer).results[0].value == b"old"
+
+
+def test_the_read_of_a_token_waits_for_the_last_part_of_its_change() -> None:
+    """The earlier parts are applied already, and the last one can't be decoded alone."""
+    busy = BusyLeader(KEYSPACE)
+    begin(busy.writer, Transaction((), (*set_all(bytes(100)).puts, (TOKEN, b"new")), ()))
+    assert not busy.ask(GET_TOKEN)
+    assert only(busy.finish(), w.ReadAnswer).results[0].value == b"new"
+
+
+def test_the_read_of_a_token_waits_for_the_end_of_its_lease(busy: BusyLeader) -> None:
+    """Only a restore can give it one."""
+    busy.writer.execute(k.RestoreKey(TOKEN, b"old", b"new", 1, 1, 7))
+    busy.begin(k.RevokeLease(7))
+    assert not busy.ask(GET_TOKEN)
+    assert only(busy.finish(), w.ReadAnswer).results[0].value is None
 
 
 def test_a_check_of_rights_does_not_wait(busy: BusyLeader) -> None:
