@@ -42,7 +42,7 @@ class LeaseRights:
     async def _check(self, lease: int, prefixes: tuple[bytes, ...]) -> None:
         self._permitted.pop((lease, prefixes), None)
         try:
-            await self._space.check_lease(lease, prefixes)
+            await self._space.check_lease(lease, prefixes, is_urgent=True)
         except LeaseNotFound:
             return
         self._permitted[lease, prefixes] = time.monotonic() + REMEMBERED_S * (1 + lease % 97 / 97)

@@ -268,7 +268,7 @@ class Caller(KnownCaller):
         """Start the time to live of a lease again. This has no audit line."""
         within, keys = await self._permit_leases(), self._server.client.keys
         if b"" not in within:
-            await keys.check_lease(lease, within)
+            await keys.check_lease(lease, within, is_urgent=True)
         return await keys.keep_alive(lease)
 
     async def revoke_lease(self, lease: int) -> int:

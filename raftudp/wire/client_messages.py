@@ -517,8 +517,8 @@ class LeaseRequest(NamedTuple):
 
     @property
     def is_check(self) -> bool:
-        """Whether it is part of a check of rights. A check begins at `LOWEST_KEY`, and continues at
-        the end of a prefix. A listing begins with no bytes, and continues just after a key.
+        """Whether it is part of a check of rights. An urgent check begins at `LOWEST_KEY`. Checks
+        continue at the end of a prefix. A listing begins with no bytes, and continues after a key.
 
         The leader answers a check with the keys that it has, also in the middle of a long command.
         """

@@ -443,12 +443,14 @@ class Keyspace:
         return results
 
     async def check_lease(
-        self, lease: int, within: Prefixes, *, timeout: float | None = None
+        self, lease: int, within: Prefixes, *, is_urgent: bool = False, timeout: float | None = None
     ) -> None:
         """Raise LeaseForbidden if a lease now has a key without one of these prefixes. It reads one
         short page for each prefix at most. Raises LeaseNotFound.
+
+        An urgent check may miss keys that the leader has not applied yet. It is only for renewals.
         """
-        first = wire.LOWEST_KEY
+        first = wire.LOWEST_KEY if is_urgent else b""
         while first != ABOVE_ALL_KEYS:
             page = await self._read(wire.LeaseRequest(0, lease, first), wire.LeaseAnswer, timeout)
             if not all(key.startswith(within) for key in page.keys):
