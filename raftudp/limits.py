@@ -404,9 +404,19 @@ ETCD_CALLS_MAXIMUM = 1_024
 ETCD_SERVER_CALLS_MAXIMUM = 8_192
 """Running calls of all connections together, besides the first few of each. Further ones wait."""
 ETCD_WAITING_BYTES_MAXIMUM = 96 * MIB
-"""The memory of those calls: enough for over 16,000 small ones. Further ones are refused."""
+"""The memory of those calls for one token: enough for over 16,000 small ones. All tokens together
+get a third more. Further calls are refused.
+"""
+ETCD_OPEN_CALLS_MAXIMUM = 36_864
+"""Running and waiting calls, and those whose caller has yet to send or to read."""
+ETCD_UNCOUNTED_BYTES = 4 * KIB
+"""An answer up to this size reserves no memory. The limits of calls count it."""
+ETCD_CONNECTION_BYTES = 256 * KIB
+"""A connection gets so much for small answers, and for events, whatever the others have taken."""
+ETCD_EVENT_BYTES_MINIMUM = 16 * MIB
+"""The memory for unsent events, if that for answers is small."""
 ETCD_STREAMS_MAXIMUM = 16_384
-"""Calls of Watch and LeaseKeepAlive at one server."""
+"""At one server, for each kind: watches, renewals, and waits for locks."""
 ETCD_SERVER_PREFIX = SYSTEM_PREFIX + b"etcd-servers/"
 """The keys in which these servers announce their addresses begin with this."""
 ETCD_WATCHES_MAXIMUM = 262_144
@@ -427,7 +437,9 @@ HTTP_WATCHES_MAXIMUM = 4_096
 """Each has a connection."""
 HTTP_TOKEN_WATCHES_MAXIMUM = 3_072
 """For a token without a limit of its own."""
-HTTP_LOCK_WAITS_MAXIMUM = 1_024
+HTTP_LOCK_WAITS_MAXIMUM = 1_536
+HTTP_TOKEN_LOCK_WAITS_MAXIMUM = 1_024
+"""For a token without a limit of its own."""
 HTTP_LOCK_WAIT_S_MAXIMUM = 3_600
 HTTP_TRANSFER_TIMEOUT_S = 30
 """For the head of a request, and for a caller that has stopped sending its body or reading."""

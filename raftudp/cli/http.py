@@ -27,7 +27,7 @@ from raftudp_shell.entry import WrongSettings
     show_default=False,
     metavar="[NAME=]N,...",
     help="How many requests of each token, or of the named one, may wait for a lock."
-    "  [default: no limit]",
+    "  [default: 1024]",
 )
 def http(*, waiting_locks_per_token: str, **options: Any) -> None:
     """Run an HTTP gateway, until SIGTERM or Ctrl-C stops it.

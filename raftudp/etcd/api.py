@@ -29,10 +29,11 @@ from raftudp.etcd.json_call import JsonCall, error_response
 from raftudp.etcd.messages import Proto
 from raftudp.etcd.methods import BY_JSON_PATH, Method, grpc_method, unimplemented
 from raftudp.etcd.shared_state import SharedState
+from raftudp.etcd.stream_limits import StreamLimits
 from raftudp.etcd.streams import MessageStream
 from raftudp.limits import (
+    ETCD_OPEN_CALLS_MAXIMUM,
     ETCD_SERVER_CALLS_MAXIMUM,
-    ETCD_STREAMS_MAXIMUM,
     ETCD_WAITING_BYTES_MAXIMUM,
     KIB,
 )
@@ -53,6 +54,8 @@ WORK_WITHOUT_TURNS: Final = 96 * CALL_WORK
 """While the running calls have so little work together, turns would only divide their batches."""
 FEW_CALLS: Final = 4
 """A connection can always have so many, so that other callers can't lock it out."""
+SOME_CALLS: Final = 32
+"""A connection with fewer is not refused because others leave their calls open."""
 CALL_BYTES: Final = 5 * KIB
 """About how much memory a call takes, without its request."""
 
@@ -66,13 +69,16 @@ class EtcdApi(Application):
         self._work = 0
         """Of the running calls."""
         self._slots = Slots(ETCD_SERVER_CALLS_MAXIMUM)
-        self._waiting = Quota(ETCD_WAITING_BYTES_MAXIMUM, "bytes of waiting calls")
+        self._waiting = Quota(
+            ETCD_WAITING_BYTES_MAXIMUM * 4 // 3,
+            "bytes of waiting calls",
+            token_maximum=ETCD_WAITING_BYTES_MAXIMUM,
+        )
+        self._open_calls = 0
+        """Without streams, but with those that wait for their callers."""
         self._answers = Share(Turns())
         """Calls that are done have a budget of their own, so that new ones never delay them."""
-        self._streams = Quota(
-            ETCD_STREAMS_MAXIMUM, "streams", token_maximum=ETCD_STREAMS_MAXIMUM * 3 // 4
-        )
-        self._open_streams = Quota(ETCD_STREAMS_MAXIMUM // 4, "streams without a token")
+        self._streams = StreamLimits()
         self._metrics = EtcdMetrics(server)
         routes = [Route(path, _JsonEndpoint(self), methods=["POST"]) for path in BY_JSON_PATH]
         routes.append(open_route("/version", GET=self._version))
@@ -81,7 +87,7 @@ class EtcdApi(Application):
         gauges = Gauges(
             lambda: shared.watch_quota.used,
             waiting_locks=lambda: shared.lock_queues.waiting_count,
-            answer_memories=(shared.answer_memory,),
+            answer_memories=(shared.answer_memory, shared.small_answer_memory),
             others=self._metrics,
         )
         super().__init__(server, routes, gauges)
@@ -108,6 +114,7 @@ class EtcdApi(Application):
     async def answer_json(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Answer a request to one of the paths below `/v3/`."""
         request, method = Request(scope, receive), BY_JSON_PATH[scope["path"]]
+        stream = scope[CONNECTION] if isinstance(scope[CONNECTION], Http2Request) else None
         origin = Origin(
             address_of(request),
             public_url(request),
@@ -116,12 +123,15 @@ class EtcdApi(Application):
             header(request, b"grpc-metadata-hasleader") == "true",
             scope[CONNECTION],
             is_grpc=False,
+            earlier_calls=stream.earlier_calls if stream else 0,
+            large_calls=stream.large_calls if stream else None,
+            is_http2=stream is not None,
         )
         call = JsonCall(request, send, method.request, is_stream=method.stream is not None)
         if not method.is_lasting:  # nobody would read the answer
             origin.connection.task_to_cancel = asyncio.current_task()
-        elif isinstance(scope[CONNECTION], Http2Request):
-            scope[CONNECTION].keep()
+        elif stream is not None:
+            stream.keep()
         try:
             await call.run(
                 self._answer(method, call, origin, scope["state"]), is_lasting=method.is_lasting
@@ -143,16 +153,20 @@ class EtcdApi(Application):
             await caller.identify()
             state["token_name"] = call.token_name = caller.token.name
         if method.is_lasting:
-            streams = self._streams if method.needs_token else self._open_streams
-            with streams.use(1, call.token_name):
+            name = call.token_name or origin.address
+            with self._streams.use(method, name, takes_connection=not origin.is_http2):
                 await self._answer_lasting(method, caller, call)
             return
-        request = _only(await call.receive())
+        if self._open_calls >= ETCD_OPEN_CALLS_MAXIMUM and origin.earlier_calls >= SOME_CALLS:
+            text = f"this server has reached its limit of {ETCD_OPEN_CALLS_MAXIMUM:,} open calls"
+            raise HttpError(429, f"{text}: read the answers to earlier calls first")
+        self._open_calls += 1
         try:
+            request = _only(await call.receive())
             await call.send(await self._response(method, caller, call, request))
         finally:
-            if caller.has_reservation:
-                caller.reservation.release()
+            self._open_calls -= 1
+            caller.release_memory()
 
     async def _answer_lasting(
         self, method: Method, caller: EtcdCaller, call: MessageStream
@@ -172,8 +186,9 @@ class EtcdApi(Application):
         self, method: Method, caller: EtcdCaller, call: MessageStream, request: Proto
     ) -> Proto:
         assert method.answer is not None, "a method has one of the two"
-        if needs_slot := caller.origin.earlier_calls >= FEW_CALLS:
+        if caller.origin.earlier_calls >= FEW_CALLS:
             await self._take_slot(request, call.token_name)
+            caller.slots = self._slots
         is_plain = caller.origin.is_grpc and method.is_plain(request)
         work = PLAIN_CALL_WORK if is_plain else CALL_WORK
         self._work += work
@@ -187,8 +202,7 @@ class EtcdApi(Application):
                 await self._answers.take(work)
         finally:
             self._work -= work
-            if needs_slot:
-                self._slots.release()
+            caller.release_slot()
         return response
 
     async def _take_slot(self, request: Proto, token_name: str) -> None:

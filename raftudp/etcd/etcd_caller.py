@@ -10,6 +10,7 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from raftudp.client.keys import Keyspace
+from raftudp.client.slots import Slots
 from raftudp.etcd import failures
 from raftudp.etcd.failures import EtcdError
 from raftudp.etcd.key_ranges import covers
@@ -17,11 +18,12 @@ from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.open_streams import is_unchecked
 from raftudp.etcd.shared_state import SharedState
 from raftudp.etcd.watch_sources import RETRY_S
+from raftudp.limits import ETCD_UNCOUNTED_BYTES, HTTP_SMALL_BYTES
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.authentication import Names, ValidToken
 from raftudp.serving.connections import Connection
 from raftudp.serving.known_caller import KnownCaller
-from raftudp.serving.quota import Reservation
+from raftudp.serving.quota import Memory, Reservation
 from raftudp.serving.responses import HttpError
 from raftudp.serving.turns import Share
 from raftudp.store.keys.commands import Prefixes
@@ -46,9 +48,10 @@ class Origin(NamedTuple):
     connection: Connection
     is_grpc: bool
     earlier_calls: int = 0
-    """How many calls of the connection were running when this one arrived."""
-    large_calls: AbstractAsyncContextManager[object] = nullcontext()
+    """How many calls of the connection were running when this one arrived, without streams."""
+    large_calls: asyncio.Semaphore | None = None
     """Limits the connection's calls with many keys. HTTP/1.1 has only one call at a time."""
+    is_http2: bool = True
 
 
 @dataclass(slots=True)
@@ -59,6 +62,8 @@ class EtcdCaller:
     space: Keyspace
     shared: SharedState
     origin: Origin
+    slots: Slots | None = None
+    """The server's slots for running calls, while it has one."""
     _known: KnownCaller | None = None
     _reservation: Reservation | None = None
 
@@ -80,10 +85,56 @@ class EtcdCaller:
 
     @property
     def reservation(self) -> Reservation:
-        """The memory of its answer. Only a large one needs any."""
-        if self._reservation is None:
-            self._reservation = Reservation(self.shared.answer_memory.part_of(self.share))
+        """The memory of its answer, if that is large."""
+        return self._reservation_in(self.shared.answer_memory)
+
+    def _reservation_in(self, memory: Memory) -> Reservation:
+        if self._reservation is None or self._reservation.whole is not memory:
+            self.release_memory()
+            self._reservation = Reservation(memory.part_of(self.share))
         return self._reservation
+
+    def _reservation_for(self, size_bytes: int) -> Reservation:
+        if size_bytes > HTTP_SMALL_BYTES:
+            return self.reservation
+        return self._reservation_in(self.shared.small_answer_memory)
+
+    @property
+    def reserved_bytes(self) -> int:
+        """The memory that it has for its answer."""
+        return 0 if self._reservation is None else self._reservation.size
+
+    def reserve(self, size_bytes: int) -> bool:
+        """Keep so much memory until the answer is sent, if that is possible without waiting."""
+        if self._reservation is not None and size_bytes <= self._reservation.size:
+            return self._reservation.resize(size_bytes)
+        return size_bytes <= ETCD_UNCOUNTED_BYTES or self._reservation_for(size_bytes).resize(
+            size_bytes
+        )
+
+    async def wait_for_memory(self, size_bytes: int) -> None:
+        """Drop the answer before this, and read it again afterwards."""
+        self.release_slot()
+        await self._reservation_for(size_bytes).wait_for(size_bytes)
+        await self.known.confirm()
+
+    def release_memory(self) -> None:
+        """The answer was sent or dropped."""
+        if self._reservation is not None:
+            self._reservation.release()
+
+    def release_slot(self) -> None:
+        """A call that waits for its own connection must not keep out the calls of others."""
+        if self.slots is not None:
+            self.slots.release()
+            self.slots = None
+
+    def large_call(self) -> AbstractAsyncContextManager[object]:
+        """Read or write many keys in this block."""
+        large_calls = self.origin.large_calls
+        if large_calls is not None and large_calls.locked():
+            self.release_slot()
+        return large_calls or nullcontext()
 
     @property
     def has_reservation(self) -> bool:

@@ -20,14 +20,13 @@ from raftudp.etcd.grpc_call import GrpcCall, is_grpc
 from raftudp.etcd.http2.stream import Stream
 from raftudp.etcd.http2_request import Http2Request
 from raftudp.etcd.http2_socket import Call, Http2Socket
-from raftudp.limits import KIB
+from raftudp.limits import HTTP_TRANSFER_TIMEOUT_S, KIB
 from raftudp.network.addresses import HostPort
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.connections import Connection, Connections
 from raftudp.serving.proxies import caller_address
+from raftudp.serving.responses import HttpError
 
-LARGE_CALLS_MAXIMUM: Final = 16
-"""So many ranges and large transactions of one connection are at the replicas at a time."""
 _HTTP2_START: Final = b"PRI "
 _HOST: Final = re.compile(r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}")
 _KEEP_ALIVE: Final = (("TCP_KEEPIDLE", 60), ("TCP_KEEPINTVL", 10), ("TCP_KEEPCNT", 6))
@@ -58,7 +57,6 @@ class _EtcdConnection(Connection):
         self._start: bytes | None = b""
         """The first bytes, until there are enough to know the protocol."""
         self._http2: Http2Socket | None = None
-        self._large_calls = asyncio.Semaphore(LARGE_CALLS_MAXIMUM)
         self.certificate_name: str | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -92,7 +90,13 @@ class _EtcdConnection(Connection):
             tcp = self.transport.get_extra_info("socket")
             tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES_MAXIMUM)
         self._body_memory = self._api.server.body_memory.part_of(self.common_scope["client"])
-        self._http2 = Http2Socket(self, self._new_call)
+        events = self._api.shared.unsent_events.part_of(self.share)
+        self._http2 = Http2Socket(self, self._new_call, events, self._log_stall)
+
+    def _log_stall(self) -> None:
+        text = f"the caller has read nothing of an answer for {HTTP_TRANSFER_TIMEOUT_S} s"
+        address = (self.common_scope["client"] or ("",))[0]
+        self._api.log_refusal({"route": "other", "token_name": None}, address, HttpError(408, text))
 
     def _new_call(self, stream: Stream) -> Call:
         assert self._http2 is not None, "it has called this method"
@@ -117,7 +121,7 @@ class _EtcdConnection(Connection):
             self,
             True,
             call.earlier_calls,
-            self._large_calls,
+            call.large_calls,
         )
         return self._api.answer_grpc(call, origin)
 

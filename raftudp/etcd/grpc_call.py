@@ -71,7 +71,6 @@ class GrpcCall(Call):
         self.request_class: Proto = None
         self.is_stream = False
         self.token_name = ""
-        self.earlier_calls = len(socket.calls)
         self._answer = answer
         self._memory = memory
         self._share = share

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from contextlib import nullcontext
 from typing import Final
 
 from raftudp.etcd.http2.connection import Http2Connection
 from raftudp.etcd.http2.frames import DEFAULT_WINDOW_BYTES, Reason
 from raftudp.etcd.http2.sender import OUTPUT_BYTES
 from raftudp.etcd.http2.stream import Stream
+from raftudp.etcd.unsent_events import ConnectionEvents
 from raftudp.limits import (
     ETCD_CALLS_MAXIMUM,
     ETCD_HEAD_BYTES_MAXIMUM,
@@ -27,6 +27,8 @@ GO_PING_DELAY_S: Final = 0.5
 LINGER_S: Final = 1.0
 """To close a socket with unread data resets it, and the caller could lose the last frames."""
 MANY_CALLS: Final = 128
+LARGE_CALLS_MAXIMUM: Final = 16
+"""So many ranges and large transactions of one connection are at the replicas at a time."""
 WRITE_WORK: Final = work_of(OUTPUT_BYTES, 16)
 
 
@@ -38,6 +40,8 @@ class Call(ABC):
         self._http2 = socket.http2
         self._stream = stream
         self.task: asyncio.Task[None] | None = None
+        self.earlier_calls = len(socket.calls) - socket.lasting_calls
+        self.large_calls = socket.large_calls
         self.is_lasting = False
         """Whether it may stay open for ever, such as a watch."""
         self._arrival: asyncio.Future[None] | None = None
@@ -85,38 +89,43 @@ class Call(ABC):
 
     async def _wait_until_sent(self) -> None:
         """A caller that takes nothing of an answer for a long time loses the stream, so that the
-        memory is free for others. A lasting call holds little, and may wait.
+        memory is free for others. A lasting call may wait while its connection has room for events.
         """
         stream, sender = self._stream, self._http2.sender
         while stream.unsent_bytes:
             unsent_bytes, sent_bytes = stream.unsent_bytes, sender.sent_bytes
             self._departure = self._socket.loop.create_future()
             try:
-                async with (
-                    nullcontext() if self.is_lasting else StallTimer(HTTP_TRANSFER_TIMEOUT_S)
-                ):
+                async with StallTimer(HTTP_TRANSFER_TIMEOUT_S):
                     await self._departure
             except TimeoutError:
                 # A full socket has its own limit, and other streams may have had their turns.
                 is_others_turn = self._socket.is_paused or sender.sent_bytes != sent_bytes
                 is_waiting = stream.send_window > 0 and is_others_turn
                 if stream.unsent_bytes == unsent_bytes and not is_waiting:
-                    self._http2.reset(stream, Reason.CANCEL)
-                    self._socket.flush_soon()
-                    self.abandon()
+                    self._socket.end_stalled(stream, with_others=not is_others_turn)
 
 
 class Http2Socket:
-    """`new_call` makes the call for each new stream."""
+    """`new_call` makes the call for each new stream. `on_stall` is told of `end_stalled`."""
 
-    def __init__(self, connection: Connection, new_call: Callable[[Stream], Call]) -> None:
+    def __init__(
+        self,
+        connection: Connection,
+        new_call: Callable[[Stream], Call],
+        events: ConnectionEvents,
+        on_stall: Callable[[], None],
+    ) -> None:
+        self._on_stall = on_stall
+        self._events = events
+        self.large_calls = asyncio.Semaphore(LARGE_CALLS_MAXIMUM)
         self._connection = connection
         self._transport = connection.transport
         self._new_call = new_call
         self.loop = asyncio.get_running_loop()
         self.http2 = Http2Connection(ETCD_CALLS_MAXIMUM, ETCD_HEAD_BYTES_MAXIMUM)
         self.calls: dict[Stream, Call] = {}
-        self._lasting_calls = 0
+        self.lasting_calls = 0
         self.is_paused = False
         """While the socket is full. Requests wait meanwhile, because each would add an answer."""
         self._is_reading = True
@@ -165,7 +174,7 @@ class Http2Socket:
         http2, calls = self.http2, len(self.calls)
         work = http2.parse(self.loop.time())
         self._handle_changes()
-        if calls >= MANY_CALLS and not self._lasting_calls:
+        if calls >= MANY_CALLS and not self.lasting_calls:
             work += CALL_WORK * max(len(self.calls) - calls, 0)
         if http2.owes_ping and self._timer is None:
             self._timer = self.loop.call_later(GO_PING_DELAY_S, self._answer_ping)
@@ -207,15 +216,37 @@ class Http2Socket:
         watch. The server's limit of streams counts them instead.
         """
         call.is_lasting = True
-        self._lasting_calls += 1
-        if self.http2.streams_maximum - self._lasting_calls < ETCD_CALLS_MAXIMUM // 2:
-            self.http2.allow_streams(self._lasting_calls + ETCD_CALLS_MAXIMUM)
+        self.lasting_calls += 1
+        if self.http2.streams_maximum - self.lasting_calls < ETCD_CALLS_MAXIMUM // 2:
+            self.http2.allow_streams(self.lasting_calls + ETCD_CALLS_MAXIMUM)
             self.flush_soon()
+
+    def end_stalled(self, stream: Stream, *, with_others: bool) -> None:
+        """The caller has not read this stream for a long time. If it has read no other one either,
+        the calls that have waited as long end too. Otherwise each would take the memory in turn.
+        """
+        if (call := self.calls.get(stream)) is None or (
+            call.is_lasting and self._events.has_room()
+        ):
+            return
+        stalled, since_s = {stream: call}, self.loop.time() - HTTP_TRANSFER_TIMEOUT_S
+        if with_others and not call.is_lasting:
+            stalled |= {
+                other: each
+                for other, each in self.calls.items()
+                if other.has_all and other.opened_s <= since_s and not each.is_lasting
+            }
+        for other, each in stalled.items():
+            # Go's client resumes its watches after an internal error, but not after a cancel.
+            self.http2.reset(other, Reason.INTERNAL_ERROR if each.is_lasting else Reason.CANCEL)
+            self.remove(other)
+            each.abandon()
+        self._on_stall()
 
     def remove(self, stream: Stream) -> None:
         """Its call has ended."""
         if (call := self.calls.pop(stream, None)) is not None:
-            self._lasting_calls -= call.is_lasting
+            self.lasting_calls -= call.is_lasting
             self.flush_soon()
 
     # -- writing ----------------------------------------------------------------------------------

@@ -30,7 +30,7 @@ from raftudp.etcd.range_service import (
 )
 from raftudp.limits import (
     ETCD_OPERATIONS_MAXIMUM,
-    HTTP_SMALL_BYTES,
+    ETCD_UNCOUNTED_BYTES,
     KEY_BYTES_MAXIMUM,
     TRANSACTION_KEYS_MAXIMUM,
 )
@@ -62,10 +62,12 @@ async def read_range(caller: EtcdCaller, request: Proto) -> Proto:
     if part.end and (part.limit != 1 or ranges.needs_all(part)):
         return await read_many(caller, part, stale=request.serializable)
     result = await caller.shared.reads.read_short((part, request.serializable))
-    if result.items and len(result.items[0].value) > HTTP_SMALL_BYTES:
-        large = one_large_key(caller, result)
+    while result.items and len(result.items[0].value) > ETCD_UNCOUNTED_BYTES:
+        if not isinstance(large := one_large_key(caller, result), int):
+            return large
         del result  # many callers may wait
-        return large or await read_many(caller, part, stale=request.serializable)
+        await caller.wait_for_memory(large)
+        result = await caller.shared.reads.read_short((part, request.serializable))
     response = caller.response(pb.RangeResponse, result.revision)
     response.more, response.count = result.more, result.total
     for item in result.items:  # one at most
@@ -102,7 +104,7 @@ async def transact(caller: EtcdCaller, request: Proto) -> Proto:
     count = _count_parts(request, ETCD_OPERATIONS_MAXIMUM)
     if count <= SMALL_TRANSACTION_PARTS:
         return await _transact(caller, request, 0)
-    async with caller.origin.large_calls:
+    async with caller.large_call():
         return await _transact(caller, request, PART_WORK * count)
 
 

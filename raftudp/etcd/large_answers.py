@@ -58,16 +58,19 @@ class Answer:
                     " --answer-bytes-maximum"
                 )
             # With a margin, a wrong estimate seldom causes one more attempt.
-            needed = max(self._needed_bytes * 9 // 8, 2 * self.caller.reservation.size)
-            await self.caller.reservation.wait_for(min(needed, self._maximum))
-            await self.caller.known.confirm()
+            needed = max(self._needed_bytes * 9 // 8, 2 * self.caller.reserved_bytes)
+            maximum = self._maximum if self._needed_bytes > HTTP_SMALL_BYTES else HTTP_SMALL_BYTES
+            await self.caller.wait_for_memory(min(needed, maximum))
             self.size_bytes, self._needed_bytes, self.is_measuring = 0, 0, False
 
     def _finish(self, parts: Parts) -> Parts:
-        """The answer is complete. Give back what it does not need."""
+        """The answer is complete. It keeps as much memory as it needs. This may end the attempt."""
         size_bytes = sum(map(len, parts))
-        if self.caller.has_reservation:
-            self.caller.reservation.resize(min(size_bytes, self.caller.reservation.size))
+        kept_bytes = min(size_bytes, max(self.caller.reserved_bytes, HTTP_SMALL_BYTES))
+        if not self.caller.reserve(kept_bytes):
+            parts.clear()
+            self._needed_bytes = kept_bytes
+            raise _NoRoom
         return parts if size_bytes > HTTP_SMALL_BYTES else [b"".join(parts)]
 
     def add(self, more_bytes: int, expected_bytes: int = 0) -> bool:

@@ -21,6 +21,7 @@ from raftudp.etcd.open_streams import OpenStream
 from raftudp.etcd.streams import MessageStream
 from raftudp.etcd.watch_sources import RETRY_S
 from raftudp.limits import KEY_BYTES_MAXIMUM
+from raftudp.serving.change_feed import Reading
 from raftudp.serving.responses import DONE
 from raftudp.serving.turns import CALL_WORK, work_of
 from raftudp.store.keys import commands
@@ -91,14 +92,17 @@ async def resign(caller: EtcdCaller, request: Proto) -> Proto:
 async def read_leader(caller: EtcdCaller, request: Proto) -> Proto:
     """Election.Leader."""
     prefix, places = _prefix_of(caller, request.name), Places()
-    async with caller.origin.large_calls:
+    async with caller.large_call():
         while True:
             await places.read(caller.space, prefix)
             if (first := places.first) is None:
                 raise EtcdError(*failures.NOBODY_ELECTED)
             item, revision = await _read(caller, first)
             if item is not None:
-                return _leader_response(caller, item, revision)
+                if caller.reserve(size_bytes := len(item.value)):
+                    return _leader_response(caller, item, revision)
+                del item
+                await caller.wait_for_memory(size_bytes)
             places.begin()
 
 
@@ -115,15 +119,34 @@ async def observe(caller: EtcdCaller, stream: MessageStream) -> None:
             while True:
                 first, revision = await observer.next()
                 await caller.share.take(CALL_WORK)
-                item, revision = await _read_with_patience(caller, first, max(revision, start))
-                if item is not None and (item.key != sent[0] or item.mod_revision > sent[1]):
-                    sent = item.key, item.mod_revision
-                    await caller.share.take(work_of(len(item.value)))
-                    await caller.confirm_with_patience()
-                    caller.may_read(item.key, b"")
-                    await stream.send(_leader_response(caller, item, revision))
+                sent = await _send_leader(caller, stream, first, max(revision, start), sent)
 
     await _as_stream(caller, send_all())
+
+
+async def _send_leader(
+    caller: EtcdCaller, stream: MessageStream, first: Place, revision: int, sent: tuple[bytes, int]
+) -> tuple[bytes, int]:
+    """Takes and returns the key and the revision of the latest response, which is not repeated."""
+    unsent = caller.shared.unsent_events.part_of(caller.share)
+    while True:
+        async with unsent.turn_to_read() as has_room:
+            item, revision = await _read_with_patience(caller, first, revision)
+        if item is None or (item.key == sent[0] and item.mod_revision <= sent[1]):
+            return sent
+        if has_room or unsent.has_room():
+            break
+        del item
+    reading = Reading(has_more=False, size_bytes=len(item.value))
+    unsent.add(reading, reading.size_bytes)
+    try:
+        await caller.share.take(work_of(len(item.value)))
+        await caller.confirm_with_patience()
+        caller.may_read(item.key, b"")
+        await stream.send(_leader_response(caller, item, revision))
+    finally:
+        unsent.remove(reading, reading.size_bytes)
+    return item.key, item.mod_revision
 
 
 # -- waiting --------------------------------------------------------------------------------------

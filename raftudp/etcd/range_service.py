@@ -87,19 +87,19 @@ async def read_many(caller: EtcdCaller, wanted: Range, *, stale: bool) -> Respon
         response = caller.response(pb.RangeResponse, found.current)
         return await _range_parts(answer, response, keys, found.total)
 
-    async with caller.origin.large_calls:
+    async with caller.large_call():
         return answer.format.response(pb.RangeResponse, await answer.build(attempt))
 
 
-def one_large_key(caller: EtcdCaller, result: RangeResult) -> Response | None:
-    """The response for a key that was read already. None if it must wait for memory."""
-    answer, (item,) = Answer(caller), result.items
-    part = answer.format.items(_KVS, (item.key,), (record_of(0, item),))
-    if not answer.add(len(part)):
-        return None
+def one_large_key(caller: EtcdCaller, result: RangeResult) -> Response | int:
+    """The response for a key that was read already, or else the memory for which it must wait."""
+    encoding, (item,) = Answer(caller).format, result.items
+    part = encoding.items(_KVS, (item.key,), (record_of(0, item),))
+    if not caller.reserve(len(part)):
+        return len(part)
     response = caller.response(pb.RangeResponse, result.revision)
     response.more, response.count = result.more, result.total
-    return answer.format.response(pb.RangeResponse, answer.format.whole(response, _KVS, [part]))
+    return encoding.response(pb.RangeResponse, encoding.whole(response, _KVS, [part]))
 
 
 async def _range_parts(answer: Answer, response: Proto, keys: Keys, total: int) -> Parts:

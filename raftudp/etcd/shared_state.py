@@ -14,8 +14,9 @@ from raftudp.etcd.lease_rights import LeaseRights
 from raftudp.etcd.lock_queues import LockQueues
 from raftudp.etcd.member_urls import MemberUrls
 from raftudp.etcd.open_streams import OpenStreams
+from raftudp.etcd.unsent_events import UnsentEvents
 from raftudp.etcd.watch_sources import AllChanges, CatchUps
-from raftudp.limits import ETCD_WATCHES_MAXIMUM
+from raftudp.limits import ETCD_CONNECTION_BYTES, ETCD_EVENT_BYTES_MINIMUM, ETCD_WATCHES_MAXIMUM
 from raftudp.serving.access_upkeep import start_upkeep
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.change_feed import ChangeFeed
@@ -40,6 +41,10 @@ class SharedState:
         )
         self.first_pages = SharedReads(space.first_page, JOIN_S)
         self.answer_memory = Memory(settings.answer_bytes_maximum)
+        quarter = settings.answer_bytes_maximum // 4
+        self.small_answer_memory = Memory(quarter, ETCD_CONNECTION_BYTES)
+        """It is separate, so that a small answer never waits for a large one."""
+        self.unsent_events = UnsentEvents(max(quarter, ETCD_EVENT_BYTES_MINIMUM))
         self.renewals = Renewals(space)
         self.lease_rights = LeaseRights(space)
         self.lease_turns = Turns()

@@ -68,7 +68,8 @@ class _Watch(FeedReader):
         self.was_quiet = True
 
     def has_room_for(self, batch: Batch) -> bool:
-        return self._watches.outbox.has_room_for(batch)
+        outbox = self._watches.outbox
+        return outbox.has_room_for(batch) and outbox.of_connection.has_room(batch.reading)
 
     def post(self, batch: Batch, after: int) -> None:
         self._watches.outbox.post_events(_Delivery(self, batch, after))
@@ -101,6 +102,9 @@ class _Outbox:
         self.room_bytes = UNSENT_BYTES_MAXIMUM
         """It goes below zero by one read from the replicas at most."""
         self._unsent: deque[tuple[Proto | _Delivery, int]] = deque()
+        self.of_connection = caller.shared.unsent_events.part_of(caller.share)
+        self._counted: deque[tuple[Reading, int]] = deque()
+        """What it has added there, in the order of the responses."""
         self._reading: Reading | None = None
         """Where the latest events are from."""
         self._uncounted_bytes = 0
@@ -130,7 +134,10 @@ class _Outbox:
         if batch.reading is not self._reading:
             self._reading, self._uncounted_bytes = batch.reading, batch.reading.size_bytes
         size = min(batch.size_bytes, self._uncounted_bytes)
-        self._uncounted_bytes -= size
+        if size:
+            self._uncounted_bytes -= size
+            self._counted.append((batch.reading, size))
+            self.of_connection.add(batch.reading, size)
         self._add(delivery, OVERHEAD_BYTES + size)
 
     def _add(self, unsent: Proto | _Delivery, size: int) -> None:
@@ -148,6 +155,18 @@ class _Outbox:
             self._sent.clear()
             await self._sent.wait()
 
+    async def wait_until_sent(self) -> None:
+        """Wait until no response is left."""
+        while self._unsent or self._is_sending:
+            self._sent.clear()
+            await self._sent.wait()
+
+    def close(self) -> None:
+        """The stream has ended."""
+        self._unsent.clear()
+        while self._counted:
+            self.of_connection.remove(*self._counted.pop())
+
     async def send_all(self) -> None:
         """Send what is posted, until this is cancelled."""
         while await self._posted.wait():
@@ -162,7 +181,7 @@ class _Outbox:
         await caller.share.take(MESSAGE_WORK * count)
         responses: list[Proto] = []
         batches: list[Batch] = []  # watches that are behind can share them until they are sent
-        freed_bytes = event_bytes = 0
+        freed_bytes = event_bytes = counted = 0
         while count and event_bytes < RESPONSES_BYTES:
             unsent, size = self._unsent.popleft()
             freed_bytes, count = freed_bytes + size, count - 1
@@ -171,6 +190,7 @@ class _Outbox:
                 continue
             running, batch, after = unsent
             batches.append(batch)
+            counted += size > OVERHEAD_BYTES
             fragments = await events_of(batch, after, running.form, caller.share)
             for events in fragments:
                 response = _response(caller, running.id, batch.revision)
@@ -183,6 +203,8 @@ class _Outbox:
         if responses:
             await self._stream.send(*responses)
         self.room_bytes += freed_bytes
+        for _ in range(counted):
+            self.of_connection.remove(*self._counted.popleft())
         self._sent.set()
 
 
@@ -204,9 +226,10 @@ class _Watches:
         self._progress_requests = 0
         """How many are not answered."""
         self._notifies = False
+        self._has_all_requests = False
 
     async def run(self) -> None:
-        """Serve the stream until the caller ends it. The watches go on after its last request."""
+        """Serve the stream until the caller ends it, or until nothing more can happen on it."""
         self._open.on_new_cluster = self._cancel_all
         self._open.start(self.outbox.send_all())
         self._open.start(self._receive_all())
@@ -216,13 +239,21 @@ class _Watches:
             self._open.on_new_cluster = None
             for watch_id in [*self._running]:
                 self._stop(watch_id)
+            self.outbox.close()
 
     # -- requests ---------------------------------------------------------------------------------
 
     async def _receive_all(self) -> None:
-        while True:
-            if not await self._handle(await self._stream.receive()):
-                return
+        while not self._has_all_requests:
+            self._has_all_requests = not await self._handle(await self._stream.receive())
+        self._end_if_unused()
+
+    def _end_if_unused(self) -> None:
+        """Watches go on after the caller's last request. Java's client cancels its watch, sends no
+        more, and never resets the stream.
+        """
+        if self._has_all_requests and not self._running:
+            self._open.start(self.outbox.wait_until_sent(), is_last=True)
 
     async def _handle(self, requests: list[Proto]) -> bool:
         """Returns whether there were any. They take no memory while the next ones are awaited."""
@@ -300,6 +331,7 @@ class _Watches:
             response = _response(self.caller, watch_id, revision)
             response.canceled, response.compact_revision = True, compact_revision
             self.outbox.post(response)
+            self._end_if_unused()
 
     def _cancel_all(self) -> None:
         current = self._latest.revision
@@ -350,7 +382,8 @@ class _Watches:
         form = behind.form
         missing = Missing(behind.key_range, behind.revision, form.with_previous, behind.is_new)
         try:
-            batch = await self.caller.shared.catch_ups.read(missing)
+            async with self.outbox.of_connection.turn_to_read() as has_room:
+                batch = await self.caller.shared.catch_ups.read(missing)
         except Compacted as error:
             if not behind.is_stopped:
                 self._cancel(behind.id, 0, compact_revision=error.revision)
@@ -360,8 +393,10 @@ class _Watches:
         except ClientError:
             return RETRY_S  # a watch outlasts the failures of the cluster
         behind.is_new = False
-        if batch.changes and self._reader_count > 1 and not behind.has_room_for(batch):
+        if batch.changes and self._reader_count > 1 and not self.outbox.has_room_for(batch):
             return None
+        if batch.changes and not (has_room or self.outbox.of_connection.has_room(batch.reading)):
+            return 0  # its next read waits for room
         behind.take_own(batch)
         return 0 if behind.is_in_feed or batch.reading.has_more else JOIN_RETRY_S
 

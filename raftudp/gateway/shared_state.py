@@ -11,6 +11,7 @@ from raftudp.gateway.versioned_keys import VersionedKeys
 from raftudp.gateway.watches import SharedWatches
 from raftudp.limits import (
     HTTP_LOCK_WAITS_MAXIMUM,
+    HTTP_TOKEN_LOCK_WAITS_MAXIMUM,
     HTTP_TOKEN_WATCHES_MAXIMUM,
     HTTP_WATCHES_MAXIMUM,
     LONG_CALLS_AT_A_TIME,
@@ -41,5 +42,8 @@ class Gateway:
             HTTP_WATCHES_MAXIMUM, "watches", settings.watches_per_token, HTTP_TOKEN_WATCHES_MAXIMUM
         )
         self.lock_quota = Quota(
-            HTTP_LOCK_WAITS_MAXIMUM, "requests that wait for a lock", waiting_locks_per_token
+            HTTP_LOCK_WAITS_MAXIMUM,
+            "requests that wait for a lock",
+            waiting_locks_per_token,
+            HTTP_TOKEN_LOCK_WAITS_MAXIMUM,
         )

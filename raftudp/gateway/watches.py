@@ -176,7 +176,11 @@ class SharedWatches:
         """
         self._watchers = 0
         self._starts = asyncio.Semaphore(STARTS_MAXIMUM)
-        self._contents = Quota(HTTP_BUFFER_BYTES_MAXIMUM, "bytes for watches that are starting")
+        self._contents = Quota(
+            HTTP_BUFFER_BYTES_MAXIMUM,
+            "bytes for watches that are starting",
+            token_maximum=HTTP_BUFFER_BYTES_MAXIMUM * 3 // 4,
+        )
 
     @property
     def feed_count(self) -> int:

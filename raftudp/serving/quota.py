@@ -22,8 +22,12 @@ class Quota:
         what: str,
         per_token: TokenLimits = NO_LIMITS,
         token_maximum: int | None = None,
+        holder: str = "token",
     ) -> None:
-        """`token_maximum` is for the tokens for which `per_token` has no limit."""
+        """`token_maximum` is for the tokens for which `per_token` has no limit. `holder` says what
+        the names stand for.
+        """
+        self._holder = holder
         self._token_maximum = token_maximum
         self._maximum = maximum
         self._what = what
@@ -52,8 +56,9 @@ class Quota:
         if own_maximum is not None and self._by_token[token_name] >= own_maximum:
             raise HttpError(
                 429,
-                f"the token {token_name!r} has reached its limit of {own_maximum:,} {self._what} at"
-                " this gateway: end some of them, or ask the administrator for a higher limit",
+                f"the {self._holder} {token_name!r} has reached its limit of {own_maximum:,}"
+                f" {self._what} at this gateway: end some of them, or ask the administrator for a"
+                " higher limit",
             )
         if self.used >= self._maximum:
             error = HttpError(
@@ -80,9 +85,14 @@ class Memory:
     those that wait, but only with bytes that the first of them will not need.
     """
 
-    def __init__(self, maximum: int, whole: Memory | None = None) -> None:
+    def __init__(self, maximum: int, connection_bytes: int = 0) -> None:
+        """Each connection gets `connection_bytes` in any case, also beyond the maximum."""
         self.maximum = maximum
-        self._whole = whole
+        self._connection_bytes = connection_bytes
+        self._parts_bytes = 0
+        """What all parts have given to their calls."""
+        self._blocked: OrderedDict[_Part, None] = OrderedDict()
+        """The parts in which calls wait."""
         self._parts: WeakValueDictionary[Hashable, Memory] = WeakValueDictionary()
         self.used = 0
         self._waiting: OrderedDict[_Claim, tuple[int, asyncio.Future[None]]] = OrderedDict()
@@ -90,11 +100,9 @@ class Memory:
         self._arrivals = count()
 
     def part_of(self, connection: Hashable) -> Memory:
-        """What the calls of one connection reserve from. Together they get half of the memory, or
-        more if it is only one call. So a caller that stalls leaves the rest to the others.
-        """
+        """What the calls of one connection reserve from."""
         if (part := self._parts.get(connection)) is None:
-            part = self._parts[connection] = Memory(self.maximum // 2, self)
+            part = self._parts[connection] = _Part(self)
         return part
 
     @property
@@ -109,11 +117,14 @@ class Memory:
             used[holder.token_name] += holder.size
         return used
 
-    def _has_room(self, more_bytes: int, arrival: int) -> bool:
-        if self.used + more_bytes > self.maximum:
+    def _fits(self, _claim: _Claim, more_bytes: int, /) -> bool:
+        return self.used + more_bytes <= self.maximum or self._connection_bytes > 0
+
+    def _has_room(self, claim: _Claim, more_bytes: int) -> bool:
+        if not self._fits(claim, more_bytes):
             return False
         for first, (needed, _) in self._waiting.items():
-            if arrival > first.arrival:
+            if claim.arrival > first.arrival:
                 later = sum([one.size for one in self._holders if one.arrival > first.arrival])
                 return later + more_bytes + needed <= self.maximum
             break
@@ -128,19 +139,59 @@ class Memory:
         while self._waiting:
             first, (needed, turn) = next(iter(self._waiting.items()))
             if not turn.cancelled():
-                if self.used + needed > self.maximum:
+                if not self._fits(first, needed):
                     return
                 self._set(first, needed)
                 turn.set_result(None)
             del self._waiting[first]
 
 
+class _Part(Memory):
+    """The calls of one connection get half of the memory, or more if it is only one call.
+
+    The last quarter is for connections that have nothing. So callers that stall, however many calls
+    they have, leave the others room for one call at a time.
+    """
+
+    def __init__(self, whole: Memory) -> None:
+        super().__init__(whole.maximum // 2)
+        self.whole = whole
+
+    def _fits(self, claim: _Claim, more_bytes: int, /) -> bool:
+        whole, wanted = self.whole, self.used + more_bytes
+        if self.used == claim.size:
+            return True
+        if wanted <= whole._connection_bytes and next(iter(self._waiting), claim) is claim:
+            return True
+        return wanted <= self.maximum and whole._parts_bytes + more_bytes <= whole.maximum * 3 // 4
+
+    def _set(self, claim: _Claim, size: int) -> None:
+        self.whole._parts_bytes += size - claim.size
+        super()._set(claim, size)
+
+    def _admit(self) -> None:
+        """What it does not need itself goes to the other parts in turn."""
+        self._admit_own()
+        blocked = self.whole._blocked
+        while blocked and next(iter(blocked))._admit_own():
+            pass
+
+    def _admit_own(self) -> bool:
+        """Returns whether no call waits any more."""
+        super()._admit()
+        self.whole._blocked.pop(self, None)
+        if self._waiting:
+            self.whole._blocked[self] = None
+        return not self._waiting
+
+
 class Reservation:
     """One call's bytes of a `Memory`. It must `release` them, also if it is cancelled."""
 
     def __init__(self, memory: Memory, token_name: str = "") -> None:
-        self._claim = _Claim(memory._whole or memory, token_name)
-        self._of_part = _Claim(memory, token_name) if memory._whole else None
+        self.whole = memory.whole if isinstance(memory, _Part) else memory
+        self._claim = _Claim(self.whole, token_name)
+        self._of_part = None if memory is self.whole else _Claim(memory, token_name)
         """It is taken first, so the calls of one connection can't fill the queue of all."""
         self._part_bytes = memory.maximum
 
@@ -181,7 +232,7 @@ class _Claim:
 
     def resize(self, size: int) -> bool:
         memory, more_bytes = self._memory, size - self.size
-        if more_bytes > 0 and not memory._has_room(more_bytes, self.arrival):
+        if more_bytes > 0 and not memory._has_room(self, more_bytes):
             return False
         memory._set(self, size)
         memory._admit()
@@ -194,6 +245,7 @@ class _Claim:
             return
         turn = asyncio.get_running_loop().create_future()
         memory._waiting[self] = size, turn
+        memory._admit()
         try:
             await turn
         finally:

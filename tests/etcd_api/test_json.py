@@ -110,7 +110,8 @@ def test_grpc_timeout(world: World, path: str, timeout: str, status: int, code: 
     """etcd's gateway takes it too."""
     http = serve(world)
     http.client.before = lambda _: asyncio.Event().wait()
-    answer = http(f"POST /v3/{path}", {"key": "YQ=="}, {**TOKEN, "Grpc-Timeout": timeout})
+    body = {"create_request": {"key": "YQ=="}} if path == "watch" else {"key": "YQ=="}
+    answer = http(f"POST /v3/{path}", body, {**TOKEN, "Grpc-Timeout": timeout})
     assert (answer.status, answer["code"]) == (status, code)
 
 

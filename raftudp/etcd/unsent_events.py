@@ -1,0 +1,111 @@
+"""Limits the memory of the events that callers have not read. See README.md#watches."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Hashable
+from contextlib import asynccontextmanager
+from typing import Final
+from weakref import WeakValueDictionary
+
+from raftudp.limits import ETCD_CONNECTION_BYTES
+from raftudp.serving.change_feed import Reading
+
+READS_MAXIMUM: Final = 64
+"""So many reads for the streams of one connection run at a time."""
+
+
+class _Tally:
+    """Streams share the events of a reading, so it counts with its own size at most."""
+
+    def __init__(self) -> None:
+        self.size_bytes = 0
+        self.by_reading: dict[Reading, int] = {}
+
+    def add(self, reading: Reading, more_bytes: int) -> None:
+        before = self.by_reading.pop(reading, 0)
+        if after := before + more_bytes:
+            self.by_reading[reading] = after
+        self.size_bytes += min(after, reading.size_bytes) - min(before, reading.size_bytes)
+
+
+class UnsentEvents:
+    """Those of one server."""
+
+    def __init__(self, maximum: int) -> None:
+        self.maximum = maximum
+        self.tally: Final = _Tally()
+        self.waiting: Final[set[asyncio.Event]] = set()
+        self._parts: WeakValueDictionary[Hashable, ConnectionEvents] = WeakValueDictionary()
+
+    def part_of(self, connection: Hashable) -> ConnectionEvents:
+        """Those of one connection."""
+        if (part := self._parts.get(connection)) is None:
+            part = self._parts[connection] = ConnectionEvents(self)
+        return part
+
+    def remove(self, reading: Reading, size_bytes: int) -> None:
+        """Wake the connections that wait, if this makes room."""
+        before = self.tally.size_bytes
+        self.tally.add(reading, -size_bytes)
+        if self.tally.size_bytes < self.maximum <= before:
+            for each in self.waiting:
+                each.set()
+
+
+class ConnectionEvents:
+    """A connection gets half of the server's memory at most, and a little in any case."""
+
+    def __init__(self, whole: UnsentEvents) -> None:
+        self._whole = whole
+        self._tally = _Tally()
+        self._reads = asyncio.Semaphore(READS_MAXIMUM)
+        self._single_read = asyncio.Lock()
+        self._freed = asyncio.Event()
+
+    @property
+    def _is_short(self) -> bool:
+        maximum = self._whole.maximum
+        return self._whole.tally.size_bytes >= maximum or self._tally.size_bytes >= maximum // 2
+
+    def has_room(self, reading: Reading | None = None) -> bool:
+        """Whether it may keep more events, or more of this reading."""
+        tally = self._tally
+        return (
+            tally.size_bytes < ETCD_CONNECTION_BYTES
+            or reading in tally.by_reading
+            or not self._is_short
+        )
+
+    def add(self, reading: Reading, size_bytes: int) -> None:
+        """A stream keeps so much of a reading."""
+        self._tally.add(reading, size_bytes)
+        self._whole.tally.add(reading, size_bytes)
+
+    def remove(self, reading: Reading, size_bytes: int) -> None:
+        """Undo `add`."""
+        self._tally.add(reading, -size_bytes)
+        self._whole.remove(reading, size_bytes)
+        self._freed.set()
+
+    @asynccontextmanager
+    async def turn_to_read(self) -> AsyncIterator[bool]:
+        """Read events in this block. If memory is short, one read runs at a time.
+        The block then gets True, and may keep its events. Otherwise it must ask `has_room`.
+        """
+        async with self._reads:
+            if not self._is_short:
+                yield False
+                return
+            async with self._single_read:
+                await self._wait_for_room()
+                yield True
+
+    async def _wait_for_room(self) -> None:
+        self._whole.waiting.add(self._freed)
+        try:
+            while not self.has_room():
+                self._freed.clear()
+                await self._freed.wait()
+        finally:
+            self._whole.waiting.remove(self._freed)
