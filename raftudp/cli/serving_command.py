@@ -68,7 +68,7 @@ _OPTIONS: Final = (
         default="",
         show_default=False,
         metavar="NAME[:PORT],...",
-        help="The names under which callers reach the gateway through a proxy, with the port"
+        help="The names under which callers reach the server through a proxy, with the port"
         " unless it is 80 or 443.",
     ),
     option(
@@ -170,8 +170,8 @@ def _listen(address: HostPort) -> socket.socket:
         return listen_on(address)
     except OSError as error:
         raise WrongSettings(
-            f"the gateway can't listen on {address} ({error.strerror or error}): give another"
-            " address with --listen"
+            f"the server can't listen on {address} ({error.strerror or error}): give another"
+            " address with --listen, or start it again when this one is available"
         ) from None
 
 

@@ -182,8 +182,8 @@ class Connection(asyncio.Protocol):
             transport.close()
         elif not self._connections.make_room(self):
             text = (
-                f"this gateway has reached its limit of {HTTP_CONNECTIONS_MAXIMUM:,} connections:"
-                " try again later, or run more gateways"
+                f"this server has reached its limit of {HTTP_CONNECTIONS_MAXIMUM:,} connections:"
+                " try again later, or run more servers"
             )
             self._refuse(HttpError(429, text))
 
