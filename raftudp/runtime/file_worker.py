@@ -5,6 +5,7 @@ microseconds, but a busy disk or a full pipe can block them for seconds.
 from __future__ import annotations
 
 import threading
+import traceback
 from collections import deque
 from collections.abc import Callable
 from typing import Final
@@ -25,7 +26,7 @@ class FileWorker:
         threading.Thread(target=self._work, name=name, daemon=True).start()
 
     def run(self, job: Callable[[], None]) -> None:
-        """Run a job that raises nothing. It is dropped if too many are blocked."""
+        """Run a job. It is dropped if too many are blocked."""
         with self._changed:
             if len(self._jobs) >= self._jobs_maximum:
                 return
@@ -43,7 +44,10 @@ class FileWorker:
         while True:
             with self._changed:
                 self._changed.wait_for(lambda: self._jobs)
-            self._jobs[0]()
+            try:
+                self._jobs[0]()
+            except Exception:  # later jobs must still run; the log may be this worker
+                traceback.print_exc()
             with self._changed:
                 self._jobs.popleft()
                 self._changed.notify_all()

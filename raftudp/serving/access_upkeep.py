@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import Final
 
 from raftudp.errors import ClientError, StoreFull
@@ -18,8 +19,8 @@ FULL_PAUSE_S: Final = 30.0
 def start_upkeep(server: ApiServer, *, is_etcd: bool) -> None:
     """Call this before the first request. Only etcd's API has default rights, and needs marks."""
     server.authenticator.users.name_file("etcd" if is_etcd else "http")
-    server.start_task(_keep_logins(server))
-    server.start_task(_keep_marks(server, is_etcd=is_etcd))
+    server.keep_running(partial(_keep_logins, server))
+    server.keep_running(partial(_keep_marks, server, is_etcd=is_etcd))
 
 
 async def _keep_logins(server: ApiServer) -> None:

@@ -5,6 +5,9 @@ from __future__ import annotations
 import os
 import threading
 from functools import partial
+from unittest.mock import Mock
+
+import pytest
 
 from raftudp.runtime.file_worker import FileWorker
 from raftudp.runtime.telemetry import LOG_LINES_WAITING_MAXIMUM, LogOutput
@@ -43,3 +46,12 @@ def test_a_log_that_nobody_reads_does_not_block() -> None:
         os.close(writer)
         reading.join()
     assert LOG_LINES_WAITING_MAXIMUM <= len(lines) < 2 * LOG_LINES_WAITING_MAXIMUM
+
+
+def test_a_failed_job_does_not_end_the_worker(capsys: pytest.CaptureFixture[str]) -> None:
+    """Otherwise a replica would never notice a new key file again."""
+    worker, later = FileWorker("test", 2), Mock()
+    worker.run(Mock(side_effect=MemoryError))
+    worker.run(later)
+    worker.wait(10)
+    assert later.called and "MemoryError" in capsys.readouterr().err
