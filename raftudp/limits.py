@@ -458,6 +458,8 @@ SIGN_OUTS_MAXIMUM = 256
 """So many ended browser sessions of one name are stored. All sessions before these have ended."""
 ALL_RIGHTS_REPORT_PREFIX = ETCD_SERVER_PREFIX + b"/all-rights/"
 """A server that gives all rights to unknown certificates writes this key, with its host's name."""
+RIGHTS_PREFIXES = (TOKEN_RECORD_PREFIX, ACCESS_PREFIX)
+"""Servers read these keys before they renew a lease. So such reads are urgent."""
 CODE_PREFIX = SYSTEM_PREFIX + b"codes/"
 """The keys of sign-in codes begin with this."""
 REQUEST_RECORD_PREFIX = SYSTEM_PREFIX + b"requests/"

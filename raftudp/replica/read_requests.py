@@ -29,8 +29,8 @@ from raftudp.limits import (
     KIB,
     PENDING_READS_MAXIMUM,
     REVISION_BYTES,
+    RIGHTS_PREFIXES,
     SMALL_WORK,
-    TOKEN_RECORD_PREFIX,
 )
 from raftudp.replica import old_clients, range_requests
 from raftudp.replica.backup_requests import Backups
@@ -171,7 +171,7 @@ class Reads:
             elif request.stale and len(self) < PENDING_READS_MAXIMUM:
                 self._due.append((origin, one))
             else:
-                is_token = type(one) is GetRequest and one.key.startswith(TOKEN_RECORD_PREFIX)
+                is_token = type(one) is GetRequest and one.key.startswith(RIGHTS_PREFIXES)
                 self._gather(origin, one, now_us, is_urgent=is_token)
 
     def receive_lifetime(

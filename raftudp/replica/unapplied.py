@@ -16,7 +16,7 @@ from raftudp.consensus.vocabulary import Entry, EntryKind, Index
 from raftudp.encoding.records import decode_command, operation_type
 from raftudp.errors import DecodeError
 from raftudp.feature_level import WHOLE_COMMANDS
-from raftudp.limits import SYSTEM_PREFIX, TOKEN_RECORD_PREFIX
+from raftudp.limits import RIGHTS_PREFIXES, SYSTEM_PREFIX
 from raftudp.store.commands import Operation, Transaction, decoding_work
 from raftudp.store.keys.commands import (
     DeletePrefix,
@@ -81,7 +81,7 @@ class UnappliedCommands:
         return self._is_pending((_END, name))
 
     def may_change_token(self, key: bytes) -> bool:
-        """Whether a command may write or delete this key below `TOKEN_RECORD_PREFIX`."""
+        """Whether a command may write or delete this key below `RIGHTS_PREFIXES`."""
         record = self._state_machine.store.records.get(key)
         if record and (lease := lease_of(record)) and self.may_end(lease_name(lease)):
             return True
@@ -99,7 +99,7 @@ class UnappliedCommands:
     def _search_command(self, data: bytes) -> int:
         kind, work = operation_type(data), work_of(0, len(data))
         # A Txn can't reach the keys of the system.
-        if kind in _ALWAYS_DECODED or (kind is not Txn and TOKEN_RECORD_PREFIX in data):
+        if kind in _ALWAYS_DECODED or (kind is not Txn and SYSTEM_PREFIX in data):
             with suppress(DecodeError):  # such a command changes nothing
                 operation = decode_command(data).operation
                 for change in _changes_of(operation):
@@ -127,4 +127,4 @@ def _changes_of(operation: Operation) -> list[tuple[int, bytes]]:
             keys = [*deletes, *[key for key, _ in puts]]
         case _:
             keys = [getattr(operation, "key", b"")]
-    return [(_TOKEN, key) for key in keys if key.startswith(TOKEN_RECORD_PREFIX)]
+    return [(_TOKEN, key) for key in keys if key.startswith(RIGHTS_PREFIXES)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftudp.feature_level import KEYSPACE, LEVEL_SUPPORTED
-from raftudp.limits import TOKEN_RECORD_PREFIX
+from raftudp.limits import TOKEN_MARK_PREFIX, TOKEN_RECORD_PREFIX
 from raftudp.store.commands import CompareAndSet, Delete, Operation, Put, PutLeased, Transaction
 from raftudp.store.keys import commands as k
 from raftudp.store.keys.shared_leases import lease_name
@@ -149,3 +149,12 @@ def test_a_check_of_rights_does_not_wait(busy: BusyLeader) -> None:
     assert only(busy.ask(w.LeaseRequest(1, 7, b"\0")), w.LeaseAnswer).keys == (b"leased",)
     assert not busy.ask(w.LeaseRequest(2, 7, b""))
     assert only(busy.finish(), w.LeaseAnswer).keys == (b"leased",)
+
+
+def test_the_mark_of_a_removed_token_is_read_like_a_token(busy: BusyLeader) -> None:
+    """A server reads it before each renewal of a certificate with the default rights."""
+    absent, new = TOKEN_MARK_PREFIX + b"a", TOKEN_MARK_PREFIX + b"b"
+    busy.begin(Put(new, b""))
+    read = w.Read(False, (w.GetRequest(1, absent), w.GetRequest(2, new)))
+    assert only(busy.ask(read), w.ReadAnswer).results == ((1, None, 0),)
+    assert only(busy.finish(), w.ReadAnswer).results[0][:2] == (2, b"")

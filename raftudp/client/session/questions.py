@@ -29,7 +29,7 @@ from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     COMMANDS_PER_REQUEST_MAXIMUM,
     KEY_BYTES_OLD,
-    TOKEN_RECORD_PREFIX,
+    RIGHTS_PREFIXES,
 )
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.records import NUMBERS
@@ -220,8 +220,8 @@ class PendingGet(PendingQuestion):
     ) -> None:
         self.key, self._stale = get
         window = batches.windows[get.stale]
-        if self.key.startswith(TOKEN_RECORD_PREFIX):  # renewals wait for it
-            window = submission.requests.window_for(TOKEN_RECORD_PREFIX, GETS_AT_A_TIME)
+        if self.key.startswith(RIGHTS_PREFIXES):  # renewals wait for it
+            window = submission.requests.window_for(RIGHTS_PREFIXES, GETS_AT_A_TIME)
         PendingRequest.__init__(
             self, submission, REQUESTS[Read], stale=get.stale, number=number, window=window
         )
