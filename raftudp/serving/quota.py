@@ -57,14 +57,14 @@ class Quota:
             raise HttpError(
                 429,
                 f"the {self._holder} {token_name!r} has reached its limit of {own_maximum:,}"
-                f" {self._what} at this gateway: end some of them, or ask the administrator for a"
+                f" {self._what} at this server: end some of them, or ask the administrator for a"
                 " higher limit",
             )
         if self.used >= self._maximum:
             error = HttpError(
                 429,
-                f"this gateway has reached its limit of {self._maximum:,} {self._what}: try again"
-                " later, or run more gateways",
+                f"this server has reached its limit of {self._maximum:,} {self._what}: try again"
+                " later, or run more servers",
             )
             raise error.naming_top_token(self._by_token)
         self.used += amount
