@@ -271,10 +271,10 @@ class EtcdApi(Application):
 
     def start_tasks(self) -> None:
         """Start the work in the background."""
-        self.server.start_task(self._enable())
-        self.server.start_task(self.shared.streams.follow_leader())
-        self.server.start_task(self.shared.member_urls.follow())
-        self.server.start_task(self._metrics.follow())
+        self.server.keep_running(self._enable)
+        self.server.keep_running(self.shared.streams.follow_leader)
+        self.server.keep_running(self.shared.member_urls.follow)
+        self.server.keep_running(self._metrics.follow)
 
 
 def _only(requests: list[Proto]) -> Proto:

@@ -7,6 +7,7 @@ import re
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import lru_cache
+from time import monotonic
 from typing import Final, NamedTuple
 
 from raftudp.client.keys import Keyspace
@@ -25,6 +26,7 @@ from raftudp.serving.connections import Connection
 from raftudp.serving.known_caller import KnownCaller
 from raftudp.serving.quota import Memory, Reservation
 from raftudp.serving.responses import HttpError
+from raftudp.serving.tls_refusals import WITHOUT_CERTIFICATE
 from raftudp.serving.turns import Share
 from raftudp.store.keys.commands import Prefixes
 
@@ -150,6 +152,7 @@ class EtcdCaller:
     def require_certificate(self) -> None:
         """Refuse the call if the server needs a certificate. TLS can't: probes have none."""
         if self.origin.certificate_name is None and self.shared.settings.client_cert_auth:
+            self.server.tls_refusals.note(WITHOUT_CERTIFICATE, self.origin.address, monotonic())
             raise EtcdError(*failures.NO_CERTIFICATE)
 
     async def identify(self) -> None:

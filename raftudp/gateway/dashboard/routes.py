@@ -39,7 +39,7 @@ def page_routes(gateway: Gateway, cluster: LocalCluster | None) -> list[Route]:
     controls = None if cluster is None else Controls(cluster)
     places = places_of(gateway.server.settings.marker, gateway.server.settings.key_file)
     monitor = Monitor(gateway.server.client, places, controls)
-    gateway.server.start_task(monitor.run())
+    gateway.server.keep_running(monitor.run)
     routes = [
         route("/", GET=WithoutToken(partial(_page, bundle(__package__, FILES)))),
         route("/page/cluster", GET=partial(_cluster, monitor)),

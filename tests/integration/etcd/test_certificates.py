@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import socket
 import ssl
 import subprocess
@@ -142,3 +143,69 @@ def test_an_expired_certificate_is_named(cluster: LocalCluster, tmp_path: Path) 
         until(lambda: not client.explain().cause.startswith("certificate"))
         assert curl(port, "/readyz", "--cacert", authority.file) == "ready\n"
         assert days_left("certificate") == 89
+
+
+def test_a_certificate_is_revoked_under_a_watch(cluster: LocalCluster, tmp_path: Path) -> None:
+    """Only its owner loses its connection, and is told why. A faulty pair does not prevent it."""
+    authority, secret, crl = Authority(tmp_path, "authority"), Secret(tmp_path), tmp_path / "crl"
+    stays, leaves = authority.issue("system:a"), authority.issue("system:b")
+    secret.replace(authority, authority)
+    crl.write_bytes(authority.revoke())
+
+    def client(pair: tuple[Path, Path]) -> Grpc:
+        pems = (file.read_bytes() for file in (authority.file, pair[1], pair[0]))
+        return Grpc(port, None, grpc.ssl_channel_credentials(*pems))
+
+    with (
+        server(cluster, *secret.options, "--client-crl-file", crl) as port,
+        client(stays) as staying,
+        client(leaves) as leaving,
+        staying.stream("Watch") as kept,
+        leaving.stream("Watch") as ended,
+    ):
+        for watch in (kept, ended):
+            watch.send(create_request={"key": b"a"})
+            assert next(watch.responses).created
+        (tmp_path / "tls.key").write_text("")
+        crl.write_bytes(authority.revoke(leaves[0]))
+        with pytest.raises(grpc.RpcError) as error:
+            next(ended.responses)
+        assert error.value.code() == grpc.StatusCode.UNAVAILABLE
+        crl.unlink()
+        until(lambda: 'refused{file="revocation_list"} 1' in curl(port, "/metrics", "-k"))
+        assert not curl(port, "/livez", "-k", "--cert", leaves[0], "--key", leaves[1])
+        files = "--cacert", authority.file, "--cert", stays[0], "--key", stays[1]
+        etcdctl(port, *files, "put", "a", "1")
+        assert next(kept.responses).events
+        assert not curl(port, "/v3/kv/range", "-k", "-d", "{}")
+        assert 'tls_refusals_total{reason="no_certificate"} 1' in curl(port, "/metrics", "-k")
+        reasons = {one["reason"] for one in log_of(cluster, port) if one["event"] == "tls_refused"}
+        assert reasons == {"revoked", "no_certificate"}
+
+
+def test_refused_files_are_named_until_they_are_repaired(tmp_path: Path) -> None:
+    """Those of the server and those of the replicas, damaged or missing."""
+    authority, secret, users = Authority(tmp_path, "authority"), Secret(tmp_path), tmp_path / "u"
+    secret.replace(authority, authority)
+    users.write_text("[users]\n")
+
+    def refused() -> set[str]:
+        return {*re.findall(r'file_refused{file="(\w+)"} 1', curl(port, "/metrics", "-k"))}
+
+    with (
+        LocalCluster(1) as cluster,
+        server(cluster, *secret.options, "--users-file", users) as port,
+        cluster.client() as client,
+    ):
+        assert curl(port, "/livez", "-k") and cluster.key_file
+        damaged = users, tmp_path / "ca.crt", cluster.directory / "token", cluster.marker_file
+        saved = {path: path.read_bytes() for path in (*damaged, cluster.key_file)}
+        for path in damaged:
+            path.write_text("[typo")
+        cluster.key_file.unlink()
+        until(lambda: client.explain().text.count("can't use its") == 6)
+        until(lambda: f"{users} is not valid" in client.explain().text)
+        assert refused() == {"users_file", "certificate", "token_file", "key_file"}
+        for path, data in saved.items():
+            path.write_bytes(data)
+        until(lambda: "can't use" not in client.explain().text and not refused())
