@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import hmac
 import re
 import secrets
 import time
+from collections.abc import Callable
 from typing import Final, NamedTuple
 from urllib.parse import quote, unquote
 
@@ -120,16 +122,24 @@ class SignIn:
     async def identify(self, cookie: str) -> ValidToken:
         """Check the value of a cookie. Raises HttpError."""
         identity = await self._verify(cookie, _COOKIE, SESSION_ENDED)
-        identity = identity._replace(session=int(cookie.split(":")[1]))
+        identity = identity._replace(session=_session_of(cookie))
         await self._authenticator.login_records.refresh(identity.name, SIGN_OUT_AGE_S)
         self._authenticator.require_session(identity)
         return identity
 
-    async def sign_out(self, cookie: str) -> None:
-        """End the session of a cookie at all gateways. Raises HttpError if it is not valid."""
-        identity, records = await self.identify(cookie), self._authenticator.login_records
-        records.add(identity.name, LoginRecord(signed_out=(identity.session,)))
-        await records.refresh(identity.name)
+    async def sign_out(self, cookie: str) -> bool:
+        """End the session of a cookie at all gateways. False if the cookie can't be checked."""
+        try:
+            name, matches = self._claim(cookie, _COOKIE, SESSION_ENDED)
+            await asyncio.wait_for(self._authenticator.find_to_end(name, matches), STORE_TIMEOUT_S)
+        except HttpError as error:
+            return error.status == 401
+        except TimeoutError:
+            return False
+        records = self._authenticator.login_records
+        records.add(name, LoginRecord(signed_out=(_session_of(cookie),)))
+        await records.refresh(name)
+        return True
 
     def _sign(self, identity: ValidToken, purpose: str, valid_s: int) -> str:
         return self._signed(identity.name, identity.sha256, purpose, int(time.time()) + valid_s)
@@ -141,6 +151,12 @@ class SignIn:
         return f"{quote(name, safe='')}:{expires_s}:{hmac.digest(key, message, 'sha256').hex()}"
 
     async def _verify(self, signed: str, purpose: str, refusal: str) -> ValidToken:
+        return await self._authenticator.find(*self._claim(signed, purpose, refusal))
+
+    def _claim(
+        self, signed: str, purpose: str, refusal: str
+    ) -> tuple[str, Callable[[bytes], bool]]:
+        """The name in a signed text, and a test for the hash of its token."""
         match = _SIGNED.fullmatch(signed)
         if match is None or int(match[2]) <= time.time():
             raise HttpError(401, refusal)
@@ -152,7 +168,11 @@ class SignIn:
         def matches(sha256: bytes) -> bool:
             return hmac.compare_digest(signed, self._signed(name, sha256, purpose, expires_s))
 
-        return await self._authenticator.find(name, matches)
+        return name, matches
+
+
+def _session_of(cookie: str) -> int:
+    return int(cookie.split(":")[1])
 
 
 def _key_of(code: str) -> bytes:

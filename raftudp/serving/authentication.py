@@ -279,6 +279,11 @@ class Authenticator:
             raise HttpError(401, _INVALID)
         return identity
 
+    async def find_to_end(self, name: str, matches: Callable[[bytes], bool]) -> ValidToken:
+        """The same, but a record of any age is enough. So a sign-out needs no quorum."""
+        read = self._latest.get(name)
+        return (read and _matching(read.record, matches)) or await self.find(name, matches)
+
     async def _find_token(self, name: str, matches: Callable[[bytes], bool]) -> ValidToken | None:
         if name == ADMINISTRATOR:
             return _matching(self._administrator, matches)

@@ -251,9 +251,13 @@ def test_a_sign_out_without_a_cluster(world: World) -> None:
 
 
 def test_a_sign_out_whose_token_cannot_be_checked(world: World) -> None:
-    """The browser loses its cookie, but the answer does not claim that copies have ended."""
+    """The browser loses its cookie. Only a gateway that has read the token can end the session."""
     http, token = world.gateway(), world.add_token("app", read=[""])
     cookie = browser(http, {"Authorization": f"Bearer {token}"})
-    http.client.before = SILENT
-    answer = http("DELETE /v1/session", b"", cookie)
-    assert answer.status == 503 and "Max-Age=0" in answer.headers["set-cookie"]
+    for each, status in ((world.gateway(), 200), (http, 401)):
+        each.client.before = SILENT
+        answer = each("DELETE /v1/session", b"", cookie)
+        assert answer.status == 200 and "Max-Age=0" in answer.headers["set-cookie"]
+        assert (b"warning" in answer.body) == (each is not http)
+        each.client.before = no_fault
+        assert each("GET /v1/session", b"", cookie).status == status

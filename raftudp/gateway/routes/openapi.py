@@ -453,7 +453,7 @@ _PATHS: Final = {
             ),
             "security": [{}, {"token": []}, {"user": []}],
         },
-        "delete": {**_operation("signOut", "Delete the cookie", _done()), "security": []},
+        "delete": {**_operation("signOut", "End the session", _done()), "security": []},
     },
 }
 DESCRIPTION: Final[JsonObject] = {

@@ -23,7 +23,7 @@ from raftudp.limits import KIB
 from raftudp.serving.access.rights import Right
 from raftudp.serving.proxies import is_https, public_path, public_url
 from raftudp.serving.requests import header
-from raftudp.serving.responses import DONE, NOT_DONE, HttpError, json_response
+from raftudp.serving.responses import DONE, HttpError, json_response
 
 _COPIES_STAY: Final = (
     "this browser is signed out, but a copy of its cookie stays valid, because the cluster does not"
@@ -85,11 +85,8 @@ async def _describe(request: Request, caller: Caller) -> Response:
 async def _sign_out(request: Request) -> Response:
     response = json_response({"outcome": DONE})
     for cookie in filter(None, map(request.cookies.get, cookie_names(request))):
-        try:
-            await gateway_of(request).sign_in.sign_out(cookie)
-        except HttpError as error:
-            if error.status != 401:
-                response = json_response({"error": _COPIES_STAY, "outcome": NOT_DONE}, error.status)
+        if not await gateway_of(request).sign_in.sign_out(cookie):
+            response = json_response({"outcome": DONE, "warning": _COPIES_STAY})
     for name, path in zip(cookie_names(request), (public_path(request) or "/", "/"), strict=True):
         if name in request.cookies:  # the name depends on the token file, so strangers don't get it
             response.delete_cookie(name, path, httponly=True, samesite="strict")
