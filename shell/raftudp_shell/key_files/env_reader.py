@@ -36,7 +36,7 @@ def _whole_value(pattern: str) -> re.Pattern[str]:
     return re.compile(rf"[ \t]*({pattern}){_LINE_END}", re.DOTALL)
 
 
-_SIMPLE_VALUE = re.compile(r"""[^\n'"`\\#$]*+(?=\n)""")
+_SIMPLE_VALUE = re.compile(r"""[^\n'"`\\#$]*(?=\n)""")
 """It has no character with a special meaning in any dialect."""
 _IN_SINGLE_QUOTES = _whole_value(_SINGLE)
 _IN_DOUBLE_QUOTES = _whole_value(_DOUBLE)
