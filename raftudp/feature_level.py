@@ -1,7 +1,7 @@
 """Feature levels: what the entries of a log may contain.
 
-A level is an entry of the log. Behind it, commands may be used that older versions do not know. See
-raftudp/consensus/README.md#feature-levels.
+A level is an entry of the log. Behind it, commands may be used that the previous release does not
+know. See raftudp/consensus/README.md#feature-levels.
 
 To add a level, add its constant, raise `LEVEL_SUPPORTED`, and say in `store.commands` which
 operations need the level. The log gets it when a client asks for it. `client.feature_gate` does
@@ -12,40 +12,9 @@ from __future__ import annotations
 
 from typing import Final
 
-TRANSACTIONS: Final = 1
-"""From this level on, the log may have transactions."""
-LEASES: Final = 2
-"""From this level on, keys may have a time to live."""
-MACHINES: Final = 3
-"""From this level on, the log may have commands for a user's own state machine."""
-SKIPS: Final = 4
-"""From this level on, the log may have SKIP entries."""
-KEYSPACE: Final = 5
-"""From this level on, the log may have the commands of `store.keys.commands`, and keys count
-their versions.
+FLOOR: Final = 6
+"""The highest level of the previous release. A replica serves clients only from this level on, and
+a leader raises its log to it.
 """
-ONE_REVISION: Final = 6
-"""From this level on, all commands and answers have revisions in place of log indexes. Keys and
-values may be larger, and commands may check the rights on a lease's keys.
-"""
-WHOLE_COMMANDS: Final = ONE_REVISION
-"""From this level on, a command of any size is one entry."""
-LARGE_WINDOWS: Final = KEYSPACE
-"""A follower that supports this level keeps `limits.REORDER_BYTES_MAXIMUM` after a lost datagram.
-The log's own level does not matter for that.
-"""
-LEVEL_SUPPORTED: Final = ONE_REVISION
+LEVEL_SUPPORTED: Final = 6
 """The highest level that this version can read."""
-LEVELS_OF_NEW_CLUSTERS: Final = (LEVEL_SUPPORTED, MACHINES)
-"""A new cluster has the first of these that all its members support. The second one is what
-versions 0.3.0 to 0.5.0 give it.
-"""
-VERSIONS_WITHOUT: Final = {
-    TRANSACTIONS: "0.1.0",
-    LEASES: "0.2.0 or older",
-    MACHINES: "0.2.0 or older",
-    SKIPS: "0.3.0 or older",
-    KEYSPACE: "0.4.0 or older",
-    ONE_REVISION: "0.5.0 or older",
-}
-"""The versions that do not support each level, for messages."""

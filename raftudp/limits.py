@@ -15,10 +15,6 @@ KEY_BYTES_MAXIMUM = 4 * KIB
 VALUE_BYTES_MAXIMUM = 1_536 * KIB
 COMMAND_BYTES_MAXIMUM = 8 * KEY_BYTES_MAXIMUM + 2 * VALUE_BYTES_MAXIMUM
 """A transaction can compare and replace the largest value, and name its key several times."""
-KEY_BYTES_OLD = 1 * KIB
-VALUE_BYTES_OLD = 1 * MIB
-COMMAND_BYTES_OLD = KEY_BYTES_OLD + 2 * VALUE_BYTES_OLD + 128
-"""The same three up to version 0.5.0, and in a log below the feature level `ONE_REVISION`."""
 RESERVED_PREFIX = b"raftudp/"
 """The keys of raftudp itself. etcd's clients can't see or change them."""
 LOCK_PREFIX = RESERVED_PREFIX + b"lock/"
@@ -96,10 +92,6 @@ APPEND_ENTRIES_OVERHEAD_BYTES = 72
 """The fields of AppendEntries beside its entries."""
 ENTRY_OVERHEAD_BYTES = 16
 """The fields of one entry beside its data."""
-ENTRY_DATA_BYTES_MAXIMUM = 768
-"""Below the feature level `WHOLE_COMMANDS`, a larger command becomes several entries. From that
-level on, each command is one entry.
-"""
 ENTRIES_PER_MESSAGE_MAXIMUM = 4_096
 ENTRY_PIECE_OVERHEAD_BYTES = 72
 """The fields of EntryPiece beside its data."""
@@ -111,8 +103,6 @@ PART_BYTES_OVERHEAD = 26
 """The fields of Part beside its data."""
 MESSAGE_BYTES_MAXIMUM = COMMAND_BYTES_MAXIMUM + 8 * KIB
 """A client message that is sent in parts."""
-MESSAGE_BYTES_OLD = COMMAND_BYTES_OLD + 4 * KIB
-"""The same up to version 0.5.0."""
 PARTS_MAXIMUM = -(-MESSAGE_BYTES_MAXIMUM // 880)
 """Versions up to 0.4 send parts of 880 bytes. Later ones send larger parts."""
 TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM = 64
@@ -134,8 +124,6 @@ SNAPSHOT_PIECE_BYTES_MAXIMUM = 32 * KIB
 """The data of one piece. It is less if the path allows only less."""
 SNAPSHOT_PIECES_AHEAD_MAXIMUM = 16_384
 """The most pieces of a snapshot that a follower keeps after a missing one."""
-SNAPSHOT_PIECES_AHEAD_OLD = 1_024
-"""The same before version 0.5.0."""
 SNAPSHOT_RUNS_MAXIMUM = 64
 """The runs of pieces that one report lists."""
 SNAPSHOT_MISSING_MAXIMUM = 64
@@ -269,8 +257,6 @@ IN_FLIGHT_BYTES_MAXIMUM = 16 * MIB
 """What was sent to one receiver and is not acknowledged yet: 1 Gbit/s for 134 ms."""
 REORDER_BYTES_MAXIMUM = IN_FLIGHT_BYTES_MAXIMUM
 """Entries, or pieces of a snapshot, that a follower keeps after a missing one."""
-REORDER_BYTES_OLD = 1 * MIB
-"""The same for entries before version 0.5.0."""
 UNCOMMITTED_BYTES_MAXIMUM = 64 * MIB
 """Commands that a leader has appended and not committed yet. More are refused as overload."""
 COMMITTED_PER_STEP_MAXIMUM = 4_608
@@ -504,22 +490,17 @@ BENCHMARK_KEYS_MAXIMUM = 1_000_000
 assert BODY_BYTES_MINIMUM >= (
     APPEND_ENTRIES_OVERHEAD_BYTES + ENTRY_OVERHEAD_BYTES + ENTRY_DATA_BYTES_MAXIMUM
 ), "the largest entry must fit into the smallest datagram"
-assert ENTRY_PIECES_MAXIMUM * ENTRY_DATA_BYTES_MAXIMUM >= COMMAND_BYTES_MAXIMUM
 assert DATAGRAM_BYTES_MINIMUM < DATAGRAM_BYTES_LOOPBACK <= DATAGRAM_BYTES_MAXIMUM < 65_507
 assert MESSAGE_BYTES_MAXIMUM >= COMMAND_BYTES_MAXIMUM
-assert LIST_BYTES_MAXIMUM + 32 * LIST_ITEMS_MAXIMUM <= MESSAGE_BYTES_OLD, "old clients read pages"
-assert max(CALL_BYTES_MAXIMUM, QUERY_RESULT_BYTES_MAXIMUM) + KIB <= COMMAND_BYTES_OLD
 assert ETCD_MESSAGE_BYTES_MAXIMUM >= KEY_BYTES_MAXIMUM + VALUE_BYTES_MAXIMUM + KIB
 assert HTTP_JSON_BYTES_MAXIMUM >= 4 * COMMAND_BYTES_MAXIMUM // 3 + KIB
 assert LINE_CHARACTERS_MAXIMUM >= 4 * COMMAND_BYTES_MAXIMUM + KIB
-assert BACKUP_BLOCK_BYTES + 4 * KIB <= MESSAGE_BYTES_OLD
 assert WATCH_ANSWER_BYTES <= COMMAND_BYTES_MAXIMUM, "changes of one revision are one command"
 assert HTTP_WATCHES_MAXIMUM + HTTP_LOCK_WAITS_MAXIMUM < HTTP_CONNECTIONS_MAXIMUM
 assert WATCHES_MAXIMUM <= SENDING_PROCESSES_MAXIMUM
 assert TRANSFER_BYTES_MAXIMUM >= TRANSFER_BYTES_PER_PEER_MAXIMUM >= 8 * MESSAGE_BYTES_MAXIMUM
-assert REORDER_BYTES_MAXIMUM >= REORDER_BYTES_OLD >= DATAGRAM_BYTES_MAXIMUM
+assert REORDER_BYTES_MAXIMUM >= DATAGRAM_BYTES_MAXIMUM
 assert UNCOMMITTED_BYTES_MAXIMUM >= 8 * COMMAND_BYTES_MAXIMUM
-assert -(-COMMAND_BYTES_MAXIMUM // ENTRY_DATA_BYTES_MAXIMUM) < COMMITTED_PER_STEP_MAXIMUM
 assert VOTERS_MAXIMUM <= MEMBERS_MAXIMUM
 assert DATAGRAM_BYTES_LOOPBACK >= (
     SNAPSHOT_PIECE_BYTES_MAXIMUM + SNAPSHOT_PIECE_OVERHEAD_BYTES + ENVELOPE_BYTES_MAXIMUM

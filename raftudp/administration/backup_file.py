@@ -17,11 +17,12 @@ from types import MappingProxyType
 from typing import BinaryIO, Final, NamedTuple, Protocol
 
 from raftudp.administration.backup_places import BackupSource, Destination
+from raftudp.compat.levels import KEYSPACE, ONE_REVISION
+from raftudp.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.snapshots import SnapshotDecoder
 from raftudp.errors import BackupError, DecodeError
-from raftudp.feature_level import KEYSPACE, ONE_REVISION
-from raftudp.limits import KEY_BYTES_OLD, KIB, RESERVED_PREFIX, VALUE_BYTES_OLD
+from raftudp.limits import KIB, RESERVED_PREFIX
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.leases import lease_from
 from raftudp.store.keys.records import KeyValue, head_bytes, key_value_of

@@ -17,8 +17,8 @@ from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.backup_file import BackupFacts, SavedKey
 from raftudp.client.requests import ConditionalChange
 from raftudp.client.results import Administered, Found
+from raftudp.compat.levels import KEYSPACE, ONE_REVISION
 from raftudp.errors import BackupError, ClientError, NotDone
-from raftudp.feature_level import KEYSPACE, ONE_REVISION
 from raftudp.limits import ACCESS_PREFIX
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.records import KeyValue, checksum_with

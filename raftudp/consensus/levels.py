@@ -5,11 +5,11 @@ See raftudp/consensus/README.md#feature-levels.
 
 from __future__ import annotations
 
+from raftudp.compat.levels import LEVELS_OF_NEW_CLUSTERS, MACHINES
 from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.state import State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import ServerId
-from raftudp.feature_level import LEVELS_OF_NEW_CLUSTERS, MACHINES
 from raftudp.machines.numbers import can_replace
 
 

@@ -11,12 +11,13 @@ from __future__ import annotations
 
 from enum import IntEnum
 
+from raftudp.compat.levels import LARGE_WINDOWS
+from raftudp.compat.limits import REORDER_BYTES_OLD
 from raftudp.congestion.path import Path
 from raftudp.consensus.entry_transfer import EntryTransfer
 from raftudp.consensus.snapshot_transfer import Cut, SnapshotTransfer
 from raftudp.consensus.vocabulary import Index
-from raftudp.feature_level import LARGE_WINDOWS
-from raftudp.limits import DATAGRAM_BYTES_MAXIMUM, REORDER_BYTES_MAXIMUM, REORDER_BYTES_OLD
+from raftudp.limits import DATAGRAM_BYTES_MAXIMUM, REORDER_BYTES_MAXIMUM
 
 DELAY_STEP_US = 10_000
 DELAY_US_MAXIMUM = 12_000_000

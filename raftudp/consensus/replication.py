@@ -13,6 +13,8 @@ from collections.abc import Collection, Sequence
 from typing import TypeAlias
 
 from raftudp.common.quick import new_tuple
+from raftudp.compat.levels import WHOLE_COMMANDS
+from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.congestion.runs import datagram_count, run_of
 from raftudp.consensus.entry_transfer import SentMessage
 from raftudp.consensus.messages import (
@@ -30,11 +32,9 @@ from raftudp.consensus.quorum import quorum_value
 from raftudp.consensus.state import NEVER, State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Entry, EntryKind, Index, Role, ServerId
-from raftudp.feature_level import WHOLE_COMMANDS
 from raftudp.limits import (
     APPEND_ENTRIES_OVERHEAD_BYTES,
     ENTRIES_PER_MESSAGE_MAXIMUM,
-    ENTRY_DATA_BYTES_MAXIMUM,
     ENTRY_PIECE_OVERHEAD_BYTES,
     ENTRY_RUNS_MAXIMUM,
 )

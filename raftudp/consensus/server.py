@@ -15,6 +15,7 @@ from collections.abc import Collection, Hashable, Sequence
 from random import Random
 from typing import assert_never
 
+from raftudp.compat.levels import MACHINES, ONE_REVISION, SKIPS
 from raftudp.congestion.runs import message_of, piece_of
 from raftudp.consensus import (
     discovery,
@@ -119,7 +120,6 @@ from raftudp.consensus.vocabulary import (
     SnapshotHead,
     Term,
 )
-from raftudp.feature_level import MACHINES, ONE_REVISION, SKIPS
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     COMMITTED_PER_STEP_MAXIMUM,

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Final, NamedTuple
 
+from raftudp.compat.limits import SNAPSHOT_PIECES_AHEAD_OLD
 from raftudp.congestion.flight import Flight, single
 from raftudp.congestion.path import Path
 from raftudp.congestion.pieces import Progress
@@ -20,7 +21,6 @@ from raftudp.limits import (
     REORDER_BYTES_MAXIMUM,
     SNAPSHOT_MISSING_MAXIMUM,
     SNAPSHOT_PIECES_AHEAD_MAXIMUM,
-    SNAPSHOT_PIECES_AHEAD_OLD,
     SNAPSHOT_RUNS_MAXIMUM,
 )
 

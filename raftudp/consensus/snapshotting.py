@@ -7,6 +7,8 @@ Once the snapshot is complete, the core replaces store and log by it.
 
 from __future__ import annotations
 
+from raftudp.compat.levels import LARGE_WINDOWS
+from raftudp.compat.limits import SNAPSHOT_PIECES_AHEAD_OLD
 from raftudp.congestion.runs import Run, only, piece_of
 from raftudp.consensus.inputs import SnapshotArrived, SnapshotDamaged, SnapshotProduced
 from raftudp.consensus.messages import (
@@ -29,11 +31,9 @@ from raftudp.consensus.snapshot_transfer import (
 from raftudp.consensus.state import OwnSnapshot, State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Index, Role, ServerId, SnapshotHead
-from raftudp.feature_level import LARGE_WINDOWS
 from raftudp.limits import (
     ENVELOPE_BYTES_MAXIMUM,
     SNAPSHOT_PIECE_OVERHEAD_BYTES,
-    SNAPSHOT_PIECES_AHEAD_OLD,
     SNAPSHOT_WANTS_RUNS,
 )
 

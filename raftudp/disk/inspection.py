@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from raftudp.compat.levels import MACHINES
 from raftudp.consensus.vocabulary import EntryKind, HardState, Index, ServerId, Term
 from raftudp.disk.disk_log import set_aside_folders
 from raftudp.disk.files import Files
@@ -21,7 +22,6 @@ from raftudp.disk.recovery import (
 from raftudp.disk.snapshot_file import read_snapshot, snapshot_index, snapshot_name
 from raftudp.encoding.records import decode_command
 from raftudp.errors import DamageError, DecodeError
-from raftudp.feature_level import MACHINES
 from raftudp.store.commands import Command, level_of
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.slices import RecordsSlice

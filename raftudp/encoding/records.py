@@ -35,6 +35,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from raftudp.common.quick import new_tuple
+from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.consensus.vocabulary import (
     Cluster,
     Entry,
@@ -67,7 +68,6 @@ from raftudp.limits import (
     DIGEST_BYTES,
     DISMISSED_MAXIMUM,
     ENTRIES_PER_MESSAGE_MAXIMUM,
-    ENTRY_DATA_BYTES_MAXIMUM,
     IDENTIFIER_BYTES,
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,

@@ -37,19 +37,20 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final, assert_never
 
+from raftudp.compat.levels import KEYSPACE, LEASES, ONE_REVISION
+from raftudp.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.consensus.vocabulary import SnapshotHead
 from raftudp.encoding import cbor
 from raftudp.encoding.fields import array, array_up_to, each, identifier, integer, octets, text
 from raftudp.encoding.fields import key as key_from
 from raftudp.encoding.records import cluster_from, machine_from, membership_from
 from raftudp.errors import DecodeError
-from raftudp.feature_level import KEYSPACE, LEASES, LEVEL_SUPPORTED, ONE_REVISION
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import (
     ADVANCES_KEPT,
     CALL_BYTES_MAXIMUM,
     CALL_RESULT_BYTES_MAXIMUM,
     KEY_BYTES_MAXIMUM,
-    KEY_BYTES_OLD,
     LEASE_ID_BYTES,
     LEASE_MS_MAXIMUM,
     LEASE_MS_MINIMUM,
@@ -62,7 +63,6 @@ from raftudp.limits import (
     SNAPSHOT_RECORD_BYTES_MAXIMUM,
     SNAPSHOT_SLICE_BYTES,
     VALUE_BYTES_MAXIMUM,
-    VALUE_BYTES_OLD,
 )
 from raftudp.store.commands import CallStatus, Outcome, command_bytes_maximum
 from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, index_of

@@ -15,9 +15,10 @@ from raftudp.client.async_client import AsyncClient
 from raftudp.client.calls import NO_CONDITION, Expected, NoCondition
 from raftudp.client.keys.watches import Position
 from raftudp.client.results import Swapped
+from raftudp.compat.limits import KEY_BYTES_OLD
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import Compacted, NoAnswer
-from raftudp.limits import KEY_BYTES_OLD, LEASE_MS_MAXIMUM, LIST_BYTES_MAXIMUM
+from raftudp.limits import LEASE_MS_MAXIMUM, LIST_BYTES_MAXIMUM
 from raftudp.replica.lease_expiry import MARGIN_DIVISOR
 from raftudp.serving.access.rights import KeySet
 from raftudp.serving.shared_reads import SharedReads

@@ -12,11 +12,11 @@ from contextlib import suppress
 from itertools import accumulate
 from typing import Final, TypeAlias, assert_never
 
+from raftudp.compat.levels import ONE_REVISION
 from raftudp.consensus.inputs import CommandsProposed
 from raftudp.consensus.outputs import ServerStatus
 from raftudp.consensus.vocabulary import FIRST_EPOCH, Role
 from raftudp.encoding.keyspace import decode_reading, encode_result
-from raftudp.feature_level import ONE_REVISION
 from raftudp.limits import (
     CALL_RESULT_BYTES_MAXIMUM,
     LIST_BYTES_MAXIMUM,

@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from raftudp.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
+from raftudp.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.store.keys.records import head_bytes
 from raftudp.wire.client_messages import LeaderHint, RefusalReason, RequestRefused
 

@@ -12,10 +12,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, TypeAlias
 
+from raftudp.compat.levels import WHOLE_COMMANDS
 from raftudp.consensus.vocabulary import Entry, EntryKind, Index
 from raftudp.encoding.records import decode_command, operation_type
 from raftudp.errors import DecodeError
-from raftudp.feature_level import WHOLE_COMMANDS
 from raftudp.limits import RIGHTS_PREFIXES, SYSTEM_PREFIX
 from raftudp.store.commands import Operation, Transaction, decoding_work
 from raftudp.store.keys.commands import (

@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple, TypeAlias
 
+from raftudp.compat.limits import MESSAGE_BYTES_OLD
 from raftudp.encoding.changes import encode_changes, encode_page
-from raftudp.limits import MESSAGE_BYTES_OLD, WATCH_ANSWER_BYTES
+from raftudp.limits import WATCH_ANSWER_BYTES
 from raftudp.replica.old_clients import can_read
 from raftudp.replica.received import Origin
 from raftudp.replica.response_batcher import ANSWER_OVERHEAD_BYTES

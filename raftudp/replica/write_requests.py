@@ -10,12 +10,12 @@ from unicodedata import ucd_3_2_0
 
 from raftudp.common.histogram import Durations
 from raftudp.common.quick import new_tuple
+from raftudp.compat.levels import ONE_REVISION
 from raftudp.consensus.inputs import CommandsProposed
 from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.vocabulary import FIRST_EPOCH
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import DecodeError
-from raftudp.feature_level import ONE_REVISION
 from raftudp.limits import (
     PENDING_WRITES_MAXIMUM,
     SMALL_WORK,

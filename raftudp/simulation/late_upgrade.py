@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from random import Random
 
+from raftudp.compat.levels import KEYSPACE
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.feature_level import KEYSPACE, LEVEL_SUPPORTED
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.simulation.administrators import Administrators
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.event_queue import EventQueue

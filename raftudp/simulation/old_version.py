@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from raftudp.compat.levels import SKIPS
 from raftudp.congestion.runs import cut_runs, message_of
 from raftudp.consensus.messages import AddressedMessage, AppendEntries, EntryPiece, InstallSnapshot
 from raftudp.consensus.vocabulary import EntryKind
@@ -17,7 +18,6 @@ from raftudp.disk.manifest import read_manifest
 from raftudp.encoding.records import decode_command
 from raftudp.encoding.snapshots import FORMAT_VERSION
 from raftudp.errors import DamageError, DecodeError
-from raftudp.feature_level import SKIPS
 from raftudp.replica.received import ReceivedRequest
 from raftudp.store.commands import Command, level_of
 from raftudp.wire.client_messages import (

@@ -3,14 +3,9 @@
 from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.feature_level import KEYSPACE, LEASES, MACHINES, ONE_REVISION, TRANSACTIONS
-from raftudp.limits import (
-    COMMAND_BYTES_MAXIMUM,
-    COMMAND_BYTES_OLD,
-    KEY_BYTES_OLD,
-    TOKEN_BYTES_MAXIMUM,
-    VALUE_BYTES_OLD,
-)
+from raftudp.compat.levels import KEYSPACE, LEASES, MACHINES, ONE_REVISION, TRANSACTIONS
+from raftudp.compat.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
+from raftudp.limits import COMMAND_BYTES_MAXIMUM, TOKEN_BYTES_MAXIMUM
 from raftudp.store.keys.commands import (
     KEYSPACE_OPERATIONS,
     AdvanceEpoch,

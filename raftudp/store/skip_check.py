@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.feature_level import MACHINES
+from raftudp.compat.levels import MACHINES
 from raftudp.limits import CALL_RESULT_BYTES_MAXIMUM
 from raftudp.store.commands import (
     OF_LEADERS,

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from itertools import chain
 from typing import Final, assert_never
 
-from raftudp.feature_level import KEYSPACE, LEASES
+from raftudp.compat.levels import KEYSPACE, LEASES
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
 from raftudp.store.slices import (
     CallResultsSlice,

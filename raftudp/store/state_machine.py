@@ -16,8 +16,8 @@ from typing import Any, Final, assert_never
 
 from raftudp import native
 from raftudp.common.quick import new_tuple
+from raftudp.compat.levels import KEYSPACE, LEASES, MACHINES, ONE_REVISION
 from raftudp.errors import DecodeError
-from raftudp.feature_level import KEYSPACE, LEASES, MACHINES, ONE_REVISION
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     KEY_MEMORY_BYTES,
@@ -28,7 +28,7 @@ from raftudp.limits import (
     SNAPSHOT_SLICE_BYTES,
     SNAPSHOT_SLICE_RESULTS,
 )
-from raftudp.store import released
+from raftudp.store import short_commands
 from raftudp.store.commands import (
     Call,
     CallAnswer,
@@ -57,8 +57,8 @@ from raftudp.store.keys.leases import Leases
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
 from raftudp.store.machines.own_machine import OwnMachine
 from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner
-from raftudp.store.released import is_released
 from raftudp.store.sessions import Sessions
+from raftudp.store.short_commands import is_short
 from raftudp.store.slices import (
     CallResultsSlice,
     MachineSlice,
@@ -279,8 +279,8 @@ class ReplicatedState:
         """By how much `memory_bytes` would grow if the operation was applied now. Negative if it
         would shrink.
         """
-        if is_released(operation):
-            return released.growth_of(self.keyspace, operation)
+        if is_short(operation):
+            return short_commands.growth_of(self.keyspace, operation)
         # The data of a user's own state machine is not limited.
         return self.keyspace.growth_of(operation) if is_keyspace_operation(operation) else 0
 
@@ -288,8 +288,8 @@ class ReplicatedState:
         """An estimate of the work to apply the operation now, without its bytes."""
         if type(operation) is PlainPut:  # the most frequent operation of etcd's API
             return CHANGE_WORK
-        if is_released(operation):
-            return released.work_of(operation)
+        if is_short(operation):
+            return short_commands.work_of(operation)
         return self.keyspace.work_of(operation) if is_keyspace_operation(operation) else CHANGE_WORK
 
     @property
@@ -458,8 +458,8 @@ class ReplicatedState:
         session = self._sessions.admit(command, index) if sequence else None
         if isinstance(session, Result):
             return session
-        if is_released(operation):
-            outcome = yield from released.execute(self.keyspace, operation, index)
+        if is_short(operation):
+            outcome = yield from short_commands.execute(self.keyspace, operation, index)
         elif is_keyspace_operation(operation):
             yield from self.keyspace.execute(operation, index)
             outcome = Outcome.DONE  # the receipt has its outcome

@@ -22,10 +22,10 @@ from raftudp.administration.backup_places import (
     source_at,
 )
 from raftudp.client.results import Fetched
+from raftudp.compat.levels import MACHINES
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, SnapshotHead
 from raftudp.encoding.snapshots import SnapshotEncoder
 from raftudp.errors import BackupError, BackupGone, ClientError, NoAnswer, NotDone
-from raftudp.feature_level import MACHINES
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
 from raftudp.store.slices import MachineSlice, PartsSlice

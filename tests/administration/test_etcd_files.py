@@ -27,8 +27,8 @@ from raftudp.administration.etcd_files.snapshot import NAMES_MAXIMUM
 from raftudp.administration.loading import ETCD_LEAD
 from raftudp.cli.inspect import inspect_command
 from raftudp.client.requests import ConditionalChange
+from raftudp.compat.levels import KEYSPACE
 from raftudp.errors import BackupError
-from raftudp.feature_level import KEYSPACE
 from raftudp.limits import (
     ETCD_REVISION_MAXIMUM,
     KEY_BYTES_MAXIMUM,

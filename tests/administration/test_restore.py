@@ -19,18 +19,17 @@ from raftudp.administration.replacement import Replacement
 from raftudp.administration.restore import Restored, restore
 from raftudp.client.requests import ConditionalChange
 from raftudp.client.results import Administered, Fetched, Found, Reported
+from raftudp.compat.levels import KEYSPACE, MACHINES, ONE_REVISION
+from raftudp.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, SnapshotHead
 from raftudp.encoding.snapshots import SnapshotEncoder
 from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NoAnswer, NotDone
-from raftudp.feature_level import KEYSPACE, MACHINES, ONE_REVISION
 from raftudp.limits import (
     ACCESS_PREFIX,
     CODE_PREFIX,
-    KEY_BYTES_OLD,
     LOCK_PREFIX,
     REQUEST_RECORD_PREFIX,
     TOKEN_RECORD_PREFIX,
-    VALUE_BYTES_OLD,
 )
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.marker.file_marker import FileMarker

@@ -14,9 +14,9 @@ from raftudp.client.locks.lock_progress import LockProgress, key_of
 from raftudp.client.locks.own_locks import PAUSE_US, TURN_US, OwnLocks
 from raftudp.client.requests import Get, Operation, ReadChanges
 from raftudp.client.results import Changes, Found, Swapped, Value
+from raftudp.compat.levels import LEASES
 from raftudp.encoding.changes import decode_changes
 from raftudp.encoding.records import decode_command, encode_command
-from raftudp.feature_level import LEASES
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.lock_queues import LockQueues
 from raftudp.replica.received import Origin

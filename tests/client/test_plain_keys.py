@@ -9,8 +9,8 @@ import pytest
 
 from raftudp.client.keys import Range
 from raftudp.client.requests import Get, check_limits
+from raftudp.compat.levels import KEYSPACE
 from raftudp.errors import InvalidRequest
-from raftudp.feature_level import KEYSPACE
 from raftudp.limits import COMMAND_BYTES_MAXIMUM, KEY_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
 from raftudp.store.commands import Put
 from raftudp.store.keys.commands import Compare, DeleteRange, PutKey, Relation, Target, Txn

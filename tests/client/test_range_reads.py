@@ -11,10 +11,11 @@ import pytest
 from raftudp.client.requests import Get, ListKeys, Question, ReadRange
 from raftudp.client.results import Found, Listing, RangeKeys
 from raftudp.client.session.range_reads import STARTS_MAXIMUM, VERY_LONG_READS_MAXIMUM
+from raftudp.compat.levels import KEYSPACE, LEASES, ONE_REVISION
+from raftudp.compat.limits import KEY_BYTES_OLD
 from raftudp.encoding.records import decode_command
 from raftudp.errors import Compacted, FutureRevision, NoAnswer, NotDone
-from raftudp.feature_level import KEYSPACE, LEASES, ONE_REVISION
-from raftudp.limits import KEY_BYTES_MAXIMUM, KEY_BYTES_OLD
+from raftudp.limits import KEY_BYTES_MAXIMUM
 from raftudp.store.commands import Command, Operation, Put, Transaction
 from raftudp.store.keys.commands import AdvanceEpoch, AdvanceRevision, Compact, Failure, Page, Range
 from raftudp.store.keys.history import HistoryLimits

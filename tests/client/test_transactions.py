@@ -6,8 +6,8 @@ import pytest
 
 from raftudp.client import calls
 from raftudp.client.results import Transacted, Written
+from raftudp.compat.levels import LEASES
 from raftudp.errors import InvalidRequest, NotDone
-from raftudp.feature_level import LEASES
 from raftudp.limits import COMMAND_BYTES_MAXIMUM, MIB, TRANSACTION_KEYS_MAXIMUM
 from raftudp.store.commands import Put, Transaction
 from raftudp.wire.client_messages import Admin, Hello, LeaderHint, RaiseLevel, RefusalReason, Write

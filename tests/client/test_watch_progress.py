@@ -7,9 +7,9 @@ import pytest
 from raftudp.client.keys.watches import Position, WatchProgress, new_watch
 from raftudp.client.requests import WAIT_MS, Administer, ListKeys, ReadChanges, ReadRange
 from raftudp.client.results import Administered, Change, Changes, Listing, RangeKeys
+from raftudp.compat.levels import ONE_REVISION
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, FutureRevision, InvalidRequest
-from raftudp.feature_level import ONE_REVISION
 from raftudp.store.keys.changes import KeyChange
 from raftudp.store.keys.commands import Failure
 from raftudp.store.keys.items import Item

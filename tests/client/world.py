@@ -17,13 +17,13 @@ from raftudp.client.results import Value, Written
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.roster import Source
+from raftudp.compat.levels import MACHINES
 from raftudp.congestion.runs import Run, cut
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, ServerId
 from raftudp.diagnosis.commands import Places
 from raftudp.encoding.changes import encode_changes
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import ClientError
-from raftudp.feature_level import MACHINES
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     PART_BYTES_OVERHEAD,

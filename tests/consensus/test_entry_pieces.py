@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from raftudp.compat.levels import WHOLE_COMMANDS
 from raftudp.congestion.runs import cut_runs, run_of
 from raftudp.consensus.incoming_entries import IncomingEntries
 from raftudp.consensus.inputs import LevelRequested, LogCompacted, PathMeasured
@@ -23,7 +24,6 @@ from raftudp.consensus.progress import Mode
 from raftudp.consensus.vocabulary import Entry, EntryKind, Role
 from raftudp.diagnosis.path_figures import LAG_BYTES, path_figures
 from raftudp.errors import DecodeError
-from raftudp.feature_level import WHOLE_COMMANDS
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     COMMAND_BYTES_MAXIMUM,

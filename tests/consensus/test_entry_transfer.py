@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.compat.levels import LARGE_WINDOWS
+from raftudp.compat.limits import REORDER_BYTES_OLD
 from raftudp.consensus.entry_transfer import key_of
 from raftudp.consensus.inputs import LogCompacted
 from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
-from raftudp.feature_level import LARGE_WINDOWS
-from raftudp.limits import BODY_BYTES_MINIMUM, REORDER_BYTES_OLD
+from raftudp.limits import BODY_BYTES_MINIMUM
 from tests.consensus.leading import HEARTBEAT_MS, Leading
 from tests.consensus.one_server import OneServer, command, identity
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.compat.levels import KEYSPACE, ONE_REVISION
 from raftudp.consensus.inputs import (
     CommandsProposed,
     OpenRequested,
@@ -32,7 +33,6 @@ from raftudp.consensus.vocabulary import (
     MembershipPosition,
     Role,
 )
-from raftudp.feature_level import KEYSPACE, ONE_REVISION
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, opened
 from tests.consensus.leading import Leading
 from tests.consensus.one_server import (

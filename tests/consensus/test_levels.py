@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.compat.levels import KEYSPACE, LEASES, MACHINES
 from raftudp.consensus.inputs import (
     Input,
     LevelRequested,
@@ -25,7 +26,7 @@ from raftudp.consensus.messages import (
 from raftudp.consensus.outputs import Outputs, Proposal, Refusal
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Entry, EntryKind, Role
-from raftudp.feature_level import KEYSPACE, LEASES, LEVEL_SUPPORTED, MACHINES
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.machines.numbers import machine_number
 from raftudp.simulation.old_version import readable_messages
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, ScriptedCluster

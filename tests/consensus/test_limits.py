@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.compat.levels import WHOLE_COMMANDS
+from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.consensus.inputs import LogCompacted
 from raftudp.consensus.log import entry_bytes
 from raftudp.consensus.messages import AppendEntries
 from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.replication import entries_of
 from raftudp.consensus.vocabulary import EntryKind
-from raftudp.feature_level import WHOLE_COMMANDS
 from raftudp.limits import (
     APPEND_ENTRIES_OVERHEAD_BYTES,
     BODY_BYTES_MINIMUM,
     COMMAND_BYTES_MAXIMUM,
     DATAGRAM_BYTES_LOOPBACK,
-    ENTRY_DATA_BYTES_MAXIMUM,
     ENTRY_OVERHEAD_BYTES,
     UNCOMMITTED_BYTES_MAXIMUM,
 )

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from raftudp.compat.levels import MACHINES, SKIPS
 from raftudp.consensus.inputs import EntriesApplied, SkipRequested
 from raftudp.consensus.messages import AppendEntries
 from raftudp.consensus.outputs import Proposal, Refusal
 from raftudp.consensus.skipping import Applicable
 from raftudp.consensus.vocabulary import Entry, EntryKind, Skip
-from raftudp.feature_level import MACHINES, SKIPS
 from tests.consensus.leading import Leading
 from tests.consensus.one_server import OneServer, command
 

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from raftudp.compat.limits import SNAPSHOT_PIECES_AHEAD_OLD
 from raftudp.congestion.flight import OVERTAKEN_BY, single
 from raftudp.congestion.path import FIRST_WINDOW_DATAGRAMS, Path
 from raftudp.consensus.messages import InstallSnapshotResponse, PiecesReceived
@@ -22,7 +23,6 @@ from raftudp.limits import (
     REORDER_BYTES_MAXIMUM,
     SNAPSHOT_MISSING_MAXIMUM,
     SNAPSHOT_PIECES_AHEAD_MAXIMUM,
-    SNAPSHOT_PIECES_AHEAD_OLD,
     SNAPSHOT_RUNS_MAXIMUM,
 )
 from tests.consensus.one_server import identity

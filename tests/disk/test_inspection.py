@@ -9,13 +9,13 @@ import pytest
 from click.testing import Result
 
 from raftudp.cli.inspect import inspect_command
+from raftudp.compat.levels import KEYSPACE, MACHINES
 from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.vocabulary import Entry, EntryKind, HardState
 from raftudp.disk.files import RealFiles
 from raftudp.disk.snapshot_file import snapshot_name
 from raftudp.encoding.records import encode_command
 from raftudp.encoding.snapshots import SnapshotEncoder
-from raftudp.feature_level import KEYSPACE, MACHINES
 from raftudp.store.commands import Command, OpenSession, Put, Transaction, UseMachine
 from raftudp.store.keys.commands import DeletePrefix
 from raftudp.store.keys.slices import RecordsSlice

@@ -10,6 +10,8 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp.common.system import IS_LINUX
+from raftudp.compat.levels import ONE_REVISION
+from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.vocabulary import Entry, EntryKind
 from raftudp.disk.disk_log import DiskLog
@@ -19,8 +21,6 @@ from raftudp.disk.manifest import read_manifest
 from raftudp.disk.recovery import recover
 from raftudp.disk.snapshot_file import SnapshotWriter
 from raftudp.encoding.records import encode_command
-from raftudp.feature_level import ONE_REVISION
-from raftudp.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.replica.snapshot_steps import SnapshotSource
 from raftudp.store.commands import Command, OpenSession, Put
 from tests.disk.memory_files import MemoryFiles, before_sync

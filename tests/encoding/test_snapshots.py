@@ -10,19 +10,19 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftudp.compat.levels import KEYSPACE, LEASES, MACHINES, ONE_REVISION
+from raftudp.compat.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.consensus.vocabulary import Member, Membership, SnapshotHead
 from raftudp.encoding import cbor
 from raftudp.encoding import snapshots as module
 from raftudp.encoding.snapshots import FORMAT_VERSION, SnapshotDecoder, SnapshotEncoder
 from raftudp.errors import DecodeError
-from raftudp.feature_level import KEYSPACE, LEASES, LEVEL_SUPPORTED, MACHINES, ONE_REVISION
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import (
     ADVANCES_KEPT,
     COMMAND_BYTES_MAXIMUM,
-    COMMAND_BYTES_OLD,
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
-    KEY_BYTES_OLD,
     LEASE_MS_MAXIMUM,
     LEASE_MS_MINIMUM,
     SESSION_OUTSTANDING_MAXIMUM,
@@ -31,7 +31,6 @@ from raftudp.limits import (
     SNAPSHOT_SLICE_BYTES,
     SNAPSHOT_SLICE_RESULTS,
     VALUE_BYTES_MAXIMUM,
-    VALUE_BYTES_OLD,
 )
 from raftudp.store.commands import CallStatus, Outcome
 from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM

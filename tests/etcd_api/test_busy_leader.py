@@ -10,12 +10,13 @@ from unittest import mock
 import pytest
 
 from raftudp.client.requests import Question, ReadRange
+from raftudp.compat.levels import KEYSPACE
 from raftudp.errors import NoAnswer
 from raftudp.etcd import open_streams
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.loading import etcd_api
 from raftudp.etcd.messages import pb
-from raftudp.feature_level import KEYSPACE, LEVEL_SUPPORTED
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.replica.replica import Replica
 from raftudp.store.commands import Operation, Put
 from raftudp.store.keys import commands as k

@@ -11,13 +11,13 @@ from typing import Any
 import pytest
 import uvloop
 
+from raftudp.compat.limits import VALUE_BYTES_OLD
 from raftudp.limits import (
     HTTP_HEAD_BYTES_MAXIMUM,
     HTTP_IDLE_TIMEOUT_S,
     HTTP_PROGRESS_BYTES,
     HTTP_SMALL_BYTES,
     HTTP_TRANSFER_TIMEOUT_S,
-    VALUE_BYTES_OLD,
 )
 from raftudp.serving import api_server, connections
 from raftudp.store.commands import Put

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from raftudp.client.requests import ListKeys
-from raftudp.feature_level import ONE_REVISION
+from raftudp.compat.levels import ONE_REVISION
 from raftudp.limits import KEY_BYTES_MAXIMUM
 from raftudp.store.commands import Put
 from tests.gateway.memory_store import MemoryStore, no_fault

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from raftudp.client.requests import ListKeys, ReadChanges
+from raftudp.compat.levels import KEYSPACE, ONE_REVISION
 from raftudp.errors import NoAnswer
-from raftudp.feature_level import KEYSPACE, ONE_REVISION
 from raftudp.store.commands import Put
 from raftudp.store.keys.commands import AdvanceRevision
 from tests.gateway.memory_store import MemoryStore, Pause, failing, no_fault

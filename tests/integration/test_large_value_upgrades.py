@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client
+from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.disk.files import ReadOnlyFiles
 from raftudp.disk.inspection import inspect
-from raftudp.limits import ENTRY_DATA_BYTES_MAXIMUM
 from tests.integration.cluster_status import wait_for_voters
 from tests.integration.gateway.callers import until
 from tests.integration.released_version import BEFORE_RENEWALS_COMMIT, released_source

@@ -14,7 +14,7 @@ from raftudp import AsyncClient, Client, LeaseNotFound, LocalCluster
 from raftudp.client.keys import Keyspace, LeaseForbidden, PutKey, Range, Txn, blocking
 from raftudp.client.requests import Administer, KnownLevel, Operation, Question
 from raftudp.client.results import Administered, LevelAtLeast
-from raftudp.feature_level import KEYSPACE, ONE_REVISION
+from raftudp.compat.levels import KEYSPACE, ONE_REVISION
 from raftudp.replica.keyspace_requests import SHORT_LEASE_PAGE_KEYS
 from raftudp.store.keys.commands import RevokeLease
 from raftudp.wire.client_messages import LeaseAnswer, RaiseLevel

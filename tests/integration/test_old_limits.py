@@ -11,8 +11,9 @@ import pytest
 
 from raftudp import NoAnswer, NotDone
 from raftudp.client.keys.watches import Position
-from raftudp.feature_level import MACHINES, ONE_REVISION
-from raftudp.limits import KEY_BYTES_MAXIMUM, KEY_BYTES_OLD, VALUE_BYTES_MAXIMUM, VALUE_BYTES_OLD
+from raftudp.compat.levels import MACHINES, ONE_REVISION
+from raftudp.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
+from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 from tests.integration.cluster_status import wait_for_voters
 from tests.integration.gateway.callers import until
 from tests.integration.released_version import BEFORE_RENEWALS_COMMIT, released_source

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client, NotDone
-from raftudp.feature_level import KEYSPACE, MACHINES, ONE_REVISION
+from raftudp.compat.levels import KEYSPACE, MACHINES, ONE_REVISION
 from tests.integration.cluster_status import wait_for, wait_for_voters
 from tests.integration.commands import raftudp
 from tests.integration.released_version import BEFORE_RENEWALS_COMMIT, released_source

@@ -16,7 +16,8 @@ import pytest
 
 from raftudp import Client, Compacted
 from raftudp.client.keys.watches import Position
-from raftudp.feature_level import LEVEL_SUPPORTED, MACHINES
+from raftudp.compat.levels import MACHINES
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import LIST_ITEMS_MAXIMUM
 from raftudp_shell.commands import key_watch
 from raftudp_shell.shell_session import run_shell

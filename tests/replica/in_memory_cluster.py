@@ -11,13 +11,14 @@ import random
 from collections.abc import Sequence
 from typing import TypeVar
 
+from raftudp.compat.levels import KEYSPACE
 from raftudp.congestion.runs import cut_runs
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.server import Server, ServerConfiguration
 from raftudp.consensus.trace import TraceEvent
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, Role, ServerId
 from raftudp.encoding.records import decode_command, encode_command
-from raftudp.feature_level import KEYSPACE, LEVEL_SUPPORTED
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.data_limit import UNLIMITED
 from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest, RequestReport

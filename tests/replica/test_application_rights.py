@@ -8,8 +8,8 @@ import pytest
 
 from raftudp.administration.restore import LOCK
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
+from raftudp.compat.levels import KEYSPACE
 from raftudp.encoding.keyspace import decode_result, encode_operation
-from raftudp.feature_level import KEYSPACE
 from raftudp.limits import KEY_BYTES_MAXIMUM, SYSTEM_PREFIX
 from raftudp.store import commands as c
 from raftudp.store.keys import commands as k

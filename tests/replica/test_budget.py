@@ -7,12 +7,13 @@ from typing import Any
 
 import pytest
 
+from raftudp.compat.levels import KEYSPACE
 from raftudp.consensus.vocabulary import Entry, EntryKind, Role
 from raftudp.encoding.changes import decode_changes
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.encoding.records import decode_command
 from raftudp.encoding.snapshots import SnapshotDecoder
-from raftudp.feature_level import KEYSPACE, LEVEL_SUPPORTED
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import REPEATED_WITHIN_US, UNAPPLIED_SHARES_MAXIMUM
 from raftudp.replica import intake, range_requests, write_requests
 from raftudp.replica.applier import Applier

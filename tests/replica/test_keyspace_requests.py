@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.compat.levels import KEYSPACE, ONE_REVISION
+from raftudp.compat.limits import KEY_BYTES_OLD
 from raftudp.encoding.keyspace import decode_result, encode_operation
-from raftudp.feature_level import KEYSPACE, ONE_REVISION
-from raftudp.limits import KEY_BYTES_OLD, TOKEN_RECORD_PREFIX
+from raftudp.limits import TOKEN_RECORD_PREFIX
 from raftudp.replica.keyspace_requests import RETRY_US, KeyspaceRequests
 from raftudp.replica.log_work import LogWork
 from raftudp.replica.received import Origin

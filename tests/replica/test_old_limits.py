@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.feature_level import ONE_REVISION
-from raftudp.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
+from raftudp.compat.levels import ONE_REVISION
+from raftudp.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.store.commands import Outcome, Put
 from raftudp.wire import client_messages as w
 from tests.replica.in_memory_cluster import InMemoryCluster, only

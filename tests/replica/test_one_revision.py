@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.compat.levels import KEYSPACE, MACHINES, ONE_REVISION
 from raftudp.encoding.changes import decode_changes
-from raftudp.feature_level import KEYSPACE, MACHINES, ONE_REVISION
 from raftudp.limits import ADVANCES_KEPT
 from raftudp.store.commands import Delete, Outcome, Put, PutLeased, RenewLease, Transaction
 from raftudp.store.keys import commands as k

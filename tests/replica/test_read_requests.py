@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from raftudp.compat.levels import KEYSPACE
 from raftudp.consensus.outputs import ReadGrant
 from raftudp.consensus.reading import ROUND_WAIT_US
 from raftudp.encoding.records import decode_command
-from raftudp.feature_level import KEYSPACE
 from raftudp.replica.backup_requests import Backups
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.history_release import HistoryRelease

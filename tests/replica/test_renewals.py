@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.compat.levels import KEYSPACE
 from raftudp.errors import DecodeError
-from raftudp.feature_level import KEYSPACE
 from raftudp.limits import BODY_BYTES_MINIMUM, INTEGER_MAXIMUM, SHARED_LEASE_MS_MAXIMUM
 from raftudp.replica import read_requests
 from raftudp.replica.lease_expiry import SHARED_MARGIN_US, SharedLeaseExpiry

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.compat.limits import VALUE_BYTES_OLD
 from raftudp.congestion.runs import cut_runs
 from raftudp.consensus.vocabulary import Cluster, Membership
-from raftudp.limits import CHALLENGES_MAXIMUM, VALUE_BYTES_OLD
+from raftudp.limits import CHALLENGES_MAXIMUM
 from raftudp.replica import large_messages
 from raftudp.replica import read_requests as reads
 from raftudp.replica import write_requests as writes

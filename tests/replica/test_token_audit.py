@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from structlog.testing import capture_logs
 
-from raftudp.feature_level import KEYSPACE
+from raftudp.compat.levels import KEYSPACE
 from raftudp.runtime.telemetry import LINES_PER_SECOND, Telemetry
 from raftudp.serving.access.tokens import record_key
 from raftudp.store.commands import CompareAndSet, Delete, Put, Transaction

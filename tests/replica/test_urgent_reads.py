@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.feature_level import KEYSPACE, LEVEL_SUPPORTED
+from raftudp.compat.levels import KEYSPACE
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import TOKEN_MARK_PREFIX, TOKEN_RECORD_PREFIX
 from raftudp.store.commands import CompareAndSet, Delete, Operation, Put, PutLeased, Transaction
 from raftudp.store.keys import commands as k

@@ -6,9 +6,9 @@ from unittest import mock
 
 import pytest
 
+from raftudp.compat.levels import TRANSACTIONS
 from raftudp.encoding.changes import decode_changes, decode_page
 from raftudp.encoding.records import decode_command
-from raftudp.feature_level import TRANSACTIONS
 from raftudp.limits import REPEATED_WITHIN_US, SYSTEM_PREFIX, VALUE_BYTES_MAXIMUM, WATCHES_MAXIMUM
 from raftudp.replica import watch_answers
 from raftudp.replica.received import Origin

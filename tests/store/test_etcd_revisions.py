@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftudp.compat.levels import KEYSPACE, ONE_REVISION
 from raftudp.encoding import cbor
 from raftudp.encoding.keyspace import decode_operation
 from raftudp.encoding.records import decode_command
 from raftudp.errors import DecodeError
-from raftudp.feature_level import KEYSPACE, ONE_REVISION
 from raftudp.limits import LOCK_PREFIX
 from raftudp.simulation.keyspace_model import select
 from raftudp.simulation.witness import Model

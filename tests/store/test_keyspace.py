@@ -10,18 +10,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftudp.compat.levels import KEYSPACE, SKIPS
+from raftudp.compat.limits import VALUE_BYTES_OLD
 from raftudp.consensus.vocabulary import Entry, EntryKind
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.encoding.snapshots import SnapshotDecoder
 from raftudp.errors import DecodeError
-from raftudp.feature_level import KEYSPACE, SKIPS
-from raftudp.limits import (
-    COMPARED_KEY_BYTES,
-    LOCK_PREFIX,
-    SYSTEM_PREFIX,
-    TRANSACTION_DEPTH_MAXIMUM,
-    VALUE_BYTES_OLD,
-)
+from raftudp.limits import COMPARED_KEY_BYTES, LOCK_PREFIX, SYSTEM_PREFIX, TRANSACTION_DEPTH_MAXIMUM
 from raftudp.simulation.keyspace_model import select
 from raftudp.simulation.witness import Model
 from raftudp.store.commands import Delete, Operation, Outcome, Put, PutLeased, level_of

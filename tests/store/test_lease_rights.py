@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftudp.compat.levels import ONE_REVISION
 from raftudp.consensus.vocabulary import Entry, EntryKind
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import DecodeError
-from raftudp.feature_level import ONE_REVISION
 from raftudp.limits import TOKEN_PREFIXES_MAXIMUM
 from raftudp.simulation.witness import Model
 from raftudp.store.commands import Operation, Outcome

@@ -6,14 +6,10 @@ from collections.abc import Callable
 
 import pytest
 
+from raftudp.compat.levels import KEYSPACE, ONE_REVISION
+from raftudp.compat.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.encoding.records import encode_command
-from raftudp.feature_level import KEYSPACE, ONE_REVISION
-from raftudp.limits import (
-    COMMAND_BYTES_OLD,
-    KEY_BYTES_OLD,
-    TOKEN_BYTES_MAXIMUM,
-    VALUE_BYTES_OLD,
-)
+from raftudp.limits import TOKEN_BYTES_MAXIMUM
 from raftudp.store import commands as c
 from raftudp.store.commands import Operation, Outcome
 from raftudp.store.keys import commands as k

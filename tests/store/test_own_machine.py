@@ -10,9 +10,9 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp import Rejected
+from raftudp.compat.levels import MACHINES
 from raftudp.encoding.records import decode_command
 from raftudp.errors import MachineError
-from raftudp.feature_level import MACHINES
 from raftudp.limits import CALL_RESULT_BYTES_MAXIMUM, MACHINE_NAME_BYTES_MAXIMUM
 from raftudp.store import sessions as sessions_module
 from raftudp.store.commands import (

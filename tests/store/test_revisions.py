@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.feature_level import KEYSPACE, ONE_REVISION
+from raftudp.compat.levels import KEYSPACE, ONE_REVISION
 from raftudp.limits import ADVANCES_KEPT
 from raftudp.store.commands import Outcome, Put, Transaction
 from raftudp.store.keys.commands import AdvanceRevision

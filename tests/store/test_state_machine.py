@@ -14,14 +14,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftudp.compat.levels import ONE_REVISION
+from raftudp.compat.limits import COMMAND_BYTES_OLD
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import DecodeError
-from raftudp.feature_level import ONE_REVISION
-from raftudp.limits import (
-    COMMAND_BYTES_MAXIMUM,
-    COMMAND_BYTES_OLD,
-    VALUE_BYTES_MAXIMUM,
-)
+from raftudp.limits import COMMAND_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 from raftudp.store import sessions as sessions_module
 from raftudp.store import state_machine as state_machine_module
 from raftudp.store.commands import (

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from hypothesis import strategies as st
 
+from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.consensus import messages as m
 from raftudp.consensus.vocabulary import (
     Cluster,
@@ -19,7 +20,6 @@ from raftudp.consensus.vocabulary import (
 from raftudp.encoding.keyspace import encode_operation
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import (
-    ENTRY_DATA_BYTES_MAXIMUM,
     ENTRY_PIECES_MAXIMUM,
     ENTRY_RUNS_MAXIMUM,
     EVENT_DETAIL_CHARACTERS,

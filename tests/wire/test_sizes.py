@@ -6,6 +6,7 @@ import os
 
 import pytest
 
+from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.consensus.log import entry_bytes
 from raftudp.consensus.messages import (
     AppendEntries,
@@ -42,7 +43,6 @@ from raftudp.limits import (
     DATAGRAM_BYTES_MAXIMUM,
     DISMISSED_MAXIMUM,
     ENTRIES_PER_MESSAGE_MAXIMUM,
-    ENTRY_DATA_BYTES_MAXIMUM,
     ENTRY_OVERHEAD_BYTES,
     ENTRY_PIECE_OVERHEAD_BYTES,
     ENTRY_PIECES_MAXIMUM,

@@ -52,6 +52,7 @@ from raftudp.client.results import (
 )
 from raftudp.client.session.range_reads import STARTS_MAXIMUM, too_many_changes
 from raftudp.common.quick import new_tuple
+from raftudp.compat.levels import ONE_REVISION
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.errors import (
@@ -64,7 +65,6 @@ from raftudp.errors import (
     NoAnswer,
     NotDone,
 )
-from raftudp.feature_level import ONE_REVISION
 from raftudp.limits import (
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,

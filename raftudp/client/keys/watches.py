@@ -26,9 +26,9 @@ from raftudp.client.requests import (
 )
 from raftudp.client.results import Change, Changes, Listing, RangeKeys, Value
 from raftudp.common.quick import new_tuple
+from raftudp.compat.levels import ONE_REVISION
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, InvalidRequest
-from raftudp.feature_level import ONE_REVISION
 from raftudp.limits import INTEGER_MAXIMUM, RESERVED_PREFIX
 from raftudp.store.keys.changes import KeyChange
 from raftudp.store.keys.commands import Failure, Range

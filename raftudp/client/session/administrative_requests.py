@@ -22,8 +22,8 @@ from raftudp.client.session.refusals import NOT_THE_LEADER, OF_VERSIONS, RETRY_L
 from raftudp.client.session.request_table import REQUESTS
 from raftudp.client.session.response_timer import ResponseTimer
 from raftudp.client.session.roster import KnownServer, Source
+from raftudp.compat.levels import MACHINES, SKIPS
 from raftudp.errors import NoAnswer, NotDone, OutcomeUnknown
-from raftudp.feature_level import MACHINES, SKIPS
 from raftudp.wire.client_messages import (
     Action,
     AddMember,

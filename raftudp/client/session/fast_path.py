@@ -21,9 +21,9 @@ from raftudp.client.session.response_timer import SentRequest
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.client.session.writes import WriteSession
 from raftudp.common.quick import new_tuple
+from raftudp.compat.levels import KEYSPACE
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.encoding.records import encode_put
-from raftudp.feature_level import KEYSPACE
 from raftudp.limits import BODY_BYTES_MINIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 from raftudp.store.commands import Outcome, Put
 from raftudp.store.keys.commands import PlainPut

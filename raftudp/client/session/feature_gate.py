@@ -18,8 +18,8 @@ from raftudp.client.results import Value
 from raftudp.client.session.administrative_requests import ActionAttempt, PendingAction
 from raftudp.client.session.pending import PendingRequests, Submission
 from raftudp.client.session.refusals import refusal_text
+from raftudp.compat.levels import ONE_REVISION
 from raftudp.errors import ClientError, NoAnswer, NotDone
-from raftudp.feature_level import ONE_REVISION
 from raftudp.store.commands import Call, Operation, RestoreMachine, exceeds_old_limits, level_of
 from raftudp.wire.client_messages import (
     LEVEL_SEQUENCE,

@@ -23,14 +23,10 @@ from raftudp.client.session.request_table import REQUESTS, Scope
 from raftudp.client.session.request_transport import Delivery
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.common.quick import new_tuple
+from raftudp.compat.levels import ONE_REVISION, VERSIONS_WITHOUT
+from raftudp.compat.limits import KEY_BYTES_OLD
 from raftudp.errors import BackupGone, NoAnswer, NotDone
-from raftudp.feature_level import ONE_REVISION, VERSIONS_WITHOUT
-from raftudp.limits import (
-    BODY_BYTES_MINIMUM,
-    COMMANDS_PER_REQUEST_MAXIMUM,
-    KEY_BYTES_OLD,
-    RIGHTS_PREFIXES,
-)
+from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM, RIGHTS_PREFIXES
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.records import NUMBERS
 from raftudp.wire.client_messages import (

@@ -20,12 +20,12 @@ from raftudp.client.session.roster import KnownServer, Source
 from raftudp.client.session.timers import Deadlines
 from raftudp.client.session.window import Window
 from raftudp.common.quick import new_tuple
+from raftudp.compat.levels import ONE_REVISION, VERSIONS_WITHOUT
+from raftudp.compat.limits import KEY_BYTES_OLD
 from raftudp.encoding.changes import decode_changes
 from raftudp.errors import ClientError, Compacted, FutureRevision, NoAnswer, NotDone
-from raftudp.feature_level import ONE_REVISION, VERSIONS_WITHOUT
 from raftudp.limits import (
     INTEGER_MAXIMUM,
-    KEY_BYTES_OLD,
     LIST_ITEMS_MAXIMUM,
     LIST_PAGES_BYTES_MAXIMUM,
     LONG_CALLS_AT_A_TIME,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from raftudp.client.session.roster import KnownServer
+from raftudp.compat.levels import VERSIONS_WITHOUT
 from raftudp.errors import NoAnswer
-from raftudp.feature_level import VERSIONS_WITHOUT
 from raftudp.wire.client_messages import RefusalReason
 
 RETRY_LATER: Final = frozenset(

@@ -35,16 +35,15 @@ from raftudp.client.session.response_timer import ResponseTimer, SentRequest
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.client.session.window import Window
 from raftudp.common.quick import new_tuple
+from raftudp.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.encoding.keyspace import decode_result
 from raftudp.encoding.records import encode_command, encode_put
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, SessionExpired, StoreFull
 from raftudp.limits import (
     CLIENT_ID_BYTES_SHOWN,
     COMMANDS_PER_REQUEST_MAXIMUM,
-    KEY_BYTES_OLD,
     LONG_CALLS_AT_A_TIME,
     SESSION_OUTSTANDING_MAXIMUM,
-    VALUE_BYTES_OLD,
 )
 from raftudp.store.commands import (
     Call,

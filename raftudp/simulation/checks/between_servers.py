@@ -12,6 +12,8 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 
+from raftudp.compat.levels import WHOLE_COMMANDS
+from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.consensus.inputs import ReadRequested
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.outputs import Outputs, ReadGrant
@@ -29,8 +31,6 @@ from raftudp.consensus.vocabulary import (
     ServerId,
     Term,
 )
-from raftudp.feature_level import WHOLE_COMMANDS
-from raftudp.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.simulation.checks.epoch_record import EpochRecord, is_before
 from raftudp.simulation.checks.incomplete_entries import IncompleteEntries
 from raftudp.simulation.checks.instance_state import InstanceState, Moment

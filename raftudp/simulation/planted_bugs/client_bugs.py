@@ -17,7 +17,7 @@ from raftudp.replica.write_requests import PROPOSAL
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, do_nothing, replaces
 from raftudp.simulation.process import WatchedStateMachine
 from raftudp.simulation.schedules import world_schedules
-from raftudp.store import released, state_machine
+from raftudp.store import short_commands, state_machine
 from raftudp.store.commands import (
     Command,
     CompareAndSet,
@@ -29,8 +29,8 @@ from raftudp.store.commands import (
     Transaction,
 )
 from raftudp.store.keys.executor import KeyspaceExecutor
-from raftudp.store.released import Released
 from raftudp.store.sessions import Sessions, StoredSession
+from raftudp.store.short_commands import ShortCommand
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps
 
@@ -39,7 +39,7 @@ _handle_core_answers = ClientService.handle_core_answers
 _admit = Sessions.admit
 _result_of = Sessions.result_of
 _apply = ReplicatedState._apply
-_execute = released.execute
+_execute = short_commands.execute
 
 
 @bug(
@@ -57,8 +57,10 @@ def _admit_again(self: Sessions, command: Command, index: int) -> StoredSession 
 
 
 @bug("transaction-in-part", ["store", "stale read", "result"])
-@replaces(released, "execute")
-def _execute_in_part(executor: KeyspaceExecutor, operation: Released, index: int) -> Steps[Outcome]:
+@replaces(short_commands, "execute")
+def _execute_in_part(
+    executor: KeyspaceExecutor, operation: ShortCommand, index: int
+) -> Steps[Outcome]:
     """A transaction whose expectations are not met changes a key."""
     outcome = yield from _execute(executor, operation, index)
     if isinstance(operation, Transaction) and outcome is Outcome.DIFFERENT:
@@ -157,9 +159,9 @@ def _forget_earlier_attempts(self: PendingAction, refusal: _FinalRefusal) -> Non
 
 
 @bug("compare-and-set-without-compare", ["result", "store"])
-@replaces(released, "execute")
+@replaces(short_commands, "execute")
 def _execute_unconditionally(
-    executor: KeyspaceExecutor, operation: Released, index: int
+    executor: KeyspaceExecutor, operation: ShortCommand, index: int
 ) -> Steps[Outcome]:
     """A compare-and-set does not compare."""
     if isinstance(operation, CompareAndSet):

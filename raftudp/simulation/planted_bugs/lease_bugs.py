@@ -15,10 +15,10 @@ from raftudp.replica.unapplied import UnappliedCommands
 from raftudp.replica.write_requests import WriteRequests
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, replaces
 from raftudp.simulation.schedules.renewal_schedules import renewals_behind_a_long_command
-from raftudp.store import released
+from raftudp.store import short_commands
 from raftudp.store.commands import Delete, ExpireLease, Operation, Outcome
 from raftudp.store.keys.executor import KeyspaceExecutor
-from raftudp.store.released import Released
+from raftudp.store.short_commands import ShortCommand
 from raftudp.store.work import Steps
 from raftudp.wire.client_messages import LeaseRequest, LeasesRequest, LifetimeRequest
 
@@ -27,13 +27,15 @@ _receive = LockProgress.receive
 _receive_lifetime = Reads.receive_lifetime
 _renew = SharedLeaseExpiry._renew
 _load = LeaseExpiry._load
-_execute = released.execute
+_execute = short_commands.execute
 _stop = LeaseExpiry.stop
 
 RENEWING: Final = SHORT._replace(seconds=10, rate=5, faults=(), uses_keyspace=True)
 
 
-def _expire_anyway(executor: KeyspaceExecutor, operation: Released, index: int) -> Steps[Outcome]:
+def _expire_anyway(
+    executor: KeyspaceExecutor, operation: ShortCommand, index: int
+) -> Steps[Outcome]:
     if isinstance(operation, ExpireLease):
         operation = Delete(operation.key)
     return _execute(executor, operation, index)
@@ -44,7 +46,7 @@ def _expire_anyway(executor: KeyspaceExecutor, operation: Released, index: int) 
     ["lock"],
     settings=SHORT._replace(seconds=10, faults=("transfers",)),
 )
-@also(Patch(released, "execute", _expire_anyway))
+@also(Patch(short_commands, "execute", _expire_anyway))
 @replaces(LeaseExpiry, "_begin")
 def _begin_once(self: LeaseExpiry, key: bytes, now_us: int) -> None:
     """The leader measures the time to live from the first write, and not from the renewals."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from raftudp.compat.levels import WHOLE_COMMANDS
 from raftudp.congestion.pieces import Joiner
 from raftudp.consensus import incoming_entries, replication
 from raftudp.consensus.entry_transfer import EntryTransfer
@@ -17,7 +18,6 @@ from raftudp.consensus.progress import Progress
 from raftudp.consensus.server import Server
 from raftudp.consensus.state import State
 from raftudp.consensus.vocabulary import Entry, Index, ServerId
-from raftudp.feature_level import WHOLE_COMMANDS
 from raftudp.simulation.planted_bugs.planting import ASSERTION, STUCK, bug, replaces
 
 _entries_of = replication.entries_of

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.consensus.log import entry_bytes
 from raftudp.consensus.vocabulary import Entry, EntryKind
 from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES, ENTRY_DATA_BYTES_MAXIMUM
+from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES
 from raftudp.simulation.schedules.script import read_script
 from raftudp.simulation.schedules.stage import Stage
 

@@ -10,6 +10,7 @@ from itertools import groupby
 from pathlib import Path
 from typing import Final
 
+from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.congestion.runs import cut_runs
 from raftudp.consensus import inputs, messages
 from raftudp.consensus.messages import AddressedMessage
@@ -17,7 +18,6 @@ from raftudp.consensus.recovered import RecoveredState
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import EntryKind, Role
 from raftudp.encoding.records import encode_command
-from raftudp.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.clients import enlarged
 from raftudp.simulation.schedules import transcript

@@ -5,8 +5,8 @@ from __future__ import annotations
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import FeatureLevel
 from raftudp.common.sentences import listed
+from raftudp.compat.levels import VERSIONS_WITHOUT
 from raftudp.errors import NotDone
-from raftudp.feature_level import VERSIONS_WITHOUT
 from raftudp_shell.arguments import CommandCall
 from raftudp_shell.command_results import DONE, CommandResult, FailedCommand
 from raftudp_shell.context import CommandContext

@@ -14,7 +14,7 @@ import pytest
 from raftudp import Client
 from raftudp.administration import backup_file
 from raftudp.administration.restore import LOCK
-from raftudp.feature_level import KEYSPACE
+from raftudp.compat.levels import KEYSPACE
 from raftudp.limits import LOCK_PREFIX
 from tests.integration.cluster_status import wait_for_voters
 from tests.integration.commands import raftudp, shell

@@ -34,7 +34,7 @@ from raftudp.store.work import CHANGE_WORK, Steps
 if TYPE_CHECKING:
     from typing_extensions import TypeIs
 
-Released: TypeAlias = (
+ShortCommand: TypeAlias = (
     Put | PlainPut | Delete | CompareAndSet | Transaction | PutLeased | RenewLease | ExpireLease
 )
 _Translation: TypeAlias = Changes | Outcome
@@ -44,12 +44,12 @@ _DONE: Final = Outcome.DONE
 _DIFFERENT: Final = Outcome.DIFFERENT
 
 
-def is_released(operation: object) -> TypeIs[Released]:
+def is_short(operation: object) -> TypeIs[ShortCommand]:
     """Whether this module translates the operation."""
     return type(operation) in _TRANSLATORS
 
 
-def execute(executor: KeyspaceExecutor, operation: Released, index: int) -> Steps[Outcome]:
+def execute(executor: KeyspaceExecutor, operation: ShortCommand, index: int) -> Steps[Outcome]:
     """Execute the command at this log index."""
     changes = _TRANSLATORS[type(operation)](executor.store, operation)
     if type(operation) is Transaction and operation.expected:
@@ -65,13 +65,13 @@ def execute(executor: KeyspaceExecutor, operation: Released, index: int) -> Step
     return _DONE
 
 
-def growth_of(executor: KeyspaceExecutor, operation: Released) -> int:
+def growth_of(executor: KeyspaceExecutor, operation: ShortCommand) -> int:
     """How much memory the operation would add now. Negative if it would free some."""
     changes = _TRANSLATORS[type(operation)](executor.store, operation)
     return executor.growth_of_changes(changes) if isinstance(changes, Changes) else 0
 
 
-def work_of(operation: Released) -> int:
+def work_of(operation: ShortCommand) -> int:
     """An estimate of the work to execute the operation, without its bytes."""
     return CHANGE_WORK * (sum(map(len, operation)) if type(operation) is Transaction else 1)
 

@@ -1,0 +1,41 @@
+"""The feature levels up to the floor. Old logs, snapshots and backups have them."""
+
+from __future__ import annotations
+
+from typing import Final
+
+TRANSACTIONS: Final = 1
+"""From this level on, the log may have transactions."""
+LEASES: Final = 2
+"""From this level on, keys may have a time to live."""
+MACHINES: Final = 3
+"""From this level on, the log may have commands for a user's own state machine."""
+SKIPS: Final = 4
+"""From this level on, the log may have SKIP entries."""
+KEYSPACE: Final = 5
+"""From this level on, the log may have the commands of `store.keys.commands`, and keys count
+their versions.
+"""
+ONE_REVISION: Final = 6
+"""From this level on, all commands and answers have revisions in place of log indexes. Keys and
+values may be larger, and commands may check the rights on a lease's keys.
+"""
+WHOLE_COMMANDS: Final = ONE_REVISION
+"""From this level on, a command of any size is one entry."""
+LARGE_WINDOWS: Final = KEYSPACE
+"""A follower that supports this level keeps `limits.REORDER_BYTES_MAXIMUM` after a lost datagram.
+The log's own level does not matter for that.
+"""
+LEVELS_OF_NEW_CLUSTERS: Final = (ONE_REVISION, MACHINES)
+"""A new cluster has the first of these that all its members support. The second one is what
+versions 0.3.0 to 0.5.0 give it.
+"""
+VERSIONS_WITHOUT: Final = {
+    TRANSACTIONS: "0.1.0",
+    LEASES: "0.2.0 or older",
+    MACHINES: "0.2.0 or older",
+    SKIPS: "0.3.0 or older",
+    KEYSPACE: "0.4.0 or older",
+    ONE_REVISION: "0.5.0 or older",
+}
+"""The versions that do not support each level, for messages."""
