@@ -1,6 +1,6 @@
 """The executor: it makes every change of keys, except the puts of the native module.
 
-It executes the commands of `keys.commands`. `store.short_commands` translates the older ones for it.
+It executes the commands of `keys.commands`. `store.short_commands` translates the others.
 
 A command depends only on the replicated state. Its reads are not executed here: the receipt says at
 which place in the history each one belongs, and only the replica that answers the client reads.
