@@ -181,9 +181,9 @@ class KeyspaceUser(SimulatedCaller):
         before, after = began.committed if began.cluster == cluster else 0, len(record.committed)
         self._seen.checks.append((cluster, lambda model: check(model, result, before, after)))
         if not isinstance(result, api.LeaseInfo):
-            times = (invoked_us, self._schedule.now_us, before)
+            times = (invoked_us, self._schedule.now_us)
             is_change = isinstance(result, api.StepResult)  # only a put is made alone
-            self._seen.told.append(Told(revision, is_change, cluster, *times, result))
+            self._seen.told.append(Told(revision, is_change, *times, result))
         return result
 
     def _new_value(self) -> bytes:
@@ -205,7 +205,7 @@ class KeyspaceUser(SimulatedCaller):
         await self._result_of(DeletePrefix(b"e"), self._timeout_s)
 
     async def _read_key(self) -> None:
-        """From feature level 6 on, the client sends a get for it."""
+        """The client sends a get for it."""
         await self._read(api.Range(self._random.choice((*KEYS, b"g%d" % self._lease, b"k0"))))
 
     async def _read_range(self) -> None:
@@ -281,7 +281,7 @@ class KeyspaceUser(SimulatedCaller):
         await self._expect_life(self._space.grant(ttl_s, self._lease), ttl_s)
 
     async def _renew(self, ttl_s: int, *, in_log: bool = False) -> None:
-        """A client of version 0.5.0 renews in the log."""
+        """A lease is renewed at the leader, or by a command of the log."""
         renew = self._renew_in_log if in_log else self._space.keep_alive
         lease = self._lease
         try:

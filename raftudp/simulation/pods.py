@@ -46,7 +46,7 @@ class Pods:
         """The latest process of each name, running or not."""
         self.twins: dict[str, Process] = {}
         self.outdated: set[str] = set()
-        """Names whose next process runs the old version, if it can."""
+        """Names whose next process runs the previous release, if it can."""
         self.crashes = self.stops = 0
         self.last_loss_us = 0
         """The last time at which data was lost without a leader's permission to stop."""

@@ -22,15 +22,13 @@ from raftudp.consensus.vocabulary import ServerId
 from raftudp.diagnosis.level_figure import level_figure
 from raftudp.disk.recovery import StoredInstance
 from raftudp.encoding.records import decode_command
-from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
-from raftudp.replica.data_limit import UNLIMITED
 from raftudp.replica.received import AnswerTo, ReceivedRequest, RequestReport
 from raftudp.replica.replica import Identity, Instance, Replica
 from raftudp.replica.storage import Storage
 from raftudp.runtime.graceful_shutdown import GracefulShutdown
 from raftudp.runtime.loop import SHUTDOWN_CHECK_US, USUAL_DELAY_US
-from raftudp.simulation import old_version
 from raftudp.simulation.checks import iteration_work
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Crash
@@ -109,10 +107,8 @@ class Environment(DiskEnvironment):
     """The user's own state machine that is tested."""
     disk_of: Callable[[str], Disk | None]
     """The disk of a name, or None."""
-    runs_old_version: Callable[[str], bool]
-    """Whether a process that starts now under this name runs the old version."""
-    newest_level: Callable[[], int]
-    """The feature level that all other processes support at present."""
+    runs_previous_release: Callable[[str], bool]
+    """Whether a process that starts now under this name runs the previous release."""
     path_sizes: PathSizes | None
 
 
@@ -196,30 +192,19 @@ class Process:
         self._timer_us = -1
         self._timer_due_us = NEVER
         """The time of its own clock at which the timer fires."""
+        self.runs_previous_release = environment.runs_previous_release(name)
         self.transport: ProcessTransport = environment.make_transport(self)
         self.identity: ServerId
         """The identity of the current instance. The next fields belong to it too."""
         self.state: State
         self.state_machine: WatchedStateMachine
         self.disk = environment.disk_of(name)
-        self.runs_old_version = environment.runs_old_version(name)
-        self._level = self._drawn.old_level if self.runs_old_version else environment.newest_level()
-        self._machine = None if self.runs_old_version else environment.machine
+        self._machine = environment.machine
         self._decode = environment.decode
-        if self.runs_old_version:
-            self._decode = old_version.decoder_of(environment.decode, self._level)
         self._disk_storage: SimulatedDiskStorage | None = None
         self._kept: StoredInstance | None = None
         self.replica = self._new_replica()
         self._note_paths()
-
-    def upgrade(self) -> None:
-        """Version 0.5.0 becomes the present one. Restarts are left to the other faults."""
-        if not self.runs_old_version:
-            self._level = LEVEL_SUPPORTED
-            self.state.configuration = self.state.configuration._replace(level=self._level)
-            self.environment.checks.note_upgrade(self.identity, self._level)
-            self._note_paths()
 
     def _note_paths(self) -> None:
         sizes = self.environment.path_sizes
@@ -231,11 +216,8 @@ class Process:
         self.replica.note_path(name, self._body_bytes_to(name))
 
     def _body_bytes_to(self, name: str) -> int:
-        """Older versions don't measure paths."""
         sizes = self.environment.path_sizes
-        if sizes is None or self._level < LEVEL_SUPPORTED:
-            return BODY_BYTES
-        return sizes.known_bytes(self.name, name)
+        return BODY_BYTES if sizes is None else sizes.known_bytes(self.name, name)
 
     def _new_replica(self) -> Replica:
         environment = self.environment
@@ -265,9 +247,7 @@ class Process:
         )
 
     def _data_bytes_maximum(self) -> int:
-        """Version 0.1.0 has no data limit. Every second server has a higher one."""
-        if self.runs_old_version:
-            return UNLIMITED
+        """Every second server has a higher limit."""
         return self._drawn.data_bytes_maximum * (1 + int(self.name[-1]) % 2)
 
     def _empty_store(self) -> WatchedStateMachine:
@@ -292,7 +272,7 @@ class Process:
             self.identity,
             self.environment.peers(self.name),
             BODY_BYTES,
-            level=self._level,
+            level=FLOOR if self.runs_previous_release else LEVEL_SUPPORTED,
             machine=0 if self._machine is None else self._machine.number,
         )
         checks = self.environment.checks
@@ -459,9 +439,6 @@ class Process:
             self._inbox[DATAGRAMS_PER_WAKEUP:],
         )
         addressed_messages, requests = self.transport.open(packets)
-        if self.runs_old_version:
-            addressed_messages = old_version.readable_messages(addressed_messages, self._level)
-            requests = old_version.readable_requests(requests, self._level)
         try:
             self.replica.handle(addressed_messages, requests, self.now_us())
         except Crash:
@@ -478,8 +455,7 @@ class Process:
     @property
     def figures(self) -> dict[str, int]:
         """What its transport tells in a diagnosis."""
-        is_new = self._level == LEVEL_SUPPORTED
-        return {"pause_us": 0} | (level_figure(self.state.log.level) if is_new else {})
+        return {"pause_us": 0} | level_figure(self.state.log.level)
 
     def _spend_time(self, datagrams: int) -> None:
         """Check the iteration that has run, and be busy for its duration."""

@@ -73,8 +73,8 @@ FAULTS: Final = (
 - interrupted-entries: while a follower has only some pieces of an entry, it or the leader crashes
   or is cut off, or their path changes. The other pieces arrive much later. Commands are large too.
 - large-commands: many values need several datagrams. Most of them have the same size.
-- late-upgrade: the cluster begins with version 0.5.0. At some time all its processes have the
-  present one, and later an administrator may raise the feature level.
+- late-upgrade: the log begins below the floor, with the entries and snapshots of such a level. A
+  leader raises it while the other faults occur.
 - long-round-trips: for some seconds, round trips to some servers or to all take up to 1 s.
 - loss: messages are lost.
 - partitions: links are cut in both directions or one. This isolates one server, or splits the
@@ -88,7 +88,8 @@ FAULTS: Final = (
 - stopping: a process is told to stop, stops gracefully, and restarts empty.
 - transfers: leadership is transferred.
 - twins: a second, empty pod answers under the name of a running one.
-- updates: some servers run version 0.1.0 or 0.2.0, and are updated and put back at any time.
+- updates: some servers and clients run the previous release. Servers are updated and put back at
+  any time.
 """
 
 HARMLESS: Final = ("crowds", "long-round-trips", "slow-syncs")
@@ -138,9 +139,7 @@ class Settings(NamedTuple):
     is_exhaustive: bool | None = None
     """Whether to encrypt messages and to search for linearizability. None means for some seeds."""
     uses_keyspace: bool | None = None
-    """Whether there are also clients of etcd's API. None means for some seeds, so that upgraded
-    clusters also run at lower feature levels.
-    """
+    """Whether there are also clients of etcd's API. None means for some seeds."""
 
 
 class DrawnFaults(NamedTuple):
@@ -171,8 +170,6 @@ class DrawnFaults(NamedTuple):
     """The lowest data limit of a server. Every second one has twice as much."""
     disks: float
     """The fraction of servers with a disk."""
-    old_level: int
-    """The feature level of the old version, if there is one."""
     wants_encryption: bool
     wants_search: bool
     wants_keyspace: bool
@@ -201,9 +198,6 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
         # Two processes with one name would give administrators contradictory answers, and cannot
         # share a disk.
         faults = tuple(fault for fault in faults if fault != "twins")
-    if settings.machine is not None:
-        # All members need the machine, and version 0.1.0 can't run it.
-        faults = tuple(fault for fault in faults if fault != "updates")
     exhaustive = settings.is_exhaustive
     # In a full store, the keys of crowds and of etcd's clients would leave no room for the last
     # writes of the other clients.
@@ -228,7 +222,6 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
             random.choice((500, 800, 1_200)) if "full-stores" in faults else UNLIMITED
         ),
         disks=random.choice((0.5, 1.0)) if "disks" in faults else 0.0,
-        old_level=random.choice((0, 1)) if "updates" in faults else 0,
         wants_encryption=seed % 32 == 0 if exhaustive is None else exhaustive,
         wants_search=seed % 8 == 0 if exhaustive is None else exhaustive,
         wants_keyspace=is_keyspace_drawn

@@ -7,8 +7,8 @@ It replays the log on a simple model of its own, and looks up each operation:
   was committed after the invocation and before the return, and the model has the same result.
 - A read saw the key at some index between what was committed anywhere at its invocation and what
   was committed at its return.
-- From feature level 6 on, answers have revisions in place of log indexes: those of the model of
-  etcd's API. A write that changes nothing names the revision of the latest change.
+- Answers have the revisions of the model of etcd's API. A write that changes nothing names the
+  revision of the latest change.
 - A write that was not done is not in the log.
 - A watch begins with the contents at one revision, and has each change after it once and in order.
 """
@@ -213,11 +213,6 @@ class Model:
         """The index of the revision that was current after this entry."""
         return self.keyspace.between(index, index)[0].since
 
-    def numbers_of(self, index: int, first: int, last: int) -> set[int]:
-        """What a replica that has applied between `first` and `last` entries calls a change."""
-        numbers = {index} if max(first, index) < self.unified_at else set()
-        return numbers | ({self.revision_of(index)} if last >= self.unified_at else set())
-
     def index_at(self, number: int) -> int:
         """The last index up to the position with this number. It may be beyond the log."""
         if number < self.unified_at or self.unified_at > self.last_index:
@@ -249,7 +244,7 @@ class Model:
     def contents(self) -> dict[bytes, tuple[int, bytes]]:
         """The final keys, with revisions and values."""
         return {
-            key: (self.revision_of(index) if self._level >= ONE_REVISION_LEVEL else index, value)
+            key: (self.revision_of(index), value)
             for key, (index, value) in self._values.items()
             if value is not None
         }
@@ -299,8 +294,7 @@ def revisions_told(models: Mapping[Cluster, Model], done: Sequence[Done]) -> Ite
             revision, is_change = one.value.revision, model.latest_change(index) == index
         else:
             continue
-        times = (one.invoked_us, one.returned_us, one.committed_before)
-        yield Told(revision, is_change, one.cluster, *times, one)
+        yield Told(revision, is_change, one.invoked_us, one.returned_us, one)
 
 
 def _values_written(operation: Operation | Get | AskMachine) -> tuple[bytes, ...]:
@@ -324,9 +318,7 @@ def _check_write(
             "real time", f"{done} was not committed between its invocation and its return"
         )
     # A late answer may name the entry of a write without a change, once later changes were made.
-    numbers = {index} if index < model.unified_at else set()
-    if after >= model.unified_at:
-        numbers |= {model.revision_of(min(index, model.latest_change(at))) for at in (index, after)}
+    numbers = {model.revision_of(min(index, model.latest_change(at))) for at in (index, after)}
     if value.revision not in numbers:
         raise Violation("lost write", f"{done}: its entry {index} has a revision of {numbers}")
     expected = Outcome.DONE
@@ -351,9 +343,8 @@ def _check_read(model: Model, done: Done, value: Found) -> None:
     window = changes[max(0, first - 1) : last]
     if first == 0:
         window = [(0, None), *window]
-    committed = (done.committed_before, done.committed_after)
     for index, held in window:
-        if held == content and (held is None or revision in model.numbers_of(index, *committed)):
+        if held == content and (held is None or revision == model.revision_of(index)):
             return
     raise Violation(
         "stale read",
@@ -371,7 +362,7 @@ def check_watch(model: Model, watched: Watched) -> None:
                 "watch", f"{watched.watcher} has changes up to {revision}, which is not committed"
             )
     begun_at, before = model.index_at(watched.begun_at), watched.committed_before
-    if begun_at < (before if before < model.unified_at else model.latest_change(before)):
+    if begun_at < model.latest_change(before):
         raise Violation(
             "watch",
             f"{watched.watcher} began with the contents at {watched.begun_at}, although"
@@ -395,7 +386,10 @@ def check_watch(model: Model, watched: Watched) -> None:
 def _with_index(change: Change | KeyChange, model: Model) -> tuple[bytes, bytes | None, int]:
     """A change with its index in place of its revision. That is 0 if no entry has the revision."""
     index = model.index_at(change.revision)
-    is_right = change.revision in model.numbers_of(index, 0, model.last_index)
+    is_right = change.revision in (
+        model.revision_of(index),
+        index if index < model.unified_at else None,
+    )
     return change.key, change.value, index if is_right else 0
 
 

@@ -25,11 +25,11 @@ from raftudp.encoding.records import decode_command
 from raftudp.errors import MachineError
 from raftudp.limits import VOTERS_MAXIMUM
 from raftudp.marker.content import MarkerState
-from raftudp.simulation import old_version
+from raftudp.simulation import previous_release
 from raftudp.simulation.administrators import Administrators
-from raftudp.simulation.checks.between_servers import Checks, is_large
+from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.linearizability import SearchResult, check
-from raftudp.simulation.checks.rising_revisions import Told, check_rising
+from raftudp.simulation.checks.rising_revisions import check_rising
 from raftudp.simulation.checks.steady_leader import SteadyLeader
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.clients import CallerEnvironment, Done, SimulatedCaller, SimulatedClient
@@ -42,7 +42,6 @@ from raftudp.simulation.keyspace_users import (
     LeaseKeeper,
     Observations,
 )
-from raftudp.simulation.late_upgrade import LateUpgrade
 from raftudp.simulation.links import Link, Links
 from raftudp.simulation.lockers import Locker, Resource
 from raftudp.simulation.machine_replay import MachineReplay
@@ -56,6 +55,7 @@ from raftudp.simulation.pods import Pods
 from raftudp.simulation.process import Environment, Process, ProcessTransport
 from raftudp.simulation.recording import recorded
 from raftudp.simulation.settings import (
+    BODY_BYTES,
     FAULTS,
     HARMLESS,
     SCALED_PROCESSOR,
@@ -131,7 +131,7 @@ class Counts(NamedTuple):
     undecided: int = 0
     """Those for which it reached its limit."""
     large_entries: int = 0
-    """Committed commands that are one entry, and would be several below `WHOLE_COMMANDS`."""
+    """Committed commands that do not fit into the smallest datagram."""
     command_parts: int = 0
     """Committed entries of the kind `COMMAND_PART`."""
     piece_runs: int = 0
@@ -197,8 +197,6 @@ class World:
         if keep_all_events:
             self.network.handle_loss = self._lost
             self._recorder = RunRecorder(self.schedule, self.network, self.pods.latest)
-        is_late = "late-upgrade" in self.drawn_faults.faults
-        self._upgrade = LateUpgrade(self.schedule, self.checks, self.pods, is_drawn=is_late)
         self._environment = self._environment_of_processes(Random(random.getrandbits(64)))
         self._disks: dict[str, Disk | None] = {}
         self._callers: dict[str, SimulatedCaller] = {}
@@ -238,8 +236,7 @@ class World:
             drawn_faults=self.drawn_faults,
             machine=self._machine,
             disk_of=self._disk_of,
-            runs_old_version=self._runs_old_version,
-            newest_level=lambda: self._upgrade.level,
+            runs_previous_release=self._runs_previous_release,
             path_sizes=self.network.path_sizes,
             is_superseded=self._is_superseded,
         )
@@ -267,7 +264,6 @@ class World:
                 self._run_steady_phase(nemesis_random)
             nemesis = self._start_nemesis(nemesis_random, FAULTS)
             safety_us = self.settings.seconds * MILLION
-            self._upgrade.plan(Random(f"upgrade {self.seed}"), safety_us, self.administrators)
             self.schedule.run_until(self.schedule.now_us + safety_us)
             nemesis.stop()
             self._heal()
@@ -297,11 +293,10 @@ class World:
 
     def _run_crowded(self) -> None:
         """All crowds ask for the same, and nothing else happens. A bystander must be served in
-        time, unless old versions, slow storage or tiny shares are in its way.
+        time, unless slow storage or tiny shares are in its way.
         """
         now_us, drawn = self.schedule.now_us, self.drawn_faults
-        is_hindered = "updates" in drawn.faults or "slow-storage" in drawn.faults
-        if drawn.processor == SCALED_PROCESSOR and not is_hindered:
+        if drawn.processor == SCALED_PROCESSOR and "slow-storage" not in drawn.faults:
             self.start_bystander(now_us + CROWDED_US)
         kind = self._random.choice(tuple(Rush))
         for crowd in self.crowds:
@@ -429,7 +424,7 @@ class World:
                 raise Stuck(self._describe_unsettled())
             self.administrators.restore_cluster()
             for process in self.pods.running():
-                if process.runs_old_version and process.shutdown is None:
+                if process.runs_previous_release and process.shutdown is None:
                     process.stop(leaves=False)
             self.schedule.run_until(self.schedule.now_us + SLICE_US)
         if self.checks.recoveries > recoveries and not is_lost:
@@ -475,7 +470,7 @@ class World:
         if (
             len(running) != len(self.pods.wanted)
             or self.administrators.running
-            or any(one.runs_old_version and not one.has_stop_timed_out for one in running)
+            or any(one.runs_previous_release and not one.has_stop_timed_out for one in running)
         ):
             return False
         committed = len(newest.committed)
@@ -511,8 +506,7 @@ class World:
         for watched in [one for watcher in self._watchers for one in watcher.watched]:
             check_watch(models[watched.cluster], watched)
         self._observations.check({cluster: model.keyspace for cluster, model in models.items()})
-        told = [*revisions_told(models, done), *self._observations.told]
-        check_rising(told, lambda one, earlier: self._is_promised(one, earlier, models))
+        check_rising([*revisions_told(models, done), *self._observations.told])
         for crowd in self.crowds:
             for cluster, check_answer in crowd.answer_checks:
                 check_answer(models[cluster])
@@ -528,23 +522,6 @@ class World:
             if {key: key_value_of(key, record) for key, record in records} != model.keyspace.keys:
                 raise Violation("store", f"{process.name} holds other versions or leases")
         return self._outcome(done, self._search(done))
-
-    def _is_promised(self, one: Told, earlier: Cluster, models: Mapping[Cluster, Model]) -> bool:
-        """Whether the revision of a call must follow those of the same or an earlier epoch. With
-        old versions, that needs the feature level.
-        """
-        unified_at, faults = models[one.cluster].unified_at, self.drawn_faults.faults
-        if one.cluster == earlier:
-            return one.committed_before >= unified_at
-        if "updates" not in faults and "late-upgrade" not in faults:
-            return True
-        if one.cluster.cluster_id != earlier.cluster_id:
-            return False  # an old version may have begun a cluster in between with revision 1
-        if "updates" not in faults and one.cluster not in self._upgrade.earlier_epochs:
-            return True
-        record = self.checks.epoch_record(one.cluster)
-        assert record is not None, "it has answered"
-        return any(unified_at < at for at, opened in record.openings if opened == one.cluster)
 
     def _check_machine(self, models: Mapping[Cluster, Model], done: Sequence[Done]) -> None:
         """Check what the user's own state machine answered in each epoch."""
@@ -599,7 +576,9 @@ class World:
             set_aside=sum(disk.damages for disk in disks),
             searched=int(searched is not None),
             undecided=int(searched is SearchResult.UNDECIDED),
-            large_entries=sum(map(is_large, committed)),
+            large_entries=sum(
+                type(data) is bytes and len(data) > BODY_BYTES for _, _, data in committed
+            ),
             command_parts=sum(entry.kind is EntryKind.COMMAND_PART for entry in committed),
             too_large=0 if sizes is None else sizes.too_large,
             **self.checks.incomplete_entries.counts,
@@ -615,10 +594,10 @@ class World:
             self._disks[name] = Disk() if has_one else None
         return self._disks[name]
 
-    def _runs_old_version(self, name: str) -> bool:
+    def _runs_previous_release(self, name: str) -> bool:
         disk = self._disk_of(name)
         return name in self.pods.outdated and (
-            disk is None or old_version.can_start_on(disk.files, self.drawn_faults.old_level)
+            disk is None or previous_release.can_start_on(disk.files)
         )
 
     def _is_superseded(self, instance: StoredInstance) -> bool:

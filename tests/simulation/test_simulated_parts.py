@@ -200,4 +200,4 @@ def test_two_members_that_can_not_be_updated_are_no_error() -> None:
     """
     world = World(Settings(2, 2, faults=("updates",)), 3)
     assert world.run().counts.stops == 0
-    assert any(process.runs_old_version for process in world.pods.running())
+    assert any(process.runs_previous_release for process in world.pods.running())

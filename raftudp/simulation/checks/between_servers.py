@@ -12,8 +12,6 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 
-from raftudp.compat.levels import WHOLE_COMMANDS
-from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.consensus.inputs import ReadRequested
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.outputs import Outputs, ReadGrant
@@ -104,10 +102,6 @@ class Checks:
         if identity in self._instances:
             raise Violation("identity", f"two instances have the ID of {identity}")
         self._instances[identity] = InstanceState(state, state.configuration.level)
-
-    def note_upgrade(self, identity: ServerId, level: int) -> None:
-        """A running instance supports this feature level from now on."""
-        self._instances[identity].level = level
 
     def check_recovered(
         self, identity: ServerId, kept: RecoveredState, pending: Sequence[Outputs]
@@ -451,16 +445,9 @@ class Checks:
     def _check_level(self, state: State, outputs: Outputs) -> None:
         """A leader raises the feature level only if every member has supported it. A member that
         does not support it gets no data. A recovery does not wait for members that are not heard.
-
-        Below `WHOLE_COMMANDS`, no entry is larger than older versions can read.
         """
         is_recovering = not state.is_open and state.cluster is not None and state.cluster.epoch > 1
         for entry in outputs.entries:
-            if is_large(entry) and state.log.level < WHOLE_COMMANDS:
-                raise Violation(
-                    "feature level",
-                    f"{state.identity} appends a large entry at level {state.log.level}",
-                )
             if entry.kind is not EntryKind.LEVEL:
                 continue
             assert isinstance(entry.data, int)
@@ -563,11 +550,6 @@ class Checks:
         digest = machine.digest()
         if epoch_record.digests.setdefault(machine.last_applied, digest) != digest:
             raise Violation("equal states", f"{identity} differs at {machine.last_applied}")
-
-
-def is_large(entry: Entry) -> bool:
-    """Whether version 0.5.0 would have cut its command into several entries."""
-    return type(entry.data) is bytes and len(entry.data) > ENTRY_DATA_BYTES_MAXIMUM
 
 
 def _check_campaign(state: State) -> None:

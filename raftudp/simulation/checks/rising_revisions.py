@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
-from raftudp.consensus.vocabulary import Cluster
 from raftudp.simulation.checks.violations import Violation
 
 
@@ -15,30 +14,26 @@ class Told(NamedTuple):
     revision: int
     is_change: bool
     """Whether the call has changed a key, so that the revision is its own."""
-    cluster: Cluster
     invoked_us: int
     returned_us: int
-    committed_before: int
-    """How much was committed in this epoch when the call began."""
     call: object
     """For the message."""
 
 
-def check_rising(told: Sequence[Told], follows: Callable[[Told, Cluster], bool]) -> None:
+def check_rising(told: Sequence[Told]) -> None:
     """Raise Violation if a call got a lower revision than one that had ended before it began, or a
-    change got the same. `follows` says whether that is promised for the calls of an epoch.
+    change got the same.
     """
     ended = sorted(told, key=lambda one: one.returned_us, reverse=True)
-    highest: dict[Cluster, Told] = {}
+    highest: Told | None = None
     for one in sorted(told, key=lambda one: one.invoked_us):
         while ended and ended[-1].returned_us < one.invoked_us:
             earlier = ended.pop()
-            if earlier.revision >= highest.get(earlier.cluster, earlier).revision:
-                highest[earlier.cluster] = earlier
-        for cluster, earlier in highest.items():
-            if one.revision < earlier.revision + one.is_change and follows(one, cluster):
-                raise Violation(
-                    "revision",
-                    f"{one.call} got the revision {one.revision}, after {earlier.call} had got"
-                    f" {earlier.revision}",
-                )
+            if highest is None or earlier.revision >= highest.revision:
+                highest = earlier
+        if highest is not None and one.revision < highest.revision + one.is_change:
+            raise Violation(
+                "revision",
+                f"{one.call} got the revision {one.revision}, after {highest.call} had got"
+                f" {highest.revision}",
+            )

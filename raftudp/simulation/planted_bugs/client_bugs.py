@@ -6,9 +6,7 @@ from collections.abc import Sequence
 
 from raftudp.client.session import writes as client_writes
 from raftudp.client.session.administrative_requests import PendingAction, _FinalRefusal
-from raftudp.client.session.feature_gate import FeatureGate
 from raftudp.client.session.writes import PendingWrite
-from raftudp.consensus import levels
 from raftudp.consensus.outputs import Proposal, ReadGrant, Refusal
 from raftudp.consensus.server import Server
 from raftudp.errors import ClientError, NotDone
@@ -17,12 +15,11 @@ from raftudp.replica.write_requests import PROPOSAL
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, do_nothing, replaces
 from raftudp.simulation.process import WatchedStateMachine
 from raftudp.simulation.schedules import world_schedules
-from raftudp.store import short_commands, state_machine
+from raftudp.store import short_commands
 from raftudp.store.commands import (
     Command,
     CompareAndSet,
     Delete,
-    Operation,
     Outcome,
     Put,
     Result,
@@ -67,24 +64,6 @@ def _execute_in_part(
         for key, value in operation.puts[:1]:
             executor.store.put(key, value, index)
     return outcome
-
-
-@bug(
-    "transaction-below-its-level",
-    ["equal states", "store", "lost write", "result", "stale read"],
-    settings=SHORT._replace(faults=("updates",)),
-)
-@also(Patch(FeatureGate, "request_for", do_nothing))
-@replaces(state_machine, "level_of")
-def _no_level(_: Operation) -> int:
-    """Transactions are sent and executed although some replicas run an old version."""
-    return 0
-
-
-@bug("level-raised-early", ["feature level"], settings=SHORT._replace(faults=("updates",)))
-@replaces(levels, "obstacle")
-def _no_obstacle(*_: object) -> None:
-    """The log gets a feature level that some members do not support."""
 
 
 def _advance_alone(self: ReplicatedState, index: int, term: int) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.client.keys.calls import Keyspace
 from raftudp.replica.keyspace_requests import KeyspaceRequests
 from raftudp.replica.lease_expiry import SharedLeaseExpiry
 from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
@@ -39,18 +38,6 @@ def _never_wait(self: KeyspaceRequests) -> bool:
 def _before_whole_revision(self: ChangeHistory, place: Place) -> int:
     """A read in a transaction does not see the steps before it."""
     return _position_of(self, Place(place.after))
-
-
-@bug(
-    "key-range-as-get-below-its-level",
-    ["keyspace", "revision"],
-    settings=QUIET._replace(faults=("late-upgrade",)),
-)
-@replaces(Keyspace, "_has_one_revision")
-async def _get_at_any_level(self: Keyspace, must_know: bool, timeout: float | None) -> bool:
-    """A client sends a get for a range of one key, although the log's level is too low."""
-    self._one_revision_in = self._cluster()
-    return True
 
 
 @bug(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from raftudp.compat.levels import WHOLE_COMMANDS
 from raftudp.congestion.pieces import Joiner
 from raftudp.consensus import incoming_entries, replication
 from raftudp.consensus.entry_transfer import EntryTransfer
@@ -17,10 +16,9 @@ from raftudp.consensus.messages import (
 from raftudp.consensus.progress import Progress
 from raftudp.consensus.server import Server
 from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import Entry, Index, ServerId
+from raftudp.consensus.vocabulary import Index, ServerId
 from raftudp.simulation.planted_bugs.planting import ASSERTION, STUCK, bug, replaces
 
-_entries_of = replication.entries_of
 _handle_pieces_received = replication.handle_pieces_received
 _join_pieces = replication.join_pieces
 _joined = incoming_entries._joined
@@ -121,13 +119,6 @@ def _know_any_entry(state: State, piece: EntryPiece, numbers: range) -> Message:
 def _join_in_the_current_term(piece: EntryPiece, command: bytes) -> AppendEntries:
     """A joined entry gets the term of its pieces, and not the one in which it was created."""
     return _joined(piece._replace(entry_term=piece.term), command)
-
-
-@bug("large-entry-below-its-level", ["feature level"], script="large_command_below_its_level")
-@replaces(replication, "entries_of")
-def _never_cut(term: int, commands: list[bytes], level: int) -> list[Entry]:
-    """A leader appends whole commands to a log that an older version must be able to read."""
-    return _entries_of(term, commands, WHOLE_COMMANDS)
 
 
 # ---- progress

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.administration.administrative_command import AdministrativeCommand
 from raftudp.administration.cluster_creation import _Creation
 from raftudp.consensus.vocabulary import FIRST_EPOCH
 from raftudp.marker.content import MarkerContent
@@ -16,8 +15,6 @@ from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import StatusAnswer
 
 DISASTERS: Final = SHORT._replace(seconds=20, rate=20, faults=("disaster",), uses_keyspace=False)
-UPGRADES: Final = DISASTERS._replace(faults=("disaster", "late-upgrade"))
-_index_of = Revisions.index_of
 _new_content = _Creation._new_content
 
 
@@ -25,13 +22,6 @@ _new_content = _Creation._new_content
 @replaces(KeyspaceRequests, "refusal_of_all")
 def _refuse_nothing(self: KeyspaceRequests) -> None:
     """After a recovery only etcd's API waits, so plain writes get the revisions of lost ones."""
-
-
-@bug("recovery-keeps-its-level", ["revision"], settings=UPGRADES)
-@replaces(AdministrativeCommand, "_keep_revisions_rising")
-def _raise_nothing(*_: object) -> tuple[str, ...]:
-    """An upgraded cluster is recovered at its old level, where answers have log indexes."""
-    return ()
 
 
 @bug("new-cluster-begins-at-revision-1", ["revision"], settings=DISASTERS)
@@ -60,14 +50,3 @@ def _of_any_entry(self: ReplicatedState, index: int) -> int:
 def _any_index(self: Revisions, revision: int, record: bytes | None) -> bool:
     """The log index of a new key meets an expectation, although a lost write may have had it."""
     return revision in ((0,) if record is None else (self.of_record(record), index_of(record)))
-
-
-@bug(
-    "old-position-taken-for-a-revision",
-    ["watch"],
-    settings=SHORT._replace(seconds=10, faults=("crowds", "late-upgrade"), uses_keyspace=True),
-)
-@replaces(Revisions, "index_of")
-def _without_old_positions(self: Revisions, revision: int) -> int:
-    """A watch that began before the level was raised has a log index, and gets changes again."""
-    return _index_of(self._replace(since=0), revision)

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.consensus.log import entry_bytes
 from raftudp.consensus.vocabulary import Entry, EntryKind
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES
-from raftudp.simulation.schedules.script import read_script
+from raftudp.simulation.schedules.script import LARGE_COMMAND_BYTES, read_script
 from raftudp.simulation.schedules.stage import Stage
 
-_LARGEST_ENTRY: Final = Entry(0, EntryKind.COMMAND, bytes(ENTRY_DATA_BYTES_MAXIMUM))
+_LARGEST_ENTRY: Final = Entry(0, EntryKind.COMMAND, bytes(LARGE_COMMAND_BYTES))
 BODY_BYTES: Final = APPEND_ENTRIES_OVERHEAD_BYTES + entry_bytes(_LARGEST_ENTRY)
 """So small that an entry of `propose-large` travels alone."""
 

@@ -10,7 +10,6 @@ from itertools import groupby
 from pathlib import Path
 from typing import Final
 
-from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.congestion.runs import cut_runs
 from raftudp.consensus import inputs, messages
 from raftudp.consensus.messages import AddressedMessage
@@ -33,6 +32,8 @@ from raftudp.store.commands import Command, OpenSession, Put
 SCRIPTS: Final = Path(__file__).with_name("scripts")
 SEPARATOR: Final = "\n----\n"
 REPETITIONS_MAXIMUM: Final = 200
+LARGE_COMMAND_BYTES: Final = 768
+"""The default of `propose-large`. One such entry fits into the smallest datagram, but not two."""
 
 _CLUSTER_COMMANDS: Final[dict[str, Callable[..., object]]] = {
     "advance": lambda cluster, duration_ms: cluster.advance(int(duration_ms)),
@@ -287,7 +288,7 @@ class Script:
         if size_bytes:
             self.cluster.propose(name, enlarged(text.encode(), int(size_bytes)))
         else:
-            self.cluster.propose(name, text.ljust(ENTRY_DATA_BYTES_MAXIMUM))
+            self.cluster.propose(name, text.ljust(LARGE_COMMAND_BYTES))
 
     def _do_open_session(self, name: str) -> None:
         self._session = len(self.cluster.machines[name].log) + 1
