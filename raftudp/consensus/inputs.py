@@ -68,7 +68,7 @@ class RecoverRequested(NamedTuple):
     token: Hashable
     cluster: Cluster
     first_command: bytes = b""
-    """It appends this in the same step, as leader, if the log has the level `ONE_REVISION`."""
+    """It appends this in the same step, as leader. The log has the floor by then."""
 
 
 class MemberRemovalRequested(NamedTuple):

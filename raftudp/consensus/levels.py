@@ -1,11 +1,10 @@
-"""Raises the feature level of the log, if all members support it.
+"""Raises the feature level of the log above the floor, if all members support it.
 
 See raftudp/consensus/README.md#feature-levels.
 """
 
 from __future__ import annotations
 
-from raftudp.compat.levels import LEVELS_OF_NEW_CLUSTERS, MACHINES
 from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.state import State
 from raftudp.consensus.trace import Action
@@ -52,25 +51,6 @@ def obstacle_before_opening(state: State, level: int, now_us: int) -> tuple[Refu
     return None if found is not None and found[0] is Refusal.VERSION_UNKNOWN else found
 
 
-def due_in_new_cluster(state: State, now_us: int) -> int | None:
-    """The level to append now, if this leader has just created the cluster.
-
-    It waits for members that were not heard yet. With a member of an old version the level is
-    lower, or stays 0, so that further replicas can run that version too.
-    """
-    if not state.raises_level:
-        return None
-    for level in LEVELS_OF_NEW_CLUSTERS:
-        found = obstacle(state, level, now_us)
-        if found is None:
-            state.raises_level = False
-            return level if level > state.log.level else None
-        if found[0] is Refusal.VERSION_UNKNOWN:
-            return None
-    state.raises_level = False
-    return None
-
-
 def machine_obstacle(state: State, now_us: int) -> tuple[Refusal, str] | None:
     """Why the log can't use this leader's state machine, and the member that is the reason. None if
     all members run it, in the same version or a later one.
@@ -78,7 +58,7 @@ def machine_obstacle(state: State, now_us: int) -> tuple[Refusal, str] | None:
     mine = state.configuration.machine
     if not mine:
         return Refusal.NO_MACHINE, state.identity.name
-    found = obstacle(state, MACHINES, now_us)
+    found = obstacle(state, state.floor, now_us)
     if found is not None:
         return found
     for other in state.membership.others(state.identity):

@@ -15,7 +15,6 @@ from collections.abc import Collection, Hashable, Sequence
 from random import Random
 from typing import assert_never
 
-from raftudp.compat.levels import MACHINES, ONE_REVISION, SKIPS
 from raftudp.congestion.runs import message_of, piece_of
 from raftudp.consensus import (
     discovery,
@@ -684,7 +683,7 @@ class Server:
                 self._state.applied_index = index
                 self._state.failed_index = index + 1 if has_failed else 0
             case SkipRequested(token, index):
-                self._skip_on_request(token, index, now_us)
+                self._skip_on_request(token, index)
             case LogCompacted(index):
                 # Entries that the runtime has not received yet must stay in the log.
                 self._state.log.compact(min(index, self._state.delivered_index))
@@ -812,8 +811,6 @@ class Server:
         if index is None:
             entry = Entry(state.current_term, EntryKind.OPEN, state.cluster)
             index = replication.append(state, [entry])
-            state.raises_level = state.cluster.epoch == FIRST_EPOCH
-            self._raise_level_if_new(now_us)
         term = state.log.term_at(index)
         self._outputs.proposals.append(Proposal(token, None, index, term))
 
@@ -832,68 +829,40 @@ class Server:
             if state.log.level < level:
                 obstacle = find_obstacle(state, level, now_us)
                 if obstacle is None:
-                    self._append_level(level)
+                    replication.append(state, [Entry(state.current_term, EntryKind.LEVEL, level)])
                 else:
                     refusal, member = obstacle
         self._outputs.proposals.append(Proposal(token, refusal, member=member))
 
-    def _raise_level_if_new(self, now_us: int) -> None:
-        """The first use of a feature must not need all members, so a new cluster has the level
-        from the beginning, if that is possible.
-        """
-        if level := levels.due_in_new_cluster(self._state, now_us):
-            self._append_level(level)
-
-    def _append_level(self, level: int) -> None:
-        entry = Entry(self._state.current_term, EntryKind.LEVEL, level)
-        replication.append(self._state, [entry])
-
     def _use_machine(self, token: Hashable, command: bytes, now_us: int) -> None:
         """Append the command that names this server's state machine, if all members run it."""
         state = self._state
-        if not levels.is_committed(state, MACHINES):
-            self._raise_level(token, MACHINES, now_us)
-            return
         refusal, member = self._commands_refusal([command]), ""
         if refusal is None:
             refusal = Refusal.NOT_READY
             obstacle = levels.machine_obstacle(state, now_us)
             if obstacle is None:
-                self._allow_skips(now_us)  # later, a member may be down
                 replication.append_commands(state, [command])
             else:
                 refusal, member = obstacle
         self._outputs.proposals.append(Proposal(token, refusal, member=member))
 
-    def _allow_skips(self, now_us: int) -> tuple[Refusal, str] | None:
-        """Raise the level for SKIP entries if necessary. Returns what prevents it."""
-        if self._state.log.level >= SKIPS:
-            return None
-        obstacle = levels.obstacle(self._state, SKIPS, now_us)
-        if obstacle is None:
-            self._append_level(SKIPS)
-        return obstacle
-
-    def _skip_failed(self, now_us: int) -> tuple[Refusal, str] | None:
-        """Append a SKIP entry for the command that has failed. Returns what prevents it."""
+    def _skip_failed(self) -> None:
+        """Append a SKIP entry for the command that has failed."""
         state = self._state
-        obstacle = self._allow_skips(now_us)
-        if obstacle is None:
-            entry = Entry(state.current_term, EntryKind.SKIP, Skip(state.failed_index))
-            replication.append(state, [entry])
-        return obstacle
+        entry = Entry(state.current_term, EntryKind.SKIP, Skip(state.failed_index))
+        replication.append(state, [entry])
 
-    def _skip_on_request(self, token: Hashable, index: Index, now_us: int) -> None:
+    def _skip_on_request(self, token: Hashable, index: Index) -> None:
         state = self._state
         refusal: Refusal | None = Refusal.NOT_READY
-        member = ""
         if state.role is not Role.LEADER:
             refusal = self._not_leader_refusal()
         elif skipping.is_committed(state, index):
             refusal = None
         elif index == state.failed_index and skipping.is_undecided(state):
-            refusal, member = self._skip_failed(now_us) or (refusal, member)
-        self._outputs.proposals.append(Proposal(token, refusal, member=member))
+            self._skip_failed()
+        self._answer(token, refusal)
 
     def _recover(self, cluster: Cluster, first_command: bytes, now_us: int) -> Refusal | None:
         """Continue alone in a higher epoch. A repeated request for the same epoch changes
@@ -910,7 +879,7 @@ class Server:
         self._refuse_pending_requests()
         member = Member(state.identity.name, state.address, state.identity.instance_id)
         transitions.adopt_epoch(state, cluster, member, now_us)
-        if first_command and state.log.level >= ONE_REVISION:
+        if first_command:
             self._fire_timers(now_us)  # the only member is elected at once
             if state.role is Role.LEADER:
                 entry = Entry(state.current_term, EntryKind.COMMAND, first_command)
@@ -1007,7 +976,7 @@ class Server:
             return
         replication.advance_commit_index(state)
         if state.failed_index and skipping.may_decide(state):
-            self._skip_failed(now_us)
+            self._skip_failed()
         heartbeat = now_us >= state.heartbeat_deadline_us
         if heartbeat:
             self._update_membership(now_us)
@@ -1043,7 +1012,6 @@ class Server:
         """
         state = self._state
         levels.note_outdated(state)
-        self._raise_level_if_new(now_us)
         for receiver, challenge in newcomers.update(state, now_us):
             self._send(receiver, challenge)
         removal = membership_change.own_removal(state)

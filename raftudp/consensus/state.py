@@ -31,7 +31,7 @@ from raftudp.consensus.vocabulary import (
     ServerId,
     Term,
 )
-from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
 from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES
 
 DISCOVERY_INTERVAL_HEARTBEATS = 5
@@ -66,6 +66,9 @@ class ServerConfiguration(NamedTuple):
     """
     membership_bytes: int = 0
     """The largest message with a membership, if that is more than `body_bytes`. It is never cut."""
+    floor: int = FLOOR
+    """A leader raises its log to this level, or to `level` if that is lower. Only tests change it.
+    """
 
     @property
     def membership_bytes_maximum(self) -> int:
@@ -293,7 +296,9 @@ class State:
     longest_silence: tuple[int, int] = (0, 0)
     """The longest recent wait for a quorum, also in earlier terms, and when it ended."""
     first_index_of_term: Index = 0
-    """The index of this leader's NOOP. Earlier entries are committed only together with it."""
+    """The index of this leader's NOOP, or of the entry after it that raises the level to the floor.
+    Earlier entries are committed only together with it.
+    """
     persisted_index: Index = 0
     """The leader counts itself only up to this index."""
     may_commit: bool = False
@@ -305,8 +310,6 @@ class State:
     read_deadline_us: int = NEVER
     """When reads that still wait get a round to all followers, after one to a quorum."""
     transfer: LeadershipTransfer | None = None
-    raises_level: bool = False
-    """This leader created the cluster, and raises the feature level as soon as it can."""
     newcomers: dict[str, Newcomer] = field(default_factory=dict)
     """By name. At most LEARNERS_MAXIMUM."""
     removals: dict[str, Removal] = field(default_factory=dict)
@@ -406,6 +409,11 @@ class State:
             return ""
         before, told = self.reported_addresses.get(server, ("", ""))
         return told if before == member.address else member.address
+
+    @property
+    def floor(self) -> int:
+        """The lowest feature level that the log has while this server leads."""
+        return min(self.configuration.floor, self.configuration.level)
 
     @property
     def is_caught_up(self) -> bool:

@@ -165,7 +165,6 @@ def become_follower(state: State, now_us: int) -> None:
     state.rounds_committed.clear()
     state.heartbeat_deadline_us = NEVER
     state.transfer = None
-    state.raises_level = False
     state.newcomers.clear()
     state.removals.clear()
     state.stopping.clear()
@@ -257,6 +256,8 @@ def note_vote_saving(state: State, is_in_progress: bool, now_us: int) -> None:
 def become_leader(state: State, now_us: int) -> None:
     """Lead the current term and append a NOOP. Older entries can be committed only after it
     (section 5.4.2).
+
+    A log below the floor is raised at once, so all commands and reads of this leader come after it.
     """
     assert state.role is Role.CANDIDATE
     assert state.voted_for == state.identity
@@ -275,8 +276,10 @@ def become_leader(state: State, now_us: int) -> None:
     # durable. A report from an earlier term may be about entries that were replaced since.
     state.persisted_index = 0
     state.uncommitted_bytes = 0
-    state.first_index_of_term = state.log.last_index + 1
     state.log.append([Entry(state.current_term, EntryKind.NOOP, b"")])
+    if state.log.level < state.floor:
+        state.log.append([Entry(state.current_term, EntryKind.LEVEL, state.floor)])
+    state.first_index_of_term = state.log.last_index
     state.note(Action.BECOME_LEADER)
 
 
