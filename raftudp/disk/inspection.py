@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from raftudp.compat.levels import MACHINES
 from raftudp.consensus.vocabulary import EntryKind, HardState, Index, ServerId, Term
 from raftudp.disk.disk_log import set_aside_folders
 from raftudp.disk.files import Files
@@ -22,7 +21,7 @@ from raftudp.disk.recovery import (
 from raftudp.disk.snapshot_file import read_snapshot, snapshot_index, snapshot_name
 from raftudp.encoding.records import decode_command
 from raftudp.errors import DamageError, DecodeError
-from raftudp.store.commands import Command, level_of
+from raftudp.store.commands import MACHINE_OPERATIONS, Command
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.slices import RecordsSlice
 from raftudp.store.slices import MachineSlice, Slice
@@ -167,7 +166,7 @@ def read_items(files: Files, found: Inspection) -> Iterator[Item]:
 def _decode_for_keys(data: bytes) -> Command:
     """Leave out the commands of a user's own state machine, whose class is not loaded here."""
     command = decode_command(data)
-    if level_of(command.operation) == MACHINES:
+    if isinstance(command.operation, MACHINE_OPERATIONS):
         raise DecodeError("not a command for keys")
     return command
 

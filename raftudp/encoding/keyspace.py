@@ -135,7 +135,7 @@ _OPTIONAL_FIELDS: Final[dict[type[Any], tuple[int, object]]] = {
     commands.RestoreKey: (2, 0),
     commands.AdvanceEpoch: (1, None),
 }
-"""So many last fields of these commands are new in level 6. At the end of a command, they are left
+"""So many last fields of these commands are optional. At the end of a command, they are left
 out if they have this value.
 """
 _KINDS: Final = (
@@ -164,7 +164,7 @@ def encode_operation(operation: KeyspaceOperation) -> bytes:
 
 
 def _without_defaults(operation: tuple[object, ...]) -> tuple[object, ...]:
-    """Without any of its new fields, a command is as in version 0.5.0."""
+    """The fields of a command, up to the last one that it needs."""
     count, default = _OPTIONAL_FIELDS[type(operation)]
     end = len(operation)
     while end > len(operation) - count and operation[end - 1] == default:

@@ -35,7 +35,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from raftudp.common.quick import new_tuple
-from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
+from raftudp.compat.data.formats import COMMAND_PART_BYTES_MAXIMUM
 from raftudp.consensus.vocabulary import (
     Cluster,
     Entry,
@@ -144,9 +144,9 @@ _EXPECTED_BYTES: Final = 4
 _MACHINE_VERSION_BYTES: Final = 4
 _RESTORE: Final = struct.Struct(">IIB")
 _COMPARISON: Final = struct.Struct(">q?")
-_DATA_BYTES_MAXIMUM: dict[int, int] = {
+DATA_BYTES_MAXIMUM: dict[int, int] = {
     EntryKind.COMMAND: COMMAND_BYTES_MAXIMUM,
-    EntryKind.COMMAND_PART: ENTRY_DATA_BYTES_MAXIMUM,
+    EntryKind.COMMAND_PART: COMMAND_PART_BYTES_MAXIMUM,
 }
 _ENTRY_KINDS = tuple(EntryKind)
 assert all(kind == place for place, kind in enumerate(_ENTRY_KINDS))
@@ -417,8 +417,8 @@ def entry_from(value: object) -> Entry:
         and 0 <= kind < len(_ENTRY_KINDS)
     ):
         raise DecodeError("not an entry")
-    if kind in _DATA_BYTES_MAXIMUM:
-        if type(data) is not bytes or len(data) > _DATA_BYTES_MAXIMUM[kind]:
+    if kind in DATA_BYTES_MAXIMUM:
+        if type(data) is not bytes or len(data) > DATA_BYTES_MAXIMUM[kind]:
             raise DecodeError("not the data of an entry")
     elif kind == EntryKind.MEMBERSHIP:
         data = membership_from(data)

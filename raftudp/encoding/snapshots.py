@@ -2,29 +2,23 @@
 
 It is the same on the network and on disk. The stream is a sequence of records. Each is a CBOR
 array, preceded by its length in four bytes. The first element of the array is the kind of record.
-The kinds come in this order, except that 6 and 7 come before 2:
+The kinds come in this order:
 
     0  head       the format version, then the fields of `SnapshotHead`; the first record.
                   The version is 1 + the feature level, which is not a field of its own
     1  sessions   for each session its client, opened_at, first_incomplete and results
-    2  keys       an array of keys, and an array of their records
-    3  parts      term, size and data of an incomplete large command; exactly once
-    4  end        the SHA-256 of all bytes before this record; the last record
     6  machine    name, version and a piece of a user's own state machine
     7  results    an array of log indexes, and an array of the results of its commands
-
-From feature level 2 on, there are also these, between keys and parts:
-
+    2  keys       an array of keys, and an array of their records (`store.keys.records`)
     5  leases     the latest fencing token, an array of the keys that have a time to live, and an
                   array with the index of the latest renewal and the time to live of each
-
-From feature level 5 on, records of keys may be long (`store.keys.records`), and these follow:
-
     8  shared     an array of the IDs of shared leases in 8 bytes each, and an array as in 5
     9  revisions  an array with `Revisions.numbers`, and the index of the current revision; exactly
-                  once. The array has four numbers at level 5, and more from level 6 on
+                  once
+    3  parts      term, size and data of an incomplete command in several entries; exactly once
+    4  end        the SHA-256 of all bytes before this record; the last record
 
-From feature level 6 on, keys, values and parts may exceed the limits of version 0.5.0.
+A snapshot from below the floor lacks some of this: see `compat.data.formats`.
 
 The decoder accepts bytes as they arrive and returns slices for a new state machine. It accepts only
 what a store can contain, in the store's order.
@@ -37,8 +31,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final, assert_never
 
-from raftudp.compat.levels import KEYSPACE, LEASES, ONE_REVISION
-from raftudp.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
+from raftudp.compat.data.formats import StateFormat, format_at
 from raftudp.consensus.vocabulary import SnapshotHead
 from raftudp.encoding import cbor
 from raftudp.encoding.fields import array, array_up_to, each, identifier, integer, octets, text
@@ -50,7 +43,6 @@ from raftudp.limits import (
     ADVANCES_KEPT,
     CALL_BYTES_MAXIMUM,
     CALL_RESULT_BYTES_MAXIMUM,
-    KEY_BYTES_MAXIMUM,
     LEASE_ID_BYTES,
     LEASE_MS_MAXIMUM,
     LEASE_MS_MINIMUM,
@@ -62,9 +54,8 @@ from raftudp.limits import (
     SHARED_LEASE_MS_MAXIMUM,
     SNAPSHOT_RECORD_BYTES_MAXIMUM,
     SNAPSHOT_SLICE_BYTES,
-    VALUE_BYTES_MAXIMUM,
 )
-from raftudp.store.commands import CallStatus, Outcome, command_bytes_maximum
+from raftudp.store.commands import CallStatus, Outcome
 from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, index_of
 from raftudp.store.keys.revisions import Revisions
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
@@ -89,7 +80,6 @@ _ORDER = (
     *(_HEAD, _SESSIONS, _MACHINE, _CALL_RESULTS, _KEYS),
     *(_LEASES, _SHARED_LEASES, _REVISIONS, _PARTS, _END),
 )
-_LEVELS = {_LEASES: LEASES, _SHARED_LEASES: KEYSPACE, _REVISIONS: KEYSPACE}
 _PLACES = {kind: place for place, kind in enumerate(_ORDER)}
 _LENGTH_BYTES = 4
 _OUTCOMES_COUNT = len(Outcome)
@@ -151,6 +141,7 @@ class SnapshotDecoder:
         """None until the first record has arrived."""
         self.is_complete = False
         """Whether the last record has arrived and the digest was correct."""
+        self._format = StateFormat()
         self._buffer = bytearray()
         self._digest = hashlib.sha256()
         self._kind = _HEAD
@@ -195,18 +186,20 @@ class SnapshotDecoder:
             if kind != _HEAD:
                 raise DecodeError("the snapshot does not begin with a head record")
             self.head = _head_from(fields)
+            self._format = format_at(self.head.level)
             self._revisions_end = (self.head.index + 1).to_bytes(REVISION_BYTES)
             return None
         if (
             _PLACES[kind] < _PLACES[self._kind]
             or kind == _HEAD
             or (self._kind == kind and kind in (_PARTS, _REVISIONS))
-            or self.head.level < _LEVELS.get(kind, 0)
+            or (kind == _LEASES and not self._format.has_times_to_live)
+            or (kind in (_SHARED_LEASES, _REVISIONS) and not self._format.has_versions)
         ):
             raise DecodeError("the snapshot's records are in the wrong order")
         if kind == _END and self._kind != _PARTS:
             raise DecodeError("the snapshot is incomplete: it has no record of parts")
-        if kind == _PARTS and self.head.level >= KEYSPACE and self._kind != _REVISIONS:
+        if kind == _PARTS and self._format.has_versions and self._kind != _REVISIONS:
             raise DecodeError("the snapshot is incomplete: it has no record of revisions")
         self._kind = kind
         return self._slice_from(kind, fields, self.head)
@@ -218,10 +211,10 @@ class SnapshotDecoder:
             return self._sessions_from(fields, head.index)
         if kind == _KEYS:
             return self._keys_from(fields, head)
-        if kind in _LEVELS:
+        if kind in (_LEASES, _SHARED_LEASES, _REVISIONS):
             return self._times_from(kind, fields, head)
         if kind == _PARTS:
-            return _parts_from(fields, command_bytes_maximum(head.level))
+            return _parts_from(fields, self._format.command_bytes_maximum)
         if kind == _MACHINE:
             return _machine_from(fields)
         if kind == _CALL_RESULTS:
@@ -280,10 +273,8 @@ class SnapshotDecoder:
         if len(keys) != len(records):
             raise DecodeError("the numbers of keys and records differ")
         last, end = self._last_key, self._revisions_end
-        key_bytes_maximum, value_bytes_maximum = KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
-        if head.level < ONE_REVISION:
-            key_bytes_maximum, value_bytes_maximum = KEY_BYTES_OLD, VALUE_BYTES_OLD
-        record_bytes_maximum = REVISION_BYTES + value_bytes_maximum
+        key_bytes_maximum = self._format.key_bytes_maximum
+        record_bytes_maximum = REVISION_BYTES + self._format.value_bytes_maximum
         for key, record in zip(keys, records, strict=True):
             if not (
                 type(key) is type(record) is bytes
@@ -293,7 +284,7 @@ class SnapshotDecoder:
                         REVISION_BYTES <= len(record) <= record_bytes_maximum
                         and _FIRST_REVISION <= record < end
                     )
-                    or _is_long_record(record, head, value_bytes_maximum)
+                    or _is_long_record(record, head, self._format)
                 )
                 and (last is None or last < key)
             ):
@@ -320,10 +311,10 @@ class SnapshotDecoder:
         return keys, records
 
 
-def _is_long_record(record: bytes, head: SnapshotHead, value_bytes_maximum: int) -> bool:
+def _is_long_record(record: bytes, head: SnapshotHead, state_format: StateFormat) -> bool:
     return (
-        head.level >= KEYSPACE
-        and 0 <= len(record) - LONG_HEAD_BYTES <= value_bytes_maximum
+        state_format.has_versions
+        and 0 <= len(record) - LONG_HEAD_BYTES <= state_format.value_bytes_maximum
         and LONG_FLAG <= record[0] < 2 * LONG_FLAG
         and 1 <= index_of(record) <= head.index
     )
@@ -348,7 +339,7 @@ def _head_from(fields: tuple[object, ...]) -> SnapshotHead:
 
 
 def _revisions_from(value: object, head: SnapshotHead) -> Revisions:
-    if head.level < ONE_REVISION:
+    if not format_at(head.level).has_advances:
         return Revisions.from_numbers([*map(integer, array(value, 4))])
     numbers = each(integer, value, 6 + 2 * ADVANCES_KEPT)
     has_needless_end = not len(numbers) % 2 and numbers[-1:] == (0,)

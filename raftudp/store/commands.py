@@ -5,7 +5,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.compat.levels import KEYSPACE, LEASES, MACHINES, ONE_REVISION, TRANSACTIONS
 from raftudp.compat.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
-from raftudp.limits import COMMAND_BYTES_MAXIMUM, TOKEN_BYTES_MAXIMUM
+from raftudp.limits import TOKEN_BYTES_MAXIMUM
 from raftudp.store.keys.commands import (
     KEYSPACE_OPERATIONS,
     AdvanceEpoch,
@@ -16,7 +16,7 @@ from raftudp.store.keys.commands import (
     RevokeLease,
     Txn,
 )
-from raftudp.store.keys.items import Item as Item  # noqa: PLC0414  # pickles of 0.5.0 name it here
+from raftudp.store.keys.items import Item as Item  # noqa: PLC0414  # users' pickles name it here
 
 
 class Put(NamedTuple):
@@ -150,6 +150,7 @@ Operation: TypeAlias = (
     | KeyspaceOperation
 )
 LEASE_OPERATIONS: Final = (PutLeased, RenewLease, ExpireLease)
+MACHINE_OPERATIONS: Final = (Call, UseMachine, CompareMachines, RestoreMachine)
 OF_LEADERS: Final = (ExpireLease, UseMachine, CompareMachines, ExpireSharedLease, AdvanceEpoch)
 """Operations that a leader appends by itself. No client can request them."""
 BRANCH_PART_WORK: Final = 3
@@ -171,11 +172,6 @@ def level_of(operation: Operation) -> int:
     if type(operation) is AdvanceEpoch and operation.confirmed is not None:
         return ONE_REVISION
     return _LEVELS.get(type(operation), 0)
-
-
-def command_bytes_maximum(level: int) -> int:
-    """The size of the largest command in a log with this feature level."""
-    return COMMAND_BYTES_MAXIMUM if level >= ONE_REVISION else COMMAND_BYTES_OLD
 
 
 def exceeds_old_limits(operation: Operation, size_bytes: int) -> bool:

@@ -1,4 +1,4 @@
-"""The key commands of earlier releases, translated into changes for the executor.
+"""The short commands for keys, translated into changes for the executor.
 
 They differ from a `Txn` in three ways, which logs and clients depend on:
 
@@ -6,8 +6,7 @@ They differ from a `Txn` in three ways, which logs and clients depend on:
 - They have no receipt. Their outcome is kept in the session, and so it is in snapshots.
 - An expected revision may be a log index: see `Revisions.is_of`.
 
-Clients still send them, because they are short and every version understands them. The native
-module does the same as this one for a Put and a PlainPut.
+The native module does the same as this one for a Put and a PlainPut.
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.compat.levels import MACHINES
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import CALL_RESULT_BYTES_MAXIMUM
 from raftudp.store.commands import (
     OF_LEADERS,
@@ -32,8 +32,8 @@ class SkipCheck(ReplicatedState):
 
     def __init__(self, store: ReplicatedState) -> None:
         """The next entry of `store` is the call to skip."""
-        assert store.level >= MACHINES, "so no later operation is invalid because of its level"
         super().__init__(store._decode)
+        self._level = LEVEL_SUPPORTED  # each later command counts, also a large one
         self.load(store._parts_slice())
         self.last_applied = store.last_applied
         self._smallest, self._largest = store._sessions.copy(), store._sessions.copy()

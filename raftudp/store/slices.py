@@ -48,7 +48,7 @@ class CallResultsSlice(NamedTuple):
 
 
 class SharedLeasesSlice(NamedTuple):
-    """The next shared leases, in order. Only from feature level 5 on."""
+    """The next shared leases, in order."""
 
     names: Sequence[bytes]
     records: Sequence[bytes]
@@ -56,7 +56,7 @@ class SharedLeasesSlice(NamedTuple):
 
 
 class RevisionsSlice(NamedTuple):
-    """How log indexes become revisions. Only from feature level 5 on."""
+    """How log indexes become revisions."""
 
     revisions: Revisions
     changed_at: int

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from itertools import chain
 from typing import Final, assert_never
 
-from raftudp.compat.levels import KEYSPACE, LEASES
+from raftudp.compat.data.formats import format_at
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
 from raftudp.store.slices import (
     CallResultsSlice,
@@ -91,9 +91,10 @@ class StateDigest:
         parts = [self._sessions.digest(), self._records.digest(), self._parts.digest()]
         if self._machine is not None:
             parts += (self._machine.digest(), self._call_results.digest())
-        if level >= KEYSPACE:
+        has_times_to_live, has_versions, *_ = format_at(level)
+        if has_versions:
             parts.append(self._keyspace.digest())
-        leases = (self._latest_token, self._leases.digest()) if level >= LEASES else ()
+        leases = (self._latest_token, self._leases.digest()) if has_times_to_live else ()
         return hashlib.sha256(b"".join(_framed(index, level, *parts, *leases))).digest()
 
 

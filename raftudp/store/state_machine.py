@@ -1,10 +1,4 @@
-"""The replicated state machine: applies the log's commands in order to the keys and sessions.
-
-A command is one entry. Below the feature level `WHOLE_COMMANDS`, a large one is split into
-consecutive entries of one term, of which the last is an ordinary command entry. If the leader
-changes in between, the command stays incomplete: its parts are dropped at the first entry of
-another term or kind.
-"""
+"""The replicated state machine: applies the log's commands in order to the keys and sessions."""
 
 from __future__ import annotations
 
@@ -16,8 +10,11 @@ from typing import Any, Final, assert_never
 
 from raftudp import native
 from raftudp.common.quick import new_tuple
-from raftudp.compat.levels import KEYSPACE, LEASES, MACHINES, ONE_REVISION
+from raftudp.compat.data import entries as old_entries
+from raftudp.compat.data.entries import CommandParts
+from raftudp.compat.data.formats import format_at
 from raftudp.errors import DecodeError
+from raftudp.feature_level import FLOOR
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     KEY_MEMORY_BYTES,
@@ -43,10 +40,7 @@ from raftudp.store.commands import (
     RestoreMachine,
     Result,
     UseMachine,
-    command_bytes_maximum,
     decoding_work,
-    exceeds_old_limits,
-    level_of,
 )
 from raftudp.store.keys.commands import PlainPut, is_keyspace_operation
 from raftudp.store.keys.executor import KeyspaceExecutor
@@ -106,11 +100,7 @@ class ReplicatedState:
         self._sessions = Sessions()
         self.own_machine = OwnMachine(machine)
         """The user's own state machine."""
-        self._parts: list[bytes] = []
-        self._parts_bytes = 0
-        """The size of all parts so far, including those dropped because the command is too large.
-        """
-        self._parts_term = 0
+        self._parts = CommandParts()
         self._skipped = 0
         """The index of a skipped command, until its SKIP entry is applied."""
 
@@ -126,7 +116,7 @@ class ReplicatedState:
     def apply_part(self, index: int, term: int, data: bytes) -> None:
         """Apply a part of a large command that continues in the next entry (COMMAND_PART)."""
         self._advance(index)
-        self._add_part(term, data)
+        self._parts.add(term, data, self._level)
 
     def apply_puts(
         self, entries: list[Any], position: int, kind: int, applied: list[CommandKey] | None = None
@@ -138,7 +128,7 @@ class ReplicatedState:
         Their keys are appended to `applied`. Each has the outcome DONE.
         """
         is_frozen = self._store.unfrozen_records is None
-        if APPLIER is None or is_frozen or self._parts_term or self._sessions.call_results:
+        if APPLIER is None or is_frozen or self._parts.term or self._sessions.call_results:
             return 0  # the native module would not drop results of calls
         count = APPLIER.apply(
             self._sessions,
@@ -172,21 +162,14 @@ class ReplicatedState:
         After MachineOutOfMemory the entry is not applied, and must be given again.
         """
         assert index == self.last_applied + 1, "entries are applied in order, each once"
-        parts = None
-        if self._parts_term or len(data) > COMMAND_BYTES_MAXIMUM:
-            parts = (self._parts.copy(), self._parts_bytes, self._parts_term)
-            self._add_part(term, data)
-            whole = b"".join(self._parts) if self._parts else None  # none if it is too large
-            self._drop_parts()
-        else:
-            whole = data
+        command, size_bytes = None, len(data)
         try:
-            command = None if whole is None else self._decode(whole)
+            if self._level < FLOOR or self._parts.term:
+                command, size_bytes = self._parts.command(term, data, self._level, self._decode)
+            elif size_bytes <= COMMAND_BYTES_MAXIMUM:
+                command = self._decode(data)
         except DecodeError:
-            command = None
-        size_bytes = len(whole or b"")
-        if command and self._level < ONE_REVISION and exceeds_old_limits(command[4], size_bytes):
-            command = None  # as in versions that can't decode it
+            pass  # it changes nothing
         if command and 0 < self._skipped < index and type(command[4]) in _FOR_MACHINES:
             self._sessions.admit(command, index)  # later writes of keys depend on the session
             command = None
@@ -200,10 +183,10 @@ class ReplicatedState:
         except MachineOutOfMemory as error:
             self.is_applying = False
             # `Sessions.admit` has run. Running it again for the same command changes nothing more.
-            if parts is not None:
-                self._parts, self._parts_bytes, self._parts_term = parts
             self.own_machine.report_out_of_memory(error, index)
             raise
+        if self._parts.term:
+            self._parts = CommandParts()
         self.last_applied, self.is_applying = index, False
         return command, result
 
@@ -215,7 +198,7 @@ class ReplicatedState:
     def apply_other(self, index: int, term: int) -> None:  # noqa: ARG002  # like its siblings
         """Apply an entry that does not concern the store."""
         self._advance(index)
-        self._drop_parts()
+        self._parts = CommandParts()
 
     @property
     def level(self) -> int:
@@ -225,27 +208,21 @@ class ReplicatedState:
     def apply_level(self, index: int, level: int) -> None:
         """Apply an entry that raises the log's feature level."""
         self._advance(index)
-        self._drop_parts()
-        if self._level < KEYSPACE <= level:
-            # Older snapshots don't say when the latest change was.
-            self._store.counts_versions, self._store.changed_at = True, index
-        if self._level < ONE_REVISION <= level:
-            # Clients hold log indexes up to here. None of them may become a future revision.
-            self._store.revisions = self._store.revisions.unified(index)
-            self._store.changed_at = index
+        self._parts = CommandParts()
+        old_entries.raise_level(self._store, index, self._level, level)
         self._level = max(self._level, level)
 
     @property
     def revision(self) -> int:
         """The revision that the answer to a read names."""
-        return self._store.revision if self._level >= ONE_REVISION else self.last_applied
+        return self._store.revision if self._level >= FLOOR else self.last_applied
 
     def revision_at(self, index: int) -> int:
         """The revision that names the keys as they were at this log index. It is never above the
-        current one. Below the level `ONE_REVISION` it is the index itself.
+        current one. Below the floor it is the index itself.
         """
         store = self._store
-        if self._level < ONE_REVISION:
+        if self._level < FLOOR:
             return index
         return store.revisions.of_index(min(index, store.changed_at))
 
@@ -368,7 +345,7 @@ class ReplicatedState:
         return chain(self.own_machine.slices(), _call_results_slices(results))
 
     def _parts_slice(self) -> PartsSlice:
-        return PartsSlice(self._parts_term, self._parts_bytes, b"".join(self._parts))
+        return self._parts.frozen()
 
     def load(self, loaded: Slice) -> None:
         """Load one slice of another state machine.
@@ -392,8 +369,7 @@ class ReplicatedState:
             case RevisionsSlice():
                 self._store.revisions, self._store.changed_at = loaded
             case PartsSlice():
-                self._parts_term, self._parts_bytes = loaded.parts_term, loaded.parts_bytes
-                self._parts = [loaded.joined]
+                self._parts = CommandParts(*loaded)
             case _:
                 assert_never(loaded)
 
@@ -402,8 +378,8 @@ class ReplicatedState:
         frozen, and `level` the log's feature level there.
         """
         assert self.last_applied == 0
-        self._store.counts_versions = level >= KEYSPACE
-        self._store.finish_loading(self._store.changed_at if level >= KEYSPACE else index)
+        has_versions = self._store.counts_versions = format_at(level).has_versions
+        self._store.finish_loading(self._store.changed_at if has_versions else index)
         self.own_machine.finish_loading()
         self.last_applied, self._level = index, level
 
@@ -418,8 +394,6 @@ class ReplicatedState:
         self.own_machine, other.own_machine = other.own_machine, self.own_machine
         self._sessions, other._sessions = other._sessions, self._sessions
         self._parts, other._parts = other._parts, self._parts
-        self._parts_bytes, other._parts_bytes = other._parts_bytes, self._parts_bytes
-        self._parts_term, other._parts_term = other._parts_term, self._parts_term
 
     def free_some(self) -> int:
         """Free a limited part of the state. Returns the work; 0 if nothing is left.
@@ -432,21 +406,6 @@ class ReplicatedState:
     def _advance(self, index: int) -> None:
         assert index == self.last_applied + 1, "entries are applied in order, each once"
         self.last_applied = index
-
-    def _add_part(self, term: int, data: bytes) -> None:
-        if term != self._parts_term:
-            self._drop_parts()
-            self._parts_term = term
-        self._parts_bytes += len(data)
-        if self._parts_bytes <= command_bytes_maximum(self._level):
-            self._parts.append(data)
-        else:
-            self._parts.clear()
-
-    def _drop_parts(self) -> None:
-        self._parts.clear()
-        self._parts_bytes = 0
-        self._parts_term = 0
 
     def _apply(self, command: Command, index: int) -> Steps[Result]:
         _, _, sequence, _, operation = command
@@ -477,8 +436,6 @@ class ReplicatedState:
         operation = command.operation
         if type(operation) is OpenSession:
             return self._sessions.open(command.client_id, index)
-        if self._level < level_of(operation):
-            return Result(Outcome.INVALID, index)  # as in versions that don't know the operation
         if type(operation) is UseMachine or type(operation) is CompareMachines:
             self._apply_for_machine(operation, index)
             return Result(Outcome.INVALID, index)  # no client waits for a result
@@ -489,8 +446,7 @@ class ReplicatedState:
     def _apply_for_machine(self, operation: UseMachine | CompareMachines, index: int) -> None:
         """Apply a command that the leader itself appended."""
         if isinstance(operation, UseMachine):
-            if self._level >= MACHINES:
-                self.own_machine.use(operation)
+            self.own_machine.use(operation)
         elif self.own_machine.in_use is not None:
             self.own_machine.compare(operation, index, is_skipping=bool(self._skipped))
 
@@ -542,13 +498,14 @@ class FrozenState:
         """The log's feature level at the freeze."""
         self._store = store
         self._sessions = sessions
+        has_times_to_live, has_versions, *_ = format_at(level)
         self._frozen_keys = store.freeze()
-        self._frozen_leases = store.leases.freeze() if level >= LEASES else None
-        self._frozen_shared = store.shared_leases.times.freeze() if level >= KEYSPACE else None
+        self._frozen_leases = store.leases.freeze() if has_times_to_live else None
+        self._frozen_shared = store.shared_leases.times.freeze() if has_versions else None
         self._frozen_sessions = sessions.freeze()
         self._extra = extra
         self._last: deque[Slice] = deque([parts])
-        if level >= KEYSPACE:
+        if has_versions:
             self._last.appendleft(RevisionsSlice(store.revisions, store.changed_at))
 
     @property

@@ -1,22 +1,27 @@
-"""Writes `files/logs.json.xz`: random commands of all kinds at the levels 0 to 5, and what each of
-them did. It uses the names of version 0.5.0, and runs only with that: copy this folder into `tests`
-of a checkout of it, and run `python -m tests.released.create_logs FILE LOGS`.
+"""Records random logs, with what each entry did in a release:
+
+    python -m tests.released.create_logs VERSION COMMIT HIGHEST_LEVEL
+
+This version draws the commands, and the release applies them. `files/logs.json.xz` also has the
+receipts of 0.5.0. This script wrote it as it was at commit d7a7ac58.
 """
 
 from __future__ import annotations
 
 import json
 import lzma
+import subprocess
 import sys
+import tempfile
 from pathlib import Path
 from random import Random
 from typing import Any
 
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.store import commands as c
-from raftudp.store import keyspace_commands as k
+from raftudp.store.keys import commands as k
 from raftudp.store.state_machine import ReplicatedState
-from tests.released.replay import apply
+from tests.released import entries
 
 CLIENT = bytes(16)
 KEYS = (b"a", b"b", b"c", b"d", b"raftudp/x", b"raftudp/lock/a", b"raftudp/system/a", b"z")
@@ -40,13 +45,13 @@ def draw_txn(random: Random, depth: int) -> Any:
 
     def step() -> Any:
         keeps = (random.random() < 0.15 for _ in range(2))
-        put = k.Assign(choice(KEYS[:5]), choice(VALUES), choice((0, 0, *LEASES)), *keeps)
+        put = k.PutKey(choice(KEYS[:5]), choice(VALUES), choice((0, 0, *LEASES)), *keeps)
         nested = draw_txn(random, depth - 1) if depth else k.Refuse(k.Failure.COMPACTED)
-        steps = (put, k.Erase(*key_range()), k.Fetch(*key_range(), None, False), nested)
+        steps = (put, k.DeleteRange(*key_range()), k.Range(*key_range(), None, False), nested)
         return random.choices(steps, (10, 2, 2, 1))[0]
 
     parts = (tuple(one() for _ in range(random.randrange(3))) for one in (compare, step, step))
-    return k.Branches(*parts)
+    return k.Txn(*parts)
 
 
 def draw(random: Random, machine: ReplicatedState) -> Any:
@@ -74,7 +79,7 @@ def draw(random: Random, machine: ReplicatedState) -> Any:
         c.ExpireLease(key, renewed_at(machine.leases.get(key))),
     )
     newer = (
-        k.PlainAssign(key, value),
+        k.PlainPut(key, value),
         k.GrantLease(lease, 1_000),
         *(draw_txn(random, 1) for _ in range(3)),
     )
@@ -86,8 +91,14 @@ def draw(random: Random, machine: ReplicatedState) -> Any:
         k.Compact(machine.store.revision + choice((-9, 0, 1)) if index > 9 else 0),
         choice((k.AdvanceRevision(index << 21), k.AdvanceEpoch(0, random.randrange(4)))),
         k.RestoreKey(key, present, value, choice((1, 1 << 30)), 3, choice((0, lease))),
+        k.RestoreKey(key, present, value, 1, 3, 0, choice((0, 5_000)), choice((1, index))),
+        k.RevokeLease(lease, (key,)),
+        draw_txn(random, 0)._replace(within=(b"a", b"b")),
+        k.AdvanceEpoch(0, random.randrange(6), max(1, index - 5)),
+        k.FinishRestore(7, 0),
+        c.Put(key * (1_025 // len(key) + 1), value),
     )
-    weights = (10, 10, 4) if machine.level == 5 else (10, 1, 1)
+    weights = (10, 10, 4) if machine.level >= 5 else (10, 1, 1)
     return (
         MANY
         if random.random() < 0.002
@@ -95,31 +106,45 @@ def draw(random: Random, machine: ReplicatedState) -> Any:
     )
 
 
-def record(seed: int) -> list[Any]:
-    """A log, with what each entry did. Some commands are repeated, damaged or in no session."""
-    random, machine = Random(seed), ReplicatedState(decode_command)
-    log: list[Any] = []
+def draw_log(seed: int, highest_level: int) -> list[entries.Entry]:
+    """Some commands are repeated, damaged, in no session, above the level, or in several entries.
+    A change of term leaves some of these incomplete.
+    """
+    random, machine, term = Random(seed), ReplicatedState(decode_command), 1
+    log: list[entries.Entry] = []
 
-    def add(entry: int | str) -> None:
-        log.append([entry, apply(machine, entry)])
+    def add(kind: str, data: int | bytes) -> None:
+        log.append((term, kind, data if isinstance(data, int) else data.hex()))
+        entries.apply(machine, log[-1])
 
-    add(encode_command(c.Command(CLIENT, 0, 0, 0, c.OpenSession())).hex())
-    for level in sorted({0, *random.sample(range(1, 5), 2), 5}):
+    add("command", encode_command(c.Command(CLIENT, 0, 0, 0, c.OpenSession())))
+    for level in sorted({0, *random.choices(range(highest_level + 1), k=3), highest_level}):
         if level:
-            add(level)
-        for _ in range(200 if level == 5 else 40):
+            add("part", b"incomplete")
+            add("level", level)
+        for _ in range(120 if level >= min(5, highest_level) else 30):
             operation, drawn = draw(random, machine), random.random()
             sequence = 0 if isinstance(operation, c.OF_LEADERS) else len(log)
-            command = c.Command(
-                CLIENT, 1 + (drawn < 0.01), sequence, max(sequence - 5, 0), operation
-            )
-            data = encode_command(command)
-            add((data[:-1] if drawn > 0.99 else data).hex())
-            if random.random() < 0.03 and isinstance(earlier := random.choice(log[-9:])[0], str):
-                add(earlier)
+            session = CLIENT, 1 + (drawn < 0.01), sequence, max(sequence - 5, 0)
+            data = encode_command(c.Command(*session, operation))
+            if level < 6 and random.random() < 0.15:
+                add("part", data[:20])
+                data, term = data[20:], term + (random.random() < 0.2)
+            for _ in range(1 + (random.random() < 0.03)):
+                add("command", data[:-1] if drawn > 0.99 else data)
     return log
 
 
+def main(version: str, commit: str, highest_level: str) -> None:
+    logs = [draw_log(seed, int(highest_level)) for seed in range(4)]
+    with tempfile.TemporaryDirectory() as source:
+        packed = subprocess.check_output(["git", "archive", commit, "raftudp"])
+        subprocess.run(["tar", "-x", "-C", source], input=packed, check=True)
+        program = [sys.executable, "-c", Path(entries.__file__).read_text()]
+        recorded = subprocess.check_output(program, input=json.dumps(logs).encode(), cwd=source)
+    file = Path(__file__).parent / "files" / "logs" / f"{version}.json.xz"
+    file.write_bytes(lzma.compress(recorded))
+
+
 if __name__ == "__main__":
-    logs = [record(seed) for seed in range(int(sys.argv[2]))]
-    Path(sys.argv[1]).write_bytes(lzma.compress(json.dumps(logs).encode()))
+    main(*sys.argv[1:])

@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftudp.compat.data.commands import first_level_of
 from raftudp.compat.levels import KEYSPACE, SKIPS
 from raftudp.compat.limits import VALUE_BYTES_OLD
 from raftudp.consensus.vocabulary import Entry, EntryKind
@@ -19,7 +20,7 @@ from raftudp.errors import DecodeError
 from raftudp.limits import COMPARED_KEY_BYTES, LOCK_PREFIX, SYSTEM_PREFIX, TRANSACTION_DEPTH_MAXIMUM
 from raftudp.simulation.keyspace_model import select
 from raftudp.simulation.witness import Model
-from raftudp.store.commands import Delete, Operation, Outcome, Put, PutLeased, level_of
+from raftudp.store.commands import Delete, Operation, Outcome, Put, PutLeased
 from raftudp.store.keys import commands as k
 from raftudp.store.keys import executor as keyspace
 from raftudp.store.keys import ordered_records
@@ -98,7 +99,7 @@ def log_of(before_level: list[Operation], after_level: list[Operation]) -> list[
         Entry(1, EntryKind.COMMAND, encode_command(opening(CLIENT))),
         Entry(1, EntryKind.LEVEL, SKIPS),
     ]
-    level = max([KEYSPACE, *map(level_of, after_level)])
+    level = max([KEYSPACE, *map(first_level_of, after_level)])
     for operation in (*before_level, None, *after_level):
         if operation is None:
             log.append(Entry(1, EntryKind.LEVEL, level))

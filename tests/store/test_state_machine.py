@@ -14,6 +14,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftudp.compat.data.commands import is_valid_at
 from raftudp.compat.levels import ONE_REVISION
 from raftudp.compat.limits import COMMAND_BYTES_OLD
 from raftudp.encoding.records import decode_command, encode_command
@@ -179,7 +180,8 @@ class Log:
             return
         index = self.next_index
         expected = self.model.apply(command, index)
-        assert self.machine.apply_command(index, self.term, last) == (command, expected)
+        decoded = command if is_valid_at(self.machine.level, command.operation, 0) else None
+        assert self.machine.apply_command(index, self.term, last) == (decoded, expected)
         if isinstance(command.operation, OpenSession) and expected.revision == index:
             opened.append(index)
 

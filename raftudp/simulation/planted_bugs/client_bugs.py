@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from raftudp.client.session import writes as client_writes
 from raftudp.client.session.administrative_requests import PendingAction, _FinalRefusal
 from raftudp.client.session.writes import PendingWrite
+from raftudp.compat.data import entries as old_entries
 from raftudp.consensus.outputs import Proposal, ReadGrant, Refusal
 from raftudp.consensus.server import Server
 from raftudp.errors import ClientError, NotDone
@@ -76,11 +77,11 @@ def _advance_alone(self: ReplicatedState, index: int, term: int) -> None:
     script="incomplete_large_command",
 )
 @also(Patch(ReplicatedState, "apply_other", _advance_alone))
-@replaces(ReplicatedState, "_add_part")
-def _add_any_part(self: ReplicatedState, term: int, data: bytes) -> None:
+@replaces(old_entries.CommandParts, "add")
+def _add_any_part(self: old_entries.CommandParts, term: int, data: bytes, level: int) -> None:
     """After a change of leader, the parts of an incomplete command are joined to the next one."""
-    self._parts_term = term
-    self._parts_bytes += len(data)
+    self.term = term
+    self._size_bytes += len(data)
     self._parts.append(data)
 
 

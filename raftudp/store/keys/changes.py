@@ -9,9 +9,7 @@ from raftudp.store.keys.records import KeyValue, key_value_of
 
 
 class KeyChange(NamedTuple):
-    """One change of a key. The numbers after `revision` are 0 for a deletion, and in the answer of
-    a replica of version 0.5.0 or older to a watch of a prefix.
-    """
+    """One change of a key. The numbers after `revision` are 0 for a deletion."""
 
     key: bytes
     value: bytes | None

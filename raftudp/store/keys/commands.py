@@ -1,4 +1,4 @@
-"""The commands of the feature level `KEYSPACE`, which etcd's API needs, and their results.
+"""The commands that etcd's API needs, and their results.
 
 A range is given as in etcd: a key and an end. Revisions are those of `store.keys.revisions`.
 """
@@ -122,7 +122,7 @@ class Txn(NamedTuple):
     failure: "tuple[Step | Txn, ...]" = ()
     within: Prefixes | None = None
     """The transaction fails if one of its `leases` has a key without one of these prefixes. Only
-    the outermost one can have them, and only from the level `ONE_REVISION` on.
+    the outermost one can have them.
     """
 
     @property
@@ -245,13 +245,13 @@ class RestoreKey(NamedTuple):
     version: int
     lease: int
     ttl_ms: int = 0
-    """The key's own time to live, from the feature level `ONE_REVISION` on; 0 if it has none."""
+    """The key's own time to live; 0 if it has none."""
     mod_revision: int = 0
     """The revision that the key had in etcd, from the same level on. With 0 it gets a new one."""
 
 
 class FinishRestore(NamedTuple):
-    """The end of a restore of etcd's snapshot, from the level `ONE_REVISION` on.
+    """The end of a restore of etcd's snapshot.
 
     Earlier revisions count as compacted. If the store has exactly the snapshot's keys, etcd's
     callers can continue from the snapshot's revision.

@@ -22,7 +22,6 @@ class KeyNumbers:
     def create_revision(self) -> int:
         """The revision at which the key was created."""
         latest: int = self.revision  # type: ignore[attr-defined]  # a field of the named tuple
-        # Below the level ONE_REVISION `latest` is a log index, which may be far below revisions.
         return min(self._numbers[0], latest) if self._numbers else latest
 
     @property
@@ -55,12 +54,7 @@ class _ItemFields(NamedTuple):
 
 
 class Item(KeyNumbers, _ItemFields):
-    """A key with its value. It unpacks into key, value and revision, and only these are compared.
-
-    A cluster that was created by version 0.5.0 or older may not count versions yet, and replicas of
-    these versions don't report them. Each key then looks like a new one without a lease. See
-    raftudp/docs/keys.md#reads.
-    """
+    """A key with its value. It unpacks into key, value and revision. Only these are compared."""
 
 
 def item_of(key: bytes, record: bytes, revision: int) -> Item:

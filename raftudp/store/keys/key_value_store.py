@@ -45,7 +45,7 @@ class KeyValueStore:
         """The keys that have a time to live. An ordinary change ends it."""
         self.shared_leases: Final = SharedLeases(self.records)
         self.counts_versions = False
-        """Whether the log has the feature level `KEYSPACE`."""
+        """False only while entries from below the floor are applied: their records are short."""
         self.revisions = Revisions()
         self.changed_at = 0
         """The log index of the current revision. No key has changed since."""

@@ -4,9 +4,7 @@
     long    log index 8, with `LONG_FLAG` | revision 8 | create revision 8 | version 8 | lease 8 |
             value
 
-A short record means: both revisions are the log index, the version is 1, and there is no lease.
-Below the feature level `KEYSPACE` all records are short. So raising the level converts nothing.
-"""
+A short record means: both revisions are the log index, the version is 1, and there is no lease."""
 
 from __future__ import annotations
 

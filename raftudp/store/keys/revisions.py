@@ -3,8 +3,8 @@
 Log indexes can fall: a recovery may lose the latest entries, and a new cluster begins at 1. After
 such an event the offset is raised, so that revisions don't fall.
 
-Below the feature level `ONE_REVISION` only etcd's API has the offset, and all other requests name
-log indexes. See raftudp/store/keys/README.md#revisions.
+Below feature level 6, commands name log indexes, and clients were told log indexes. Programs may
+have stored these, so they stay valid. See raftudp/compat/README.md#revisions.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Revisions(NamedTuple):
     compacted: int = 0
     """Clients have given up the revisions below this one."""
     since: int = 0
-    """The log index of the entry that raised the level to `ONE_REVISION`; 0 before."""
+    """The log index of the entry that raised the log to level 6; 0 before."""
     advances: tuple[tuple[int, int], ...] = ()
     """From that level on: the log index and the new offset of the latest advances, oldest first."""
     restored: int = 0
@@ -66,12 +66,12 @@ class Revisions(NamedTuple):
         return self.floor + 1 if revision == self.restored != 0 else revision
 
     def unified(self, index: int) -> Revisions:
-        """After the entry at this log index has raised the level to `ONE_REVISION`."""
+        """After the entry at this log index has raised the log to level 6."""
         # Clients still hold log indexes up to here. No translated number may be one of them.
         first = self.floor + 1 - self.offset if self.floor >= index else index
         return self._replace(since=index, advances=((first, self.offset),) if self.offset else ())
 
-    # ---- the numbers in requests and answers. Below `ONE_REVISION` they are log indexes.
+    # ---- the numbers in requests and answers. Before `since` they are log indexes.
 
     def of_record(self, record: bytes) -> int:
         """The revision of a key."""
@@ -117,7 +117,7 @@ class Revisions(NamedTuple):
     # ---- in snapshots and digests
 
     def numbers(self) -> tuple[int, ...]:
-        """All fields in a row. Below `ONE_REVISION` these are the four of version 0.5.0."""
+        """All fields in a row. Before `since` these are four."""
         first = (self.epoch, self.offset, self.floor, self.compacted)
         last = (self.restored,) if self.restored else ()
         return (*first, self.since, *chain(*self.advances), *last) if self.since else first

@@ -15,7 +15,7 @@ class RecordsSlice(NamedTuple):
 
 
 class LeasesSlice(NamedTuple):
-    """The next keys that have a time to live, in order. Only from feature level 2 on."""
+    """The next keys that have a time to live, in order."""
 
     latest_token: int
     """The latest fencing token. The same in each slice."""

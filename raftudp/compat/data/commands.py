@@ -1,0 +1,81 @@
+"""Which commands a log below the floor may have. All others are invalid there, and change nothing,
+as in the releases that could not decode them.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.compat.levels import KEYSPACE, LEASES, MACHINES, ONE_REVISION, TRANSACTIONS
+from raftudp.compat.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
+from raftudp.limits import TOKEN_BYTES_MAXIMUM
+from raftudp.store.commands import (
+    LEASE_OPERATIONS,
+    MACHINE_OPERATIONS,
+    Operation,
+    PutLeased,
+    Transaction,
+)
+from raftudp.store.keys.commands import (
+    KEYSPACE_OPERATIONS,
+    AdvanceEpoch,
+    FinishRestore,
+    RestoreKey,
+    RevokeLease,
+    Txn,
+)
+
+_LEVELS: Final[dict[type[Operation], int]] = {
+    Transaction: TRANSACTIONS,
+    **dict.fromkeys(LEASE_OPERATIONS, LEASES),
+    **dict.fromkeys(MACHINE_OPERATIONS, MACHINES),
+    **dict.fromkeys(KEYSPACE_OPERATIONS, KEYSPACE),
+    FinishRestore: ONE_REVISION,
+}
+
+
+def first_level_of(operation: Operation) -> int:
+    """The feature level that the log needs for this operation, unless it `exceeds_old_limits`."""
+    if (type(operation) is Txn or type(operation) is RevokeLease) and operation.within is not None:
+        return ONE_REVISION
+    if type(operation) is RestoreKey and (operation.ttl_ms or operation.mod_revision):
+        return ONE_REVISION
+    if type(operation) is AdvanceEpoch and operation.confirmed is not None:
+        return ONE_REVISION
+    return _LEVELS.get(type(operation), 0)
+
+
+def is_valid_at(level: int, operation: Operation, size_bytes: int) -> bool:
+    """Whether a log with this level may have a command of this size."""
+    if level >= ONE_REVISION:
+        return True
+    return level >= first_level_of(operation) and not exceeds_old_limits(operation, size_bytes)
+
+
+def exceeds_old_limits(operation: Operation, size_bytes: int) -> bool:
+    """Whether a command of this size is too large for version 0.5.0, or has a key or value that is.
+    It needs the feature level `ONE_REVISION`.
+    """
+    if size_bytes <= KEY_BYTES_OLD:
+        return False
+    return size_bytes > COMMAND_BYTES_OLD or _has_large_field(operation)
+
+
+def _has_large_field(part: object) -> bool:
+    """`part` is an operation, or a comparison or step of a transaction."""
+    if type(part) is Txn:
+        return any(map(_has_large_field, (*part.compares, *part.success, *part.failure)))
+    key_maximum, value_maximum = KEY_BYTES_OLD, VALUE_BYTES_OLD
+    if type(part) is Transaction:
+        pairs = (*part.expected, *part.puts)
+        keys, values = [*part.deletes, *[key for key, _ in pairs]], [value for _, value in pairs]
+    else:
+        keys = [getattr(part, name, b"") for name in ("key", "end", "prefix")]
+        values = [getattr(part, name, b"") for name in ("value", "expected", "operand")]
+        key_maximum += hasattr(part, "end")  # a range may begin or end just above the longest key
+    if type(part) is PutLeased and part.token_minimum is not None:
+        if len(part.value) + TOKEN_BYTES_MAXIMUM > value_maximum:
+            return True
+    return max(map(len, keys), default=0) > key_maximum or any(
+        type(value) is bytes and len(value) > value_maximum for value in values
+    )

@@ -1,0 +1,71 @@
+"""Turns the entries of a log below the floor into today's commands.
+
+There, a large command is several consecutive entries of one term, of which the last is an ordinary
+command entry. If the leader changes in between, the command stays incomplete: its parts are dropped
+at the first entry of another term or kind.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from raftudp.compat.data.commands import is_valid_at
+from raftudp.compat.data.formats import format_at
+from raftudp.compat.levels import KEYSPACE, ONE_REVISION
+from raftudp.errors import DecodeError
+from raftudp.store.commands import Command
+from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.slices import PartsSlice
+
+
+class CommandParts:
+    """The parts of an incomplete command. They belong to the replicated state."""
+
+    def __init__(self, term: int = 0, size_bytes: int = 0, joined: bytes = b"") -> None:
+        self.term = term
+        """0 if there are none."""
+        self._size_bytes = size_bytes
+        """It includes parts that were dropped because the command is too large."""
+        self._parts = [joined]
+
+    def frozen(self) -> PartsSlice:
+        """For a snapshot. It has the arguments of the constructor."""
+        return PartsSlice(self.term, self._size_bytes, b"".join(self._parts))
+
+    def add(self, term: int, data: bytes, level: int) -> None:
+        """Take the next entry."""
+        if term != self.term:
+            self.term, self._size_bytes, self._parts = term, 0, []
+        self._size_bytes += len(data)
+        if self._size_bytes <= format_at(level).command_bytes_maximum:
+            self._parts.append(data)
+        else:
+            self._parts.clear()
+
+    def command(
+        self, term: int, data: bytes, level: int, decode: Callable[[bytes], Command]
+    ) -> tuple[Command, int]:
+        """The command that ends with this entry, and its size. The parts stay as they are. Raises
+        DecodeError if it is invalid at this level.
+        """
+        if self.term:
+            whole = CommandParts(*self.frozen())
+            whole.add(term, data, level)
+            if not whole._parts:
+                raise DecodeError("the command is too large")
+            data = b"".join(whole._parts)
+        command = decode(data)
+        if not is_valid_at(level, command.operation, len(data)):
+            raise DecodeError("not a command of this feature level")
+        return command, len(data)
+
+
+def raise_level(store: KeyValueStore, index: int, before: int, level: int) -> None:
+    """The entry at this index raises the level. No key is converted."""
+    if before < KEYSPACE <= level:
+        # Earlier snapshots don't say when the latest change was.
+        store.counts_versions, store.changed_at = True, index
+    if before < ONE_REVISION <= level:
+        # Clients hold log indexes up to here. None of them may become a future revision.
+        store.revisions = store.revisions.unified(index)
+        store.changed_at = index

@@ -1,0 +1,38 @@
+"""What the state of a log has at each feature level. Its snapshots and digests have only that."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from raftudp.compat.levels import KEYSPACE, LEASES, ONE_REVISION
+from raftudp.compat.limits import (
+    COMMAND_BYTES_OLD,
+    ENTRY_DATA_BYTES_MAXIMUM,
+    KEY_BYTES_OLD,
+    VALUE_BYTES_OLD,
+)
+from raftudp.limits import COMMAND_BYTES_MAXIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
+
+COMMAND_PART_BYTES_MAXIMUM: Final = ENTRY_DATA_BYTES_MAXIMUM
+"""The data of an entry `COMMAND_PART`, at any level."""
+
+
+class StateFormat(NamedTuple):
+    """The defaults are today's."""
+
+    has_times_to_live: bool = True
+    has_versions: bool = True
+    """Long records, shared leases, and the record of revisions."""
+    has_advances: bool = True
+    """Without them, that record has four numbers."""
+    key_bytes_maximum: int = KEY_BYTES_MAXIMUM
+    value_bytes_maximum: int = VALUE_BYTES_MAXIMUM
+    command_bytes_maximum: int = COMMAND_BYTES_MAXIMUM
+
+
+def format_at(level: int) -> StateFormat:
+    """The format at a feature level."""
+    if level >= ONE_REVISION:
+        return StateFormat()
+    limits = KEY_BYTES_OLD, VALUE_BYTES_OLD, COMMAND_BYTES_OLD
+    return StateFormat(level >= LEASES, level >= KEYSPACE, False, *limits)
