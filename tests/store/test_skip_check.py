@@ -7,6 +7,7 @@ from random import Random
 import pytest
 
 from raftudp.encoding.records import encode_command
+from raftudp.limits import KEY_BYTES_MAXIMUM
 from raftudp.store import sessions
 from raftudp.store.commands import Call, Command, OpenSession, Put, Result
 from raftudp.store.skip_check import SkipCheck
@@ -70,3 +71,12 @@ def test_the_number_of_sessions_prevents_no_skip(monkeypatch: pytest.MonkeyPatch
     """The same sessions expire, whatever the calls return."""
     monkeypatch.setattr(sessions, "SESSIONS_MAXIMUM", 3)
     assert set(map(checked, range(50))) == {(True, True)}
+
+
+def test_a_write_with_the_longest_key_is_checked_too() -> None:
+    """It must not be taken for an invalid command, which has no result to lose."""
+    check = SkipCheck(in_use().machine)
+    check._copies_agree = False
+    command = Command(bytes(16), 1, 1, 1, Put(bytes(KEY_BYTES_MAXIMUM), b""))
+    check.apply_command(check.last_applied + 1, 1, encode_command(command))
+    assert not check.is_safe
