@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import subprocess
-import sysconfig
 from pathlib import Path
 
 from raftudp import native
-from tests.benchmarks.figures import ROOT
 from tests.benchmarks.measuring import AbsentError
+from tests.released.sources import PREVIOUS, build_native_module, unpack_package
 
-RELEASE = "0.5.0"
-COMMIT = "52df5067"
-COMPILER = ("cc", "-std=c11", "-O2", "-fPIC", "-shared", "-fvisibility=hidden")
+RELEASE = PREVIOUS
 
 
 def build_release(directory: Path) -> Path:
@@ -22,15 +19,10 @@ def build_release(directory: Path) -> Path:
     """
     source = directory / "release"
     source.mkdir()
-    folder = source / "raftudp" / "native"
     try:
-        archive = ["git", "-C", str(ROOT), "archive", COMMIT, "raftudp", "shell"]
-        packed = subprocess.run(archive, capture_output=True, check=True).stdout
-        subprocess.run(["tar", "-x", "-C", source], input=packed, check=True)
-        (source / "shell" / "raftudp_shell").rename(source / "raftudp_shell")
+        unpack_package(RELEASE, source)
         if native.IS_ACTIVE:
-            headers, built = f"-I{sysconfig.get_path('include')}", folder / "_native.abi3.so"
-            subprocess.run([*COMPILER, headers, *folder.glob("*.c"), "-o", built], check=True)
+            build_native_module(source, "-O2")
     except (OSError, subprocess.CalledProcessError) as error:
         raise AbsentError(f"the release needs git, the whole history, and cc: {error}") from None
     return source

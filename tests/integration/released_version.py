@@ -1,52 +1,125 @@
-"""The released version of raftudp, for tests that run it together with the present one.
+"""The releases of raftudp, for tests that run them together with the present version.
 
-Its source comes from the history of this repository, and uses the packages that are installed here.
+Their source comes from the history of this repository, and uses the packages that are installed.
 """
 
 from __future__ import annotations
 
+import atexit
 import json
 import os
+import re
+import shutil
 import subprocess
 import sys
+import tempfile
+from functools import cache
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-from raftudp import Client
+from raftudp import Client, native
+from tests.integration.cluster_status import wait_for_voters
+from tests.integration.gateway.callers import Http
 from tests.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
 from tests.integration.writers import Told, Writers
+from tests.released.sources import PREVIOUS, build_native_module, unpack_package
 
-RELEASED_COMMIT = "0b0a47d"
-PREVIOUS_COMMIT = "a15e8c4"
-"""Version 0.2.0, with transactions and without leases."""
-BEFORE_KEYSPACE_COMMIT = "085c376"
-"""Version 0.4.0."""
-BEFORE_RENEWALS_COMMIT = "52df506"
-"""Version 0.5.0, which renews leases only in the log."""
+NEW = "new"
+"""Stands for this checkout in place of a release."""
 
 
-def released_source(directory: Path, commit: str = RELEASED_COMMIT) -> Path:
-    """A folder in `directory` with the released package; skips the test where there is none."""
-    source = directory / "released"
-    source.mkdir()
-    archive = ["git", "-C", str(ROOT), "archive", commit, "raftudp"]
-    if commit in (BEFORE_KEYSPACE_COMMIT, BEFORE_RENEWALS_COMMIT):
-        archive.append("shell")  # its command imports the shell, which must be as old
+@cache
+def released_source(release: str) -> Path:
+    """A folder with the package of a release. Skips the test where there is none."""
+    if release == NEW:
+        return ROOT
+    source = Path(tempfile.mkdtemp(prefix=f"raftudp-{release}-"))
+    atexit.register(shutil.rmtree, source, ignore_errors=True)
     try:
-        packed = subprocess.run(archive, capture_output=True, check=True).stdout
+        unpack_package(release, source)
     except (OSError, subprocess.CalledProcessError) as error:
-        pytest.skip(f"the released version needs git and the whole history: {error}")
-    subprocess.run(["tar", "-x", "-C", str(source)], input=packed, check=True)
-    if (shell := source / "shell" / "raftudp_shell").exists():
-        shell.rename(source / shell.name)
+        pytest.skip(f"a release needs git and the whole history: {error}")
+    if release == PREVIOUS and native.IS_ACTIVE and shutil.which("cc"):
+        build_native_module(source, "-O0")  # it has decoders of its own
     return source
+
+
+def cluster_of(
+    release: str, durability: str, directory: Path, count: int = 3, **options: Any
+) -> RealCluster:
+    """Replicas of a release, in `memory` or on `disk`. They are not started yet."""
+    disks = {f"ss-{number}": directory / f"data-ss-{number}" for number in range(count)}
+    cluster = RealCluster(
+        directory, count, disks=disks if durability == "disk" else None, **options
+    )
+    cluster.sources = dict.fromkeys(cluster.names, released_source(release))
+    return cluster
+
+
+def start(cluster: RealCluster, release: str, *names: str) -> None:
+    """Start stopped replicas with a release."""
+    for name in names:
+        cluster.sources[name] = released_source(release)
+        cluster.start(name)
+
+
+def stop(cluster: RealCluster, name: str) -> None:
+    """Stop a replica as Kubernetes and systemd do."""
+    cluster.terminate(name)
+    assert cluster.wait_until_ended(name) == 0
+
+
+def roll(cluster: RealCluster, client: Client, release: str, *names: str) -> None:
+    """Restart replicas with a release, each when all are ready. By default all of them."""
+    for name in names or cluster.names:
+        stop(cluster, name)
+        start(cluster, release, name)
+        wait_for_voters(client, *cluster.names)
+
+
+def python_of(release: str, cluster: RealCluster, *words: object, status: int | None = 0) -> str:
+    """The output of Python with a release. The environment names the cluster.
+
+    `status` is the expected exit status, or None for any. Unless it is 0, errors are output too.
+    """
+    done = subprocess.run(
+        [sys.executable, *map(str, words)],
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        cwd=released_source(release),
+        env={
+            **clean_environment(),
+            "PYTHONPATH": os.fspath(ROOT),
+            "RAFTUDP_SERVERS": cluster.servers,
+            "RAFTUDP_KEY_FILE": str(cluster.key_file),
+        },
+        timeout=4 * TIMEOUT_S,
+        check=False,
+    )
+    assert status in (None, done.returncode), done.stdout + done.stderr
+    return done.stdout if status == 0 else done.stdout + done.stderr
+
+
+def run_program(release: str, cluster: RealCluster, task: str) -> Any:
+    """The result of a function of `released_program`, with the client of a release."""
+    words = ("-m", "tests.integration.released_program", task, *cluster.addresses.values())
+    return json.loads(python_of(release, cluster, *words))
+
+
+def check_all_understood(cluster: RealCluster) -> None:
+    """No running replica has got a message that it can't decode."""
+    for name, port in cluster.http.items():
+        metrics = Http(port)("GET /metrics").body.decode()
+        assert not re.findall(r'.*"malformed"} [1-9].*', metrics), name
 
 
 class ReleasedWriter:
     """A program that writes with the released client, until the `with` block ends."""
 
-    def __init__(self, source: Path, cluster: RealCluster, client: Client) -> None:
+    def __init__(self, release: str, cluster: RealCluster, client: Client) -> None:
         self._process = subprocess.Popen(
             [
                 *(sys.executable, "-m", "tests.integration.released_writer"),
@@ -54,11 +127,13 @@ class ReleasedWriter:
             ],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            cwd=source,
+            cwd=released_source(release),
             env={**clean_environment(), "PYTHONPATH": os.fspath(ROOT)},
         )
         self.writers = Writers(client, 0, prefix="released")
         """What they were told, once the block has ended."""
+        assert self._process.stdout is not None
+        assert self._process.stdout.readline() == b"begun\n"
 
     def __enter__(self) -> ReleasedWriter:
         return self

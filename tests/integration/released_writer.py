@@ -18,7 +18,9 @@ def main() -> None:
     """Write until told to end."""
     key_file, *servers = sys.argv[1:]
     with Client(servers, key_file=key_file, timeout=30) as client:
-        with Writers(client, 1, prefix="released") as writers:
+        with Writers(client, 1, prefix="released", pause_s=0.01) as writers:
+            writers.wait_for_more(1, 60)
+            print("begun", flush=True)
             sys.stdin.read()
         print(json.dumps([asdict(told) for told in writers.told]))
 

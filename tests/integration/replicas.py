@@ -118,9 +118,7 @@ class RealCluster:
             for name in self.names:
                 self.start(name)
             with self.client() as client:
-                create_cluster(
-                    list(self.addresses.items()), self.marker, client, CommandSettings(CREATION_S)
-                )
+                self._create(client)
                 if self._relay is None:  # the creation needs only a majority
                     wait_until(
                         lambda: all(
@@ -135,6 +133,16 @@ class RealCluster:
 
     def __exit__(self, *_: object) -> None:
         self.end()
+
+    def _create(self, client: Client) -> None:
+        """The version of the first replica creates the cluster, and writes the marker."""
+        if (source := self.sources.get(self.names[0])) is None:
+            servers = list(self.addresses.items())
+            create_cluster(servers, self.marker, client, CommandSettings(CREATION_S))
+            return
+        command = [sys.executable, "-m", "raftudp", "init", "--servers", self.servers]
+        command += ["--marker", str(self.marker_file), "--key-file", str(self.key_file)]
+        subprocess.run(command, cwd=source, env=clean_environment(), timeout=CREATION_S, check=True)
 
     def _start_relay(self, drawn_faults: DrawnFaults) -> None:
         public = [int(address.rpartition(":")[2]) for address in self.addresses.values()]

@@ -87,9 +87,7 @@ def test_it_is_no_cluster_key(key_file: Path, command: str, tmp_path: Path) -> N
     assert "the cluster key is needed" in ended.stdout + ended.stderr
 
 
-def test_released_clients_use_both_keys(
-    cluster: LocalCluster, key_file: Path, tmp_path: Path
-) -> None:
+def test_released_clients_use_both_keys(cluster: LocalCluster, key_file: Path) -> None:
     """So programs need no update, and can get their key in any order."""
     program = """
 import sys, raftudp
@@ -98,6 +96,6 @@ for key_file in sys.argv[2:]:
         client.put("old", raftudp.__file__)
         print(client.get("old").value.decode())
 """
-    source, servers = released_source(tmp_path, "5b16923"), ",".join(cluster.addresses.values())
+    source, servers = released_source("0.3.0"), ",".join(cluster.addresses.values())
     ended = python("-c", program, servers, cluster.key_file, key_file, cwd=source)
     assert ended.stdout.split() == [str(source / "raftudp" / "__init__.py")] * 2, ended.stderr

@@ -11,9 +11,6 @@ from threading import Event, Thread
 import pytest
 
 from raftudp import AsyncClient, LocalCluster
-from tests.integration.cluster_status import wait_for_voters
-from tests.integration.released_version import released_source
-from tests.integration.replicas import RealCluster
 from tests.integration.up_process import DEADLINE_S
 
 DIFFERENT = "ss-1"
@@ -56,20 +53,6 @@ def test_a_replica_that_differs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
         comparison = client.compare()
         assert comparison.equal is None
         assert [server.name for server in comparison.servers if server.error] == [DIFFERENT]
-
-
-def test_a_replica_of_an_older_version(tmp_path: Path) -> None:
-    """It is named, and the others are compared."""
-    cluster = RealCluster(tmp_path, 3)
-    cluster.sources = {DIFFERENT: released_source(tmp_path)}
-    with cluster, cluster.client() as client:
-        wait_for_voters(client, *cluster.names)
-        client.put("a", "1")
-        comparison = client.compare()
-        assert comparison.equal is None
-        errors = {server.name: server.error for server in comparison.servers}
-        assert "may be too old to be compared" in (errors.pop(DIFFERENT) or "")
-        assert [*errors.values()] == [None, None]
 
 
 def write(cluster: LocalCluster, is_over: Event) -> None:

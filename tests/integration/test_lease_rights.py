@@ -5,27 +5,20 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from raftudp import AsyncClient, Client, LeaseNotFound, LocalCluster
 from raftudp.client.keys import Keyspace, LeaseForbidden, PutKey, Range, Txn, blocking
-from raftudp.client.requests import Administer, KnownLevel, Operation, Question
-from raftudp.client.results import Administered, LevelAtLeast
-from raftudp.compat.levels import KEYSPACE, ONE_REVISION
+from raftudp.client.requests import Operation, Question
 from raftudp.replica.keyspace_requests import SHORT_LEASE_PAGE_KEYS
 from raftudp.store.keys.commands import RevokeLease
-from raftudp.wire.client_messages import LeaseAnswer, RaiseLevel
-from tests.integration.cluster_status import wait_for_voters
-from tests.integration.released_version import BEFORE_RENEWALS_COMMIT, released_source
+from raftudp.wire.client_messages import LeaseAnswer
 from tests.integration.replicas import TIMEOUT_S
-from tests.integration.test_rolling_updates import cluster_of, restart
 
 OWN = (b"own/",)
 PUTS = 3_000
-RAISE = Administer(None, RaiseLevel(ONE_REVISION))
 
 
 class Observed:
@@ -57,7 +50,6 @@ class Observed:
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:
     with LocalCluster() as cluster:
-        blocking(cluster.client(timeout=TIMEOUT_S).keys.call(RAISE, Administered, None))
         yield cluster
 
 
@@ -103,47 +95,6 @@ def test_a_put_with_a_lease_is_one_request(cluster: LocalCluster) -> None:
             assert len((await client.keys.time_to_live(2, with_keys=True)).keys) == PUTS
 
     asyncio.run(main())
-
-
-@pytest.mark.timeout(300)
-def test_an_upgraded_cluster_checks_leases_without_the_new_level(tmp_path: Path) -> None:
-    """With version 0.5.0, and with this one. A client that was running when the level was raised
-    learns of it by itself.
-    """
-
-    async def check(client: AsyncClient, lease: int) -> Observed:
-        observed = Observed(client)
-        await client.keys.grant(600, lease)
-        await observed.put_many(lease, 200)
-        await client.keys.put(PutKey(b"zoo", b"", lease))
-        with pytest.raises(LeaseForbidden):
-            await observed.keys.revoke(lease, within=OWN)
-        await observed.keys.revoke(lease, within=(*OWN, b"z"))
-        assert await client.keys.call(KnownLevel(), LevelAtLeast, None) == (KEYSPACE,)
-        return observed
-
-    async def main(servers: list[str], is_new: bool) -> None:
-        async with AsyncClient(servers, key_file=cluster.key_file, timeout=TIMEOUT_S) as client:
-            observed = await check(client, 1)
-            if is_new:
-                assert observed.keys_read <= SHORT_LEASE_PAGE_KEYS * observed.sent["commands"] + 20
-                await asyncio.to_thread(blocking, other.keys.call(RAISE, Administered, None))
-                await client.keys.grant(600, 2)
-                await observed.keys.put(PutKey(b"own/a", b"", 2), within=OWN)
-                await client.keys.enable()  # the level was told before this answer
-                assert await client.keys.call(KnownLevel(), LevelAtLeast, None) == (ONE_REVISION,)
-                await lose_the_race(client, observed, 2)
-
-    source = released_source(tmp_path, BEFORE_RENEWALS_COMMIT)
-    with (
-        cluster_of(source, "disk", tmp_path) as cluster,
-        cluster.client(timeout=TIMEOUT_S) as other,
-    ):
-        wait_for_voters(other, *cluster.names)
-        asyncio.run(main(cluster.servers.split(","), is_new=False))
-        for name in cluster.names:
-            restart(cluster, other, name, None)
-        asyncio.run(main(cluster.servers.split(","), is_new=True))
 
 
 def lease_of(client: Client, key: str) -> int:

@@ -8,9 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from raftudp import AsyncClient, InvalidRequest, NotDone
-from tests.integration.cluster_status import wait_for_voters
-from tests.integration.released_version import PREVIOUS_COMMIT, released_source
+from raftudp import AsyncClient, InvalidRequest
 from tests.integration.replicas import TIMEOUT_S, RealCluster, until_timeout
 
 pytestmark = pytest.mark.timeout(300)
@@ -73,24 +71,3 @@ def test_asyncio_has_the_same_calls(tmp_path: Path) -> None:
 
     with RealCluster(tmp_path, 1) as cluster:
         asyncio.run(run(cluster))
-
-
-def test_a_time_to_live_needs_a_finished_update(tmp_path: Path) -> None:
-    """A version with transactions only does not know it. It is refused until all are updated, and
-    everything else works meanwhile.
-    """
-    source = released_source(tmp_path, PREVIOUS_COMMIT)
-    cluster = RealCluster(tmp_path, 3)
-    cluster.sources = dict.fromkeys(cluster.names, source)
-    with cluster, cluster.client(timeout=TIMEOUT_S) as client:
-        for name in cluster.names:
-            wait_for_voters(client, *cluster.names)
-            with pytest.raises(NotDone, match=r"ss-\d runs 0\.2\.0 or older.*finish the update"):
-                client.put("k", "1", ttl=TTL_S)
-            assert client.transact(put={"a": name})
-            cluster.terminate(name)
-            assert cluster.wait_until_ended(name) == 0
-            del cluster.sources[name]
-            cluster.start(name)
-        wait_for_voters(client, *cluster.names)
-        assert client.put("k", "1", ttl=TTL_S)

@@ -1,4 +1,4 @@
-"""Version 0.5.0 has lower limits for keys and values. Its replicas and clients meet larger ones."""
+"""Version 0.5.0 has lower limits for keys and values. Its clients meet larger ones."""
 
 from __future__ import annotations
 
@@ -9,16 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from raftudp import NoAnswer, NotDone
 from raftudp.client.keys.watches import Position
-from raftudp.compat.levels import MACHINES, ONE_REVISION
 from raftudp.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
-from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
-from tests.integration.cluster_status import wait_for_voters
-from tests.integration.gateway.callers import until
-from tests.integration.released_version import BEFORE_RENEWALS_COMMIT, released_source
+from tests.integration.released_version import released_source
 from tests.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
-from tests.integration.test_rolling_updates import cluster_of, restart
 
 pytestmark = pytest.mark.timeout(300)
 OLD_CLIENT = """
@@ -58,49 +52,9 @@ print(json.dumps(told))
 """
 
 
-def test_large_keys_wait_for_the_update(tmp_path: Path) -> None:
-    """The old limits need no level. Beyond them, the error names an old member, also for a read.
-    After the update the first such write raises the level. The keys survive a restart.
-    """
-    source = released_source(tmp_path, BEFORE_RENEWALS_COMMIT)
-    key, value = b"k" * KEY_BYTES_OLD, bytes(VALUE_BYTES_OLD)
-    with (
-        cluster_of(source, "disk", tmp_path) as cluster,
-        cluster.client(timeout=TIMEOUT_S) as client,
-    ):
-        wait_for_voters(client, *cluster.names)
-        with pytest.raises(NotDone, match=r"ss-\d runs 0\.5\.0 or older"):
-            client.put(key + b"k", "")
-        for read in (client.get, client.list, client.lifetime):
-            with pytest.raises(NoAnswer, match=r"ss-\d runs 0\.5\.0 or older"):
-                read(key + b"k", timeout=3)
-        for name in ("ss-0", "ss-1"):
-            restart(cluster, client, name, None)
-        client.put(key, value)
-        assert client.compare_and_set(key, value, value)
-        assert not client.read_page(key, key).items
-        for put in ({"a": value + b"v"}, dict.fromkeys("abc", value)):
-            with pytest.raises(NotDone, match=r"ss-2 runs 0\.5\.0 or older.*finish the update"):
-                client.transact(put=put)
-        assert client.compare().equal
-        restart(cluster, client, "ss-2", None)
-        assert client.get(key + b"k") is None
-        assert client.feature_level().level == MACHINES
-
-        key, value = b"k" * KEY_BYTES_MAXIMUM, bytes(VALUE_BYTES_MAXIMUM)
-        client.put(key, value, ttl=600)
-        until(lambda: client.feature_level().level == ONE_REVISION)
-        for name in cluster.names:
-            cluster.kill(name)
-        for name in cluster.names:
-            cluster.start(name)
-        wait_for_voters(client, *cluster.names)
-        assert client.compare_and_set(key, value, b"") and client.compare().equal
-
-
 def test_old_clients_are_refused_only_what_they_can_not_decode(tmp_path: Path) -> None:
     """No call waits for its timeout. The large key comes after a long page, in a series."""
-    source, value = released_source(tmp_path, BEFORE_RENEWALS_COMMIT), bytes(VALUE_BYTES_OLD)
+    source, value = released_source("0.5.0"), bytes(VALUE_BYTES_OLD)
     with RealCluster(tmp_path, 1) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
         client.grant_leases({7: 600_000}, timeout=TIMEOUT_S)
         revision = client.put("first", "").revision

@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import subprocess
-import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from pathlib import Path
 from threading import Event
 
 import pytest
@@ -24,20 +21,9 @@ from raftudp import (
 )
 from raftudp.client.keys import blocking
 from raftudp.limits import LIST_ITEMS_MAXIMUM
-from tests.integration.cluster_status import wait_for_voters
-from tests.integration.released_version import BEFORE_RENEWALS_COMMIT, released_source
-from tests.integration.replicas import TIMEOUT_S, clean_environment
-from tests.integration.test_rolling_updates import cluster_of, restart
 
 pytestmark = pytest.mark.timeout(120)
 KEYS = [f"many/{number:04}" for number in range(3 * LIST_ITEMS_MAXIMUM + 1)]
-OLD_CLIENT = """
-import sys
-from raftudp import Client
-with Client(sys.argv[1].split(","), key_file=sys.argv[2]) as client:
-    items = client.list("many/")
-    print(len(items), client.get(items[0].key) == items[0], hasattr(items[0], "version"))
-"""
 
 
 @pytest.fixture(scope="module")
@@ -133,24 +119,3 @@ def test_long_reads_show_one_moment_while_transactions_run(cluster: LocalCluster
         for _ in range(5):
             assert_one_moment(client.list("many/"), client.list("many/", stale=True))
             assert_one_moment(paged())
-
-
-def test_lists_during_an_update(tmp_path: Path) -> None:
-    """Clients and replicas of version 0.5.0 and of this one, and then the way back."""
-    source = released_source(tmp_path, BEFORE_RENEWALS_COMMIT)
-    with (
-        cluster_of(source, "disk", tmp_path) as cluster,
-        cluster.client(timeout=TIMEOUT_S) as client,
-    ):
-        wait_for_voters(client, *cluster.names)
-        client.transact(put=dict.fromkeys(KEYS, "0"))
-        for version in (source, None, source):
-            for name in cluster.names if version is not cluster.sources.get("ss-0") else ():
-                restart(cluster, client, name, version)
-            with transactions(client):
-                for _ in range(5):
-                    assert_one_moment(client.list("many/"), client.list("many/", stale=True))
-            assert client.get(KEYS[1], revision=client.list(limit=1).revision) is not None
-            arguments = [sys.executable, "-c", OLD_CLIENT, cluster.servers, str(cluster.key_file)]
-            output = subprocess.check_output(arguments, cwd=source, env=clean_environment())
-            assert output.split() == [b"3001", b"True", b"False"]

@@ -10,15 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from raftudp import Client, NotDone
-from raftudp.compat.levels import KEYSPACE, MACHINES, ONE_REVISION
-from tests.integration.cluster_status import wait_for, wait_for_voters
+from raftudp import Client
+from tests.integration.cluster_status import wait_for_voters
 from tests.integration.commands import raftudp
-from tests.integration.released_version import BEFORE_RENEWALS_COMMIT, released_source
+from tests.integration.released_version import NEW, cluster_of, released_source, roll
 from tests.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, wait_until
 from tests.integration.test_backups import on
-from tests.integration.test_lost_data import cluster_id, return_empty, states
-from tests.integration.test_rolling_updates import cluster_of, restart
+from tests.integration.test_lost_data import cluster_id
 
 pytestmark = pytest.mark.timeout(300)
 HIGH = 10**13
@@ -37,14 +35,8 @@ with Client(sys.argv[1].split(","), key_file=sys.argv[2], timeout=60) as client:
 
 
 @pytest.fixture
-def source(tmp_path: Path) -> Path:
-    return released_source(tmp_path, BEFORE_RENEWALS_COMMIT)
-
-
-@pytest.fixture
-def cluster(source: Path, tmp_path: Path) -> Iterator[RealCluster]:
-    """Three replicas of version 0.5.0, in memory."""
-    with cluster_of(source, "memory", tmp_path) as cluster:
+def cluster(tmp_path: Path) -> Iterator[RealCluster]:
+    with RealCluster(tmp_path, 3) as cluster:
         yield cluster
 
 
@@ -53,11 +45,6 @@ def client(cluster: RealCluster) -> Iterator[Client]:
     with cluster.client(timeout=TIMEOUT_S) as client:
         wait_for_voters(client, *cluster.names)
         yield client
-
-
-def upgrade(cluster: RealCluster, client: Client, *names: str) -> None:
-    for name in names:
-        restart(cluster, client, name, None)
 
 
 def recover(cluster: RealCluster, survivor: str, *words: str) -> str:
@@ -72,8 +59,6 @@ def test_a_put_after_a_recovery_gets_no_revision_of_a_lost_write(
     cluster: RealCluster, client: Client
 ) -> None:
     """So no transaction overwrites a value that it has never seen. The others are still missing."""
-    upgrade(cluster, client, *cluster.names)
-    wait_until(lambda: client.feature_level() == (MACHINES, ONE_REVISION, (), ()))
     survivor = next(name for name in cluster.names if name != cluster.leader(client))
     others = [name for name in cluster.names if name != survivor]
     cluster.process(survivor).send_signal(signal.SIGSTOP)
@@ -87,53 +72,34 @@ def test_a_put_after_a_recovery_gets_no_revision_of_a_lost_write(
         assert all(item.revision < lost[-1] for item in fresh.list())
         assert fresh.put("a", "unseen").revision > lost[-1]
         assert not fresh.transact(expect={"a": lost[-1]}, put={"a": "overwritten"})
-        wait_until(lambda: fresh.feature_level().level == ONE_REVISION)
 
 
-def test_a_recovery_shuts_out_no_old_replica(cluster: RealCluster, client: Client) -> None:
-    """The level stays, also after the upgrade. The revisions advance when it is raised."""
-    upgrade(cluster, client, "ss-0")
-    return_empty(cluster, "ss-1", "ss-2")
-    lost = dict.fromkeys(cluster.names, "quorum-lost")
-    wait_for(client, "quorum lost", lambda seen: states(seen) == lost)
-    assert "because ss-1 and ss-2 run version 0.5.0 or older" in recover(cluster, "ss-0")
-    wait_for_voters(client, *cluster.names)
-    assert client.feature_level() == (MACHINES, ONE_REVISION, ("ss-1", "ss-2"), ())
-    with pytest.raises(NotDone, match=r"ss-\d runs 0\.5\.0 or older"):
-        client.raise_feature_level()
-    upgrade(cluster, client, "ss-1", "ss-2")
-    assert client.put("a", "").revision < 1_000
-    assert client.feature_level().level == MACHINES
-    client.raise_feature_level()
-    assert client.put("a", "").revision > 10**12
-
-
-def test_an_old_program_continues_when_its_revisions_jump(
-    source: Path, cluster: RealCluster, client: Client
-) -> None:
+def test_an_old_program_continues_when_its_revisions_jump(tmp_path: Path) -> None:
     """It holds log indexes in an expectation, a watch, a lock and a key that it keeps present."""
-    with subprocess.Popen(
-        [sys.executable, "-c", OLD_PROGRAM, cluster.servers, str(cluster.key_file), str(HIGH)],
-        cwd=source,
-        env=clean_environment(),
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        text=True,
-    ) as program:
+    with (
+        cluster_of("0.5.0", "disk", tmp_path, 1) as cluster,
+        cluster.client(timeout=TIMEOUT_S) as client,
+        subprocess.Popen(
+            [sys.executable, "-c", OLD_PROGRAM, cluster.servers, str(cluster.key_file), str(HIGH)],
+            cwd=released_source("0.5.0"),
+            env=clean_environment(),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+        ) as program,
+    ):
         try:
             assert program.stdout is not None
             held, watched = map(int, program.stdout.readline().split())
             assert held == watched < 1_000
-            upgrade(cluster, client, *cluster.names)
-            wait_until(lambda: client.feature_level().level == KEYSPACE)
-            client.raise_feature_level()
+            roll(cluster, client, NEW)
             done, *revisions = program.communicate("\n", TIMEOUT_S)[0].split()
         finally:
             program.kill()
-    item = client.get("a")
-    assert item is not None and item.revision > item.create_revision > HIGH
-    assert (done, revisions) == ("True", [str(item.revision)] * 3)
-    assert client.list() == [item]
+        item = client.get("a")
+        assert item is not None and item.revision > item.create_revision > HIGH
+        assert (done, revisions) == ("True", [str(item.revision)] * 3)
+        assert client.list() == [item]
 
 
 def test_a_watch_and_a_mirror_continue_through_a_restore(tmp_path: Path) -> None:

@@ -1,182 +1,171 @@
-"""The released version and the present one in one cluster, as in a rolling update and back."""
+"""Upgrades of a running cluster: from the previous release and back, and from older ones."""
 
 from __future__ import annotations
 
-import json
-import subprocess
-import sys
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
 
-from raftudp import Client, Dump, NotDone
-from raftudp.consensus.messages import AppendEntries
-from raftudp.consensus.vocabulary import Entry, EntryKind, Member, Membership, SnapshotHead
-from raftudp.disk.files import RealFiles
-from raftudp.disk.manifest import Manifest, read_manifest, write_manifest
-from raftudp.encoding.snapshots import SnapshotEncoder
-from raftudp.wire.codec import encode_message
+from raftudp import Client, NotDone, OutcomeUnknown, Watch
+from raftudp.administration import backup_file
+from raftudp.feature_level import FLOOR
 from tests.integration.cluster_status import wait_for_voters
-from tests.integration.released_version import ReleasedWriter, released_source
-from tests.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, until_timeout
+from tests.integration.gateway.callers import Http
+from tests.integration.relay import DrawnFaults
+from tests.integration.released_servers import servers_of
+from tests.integration.released_version import (
+    NEW,
+    ReleasedWriter,
+    check_all_understood,
+    cluster_of,
+    python_of,
+    roll,
+    run_program,
+    start,
+    stop,
+)
+from tests.integration.replicas import TIMEOUT_S, RealCluster, wait_until
 from tests.integration.writers import Writers, check_nothing_lost
+from tests.released.sources import PREVIOUS, RELEASES, TOO_OLD
 
 pytestmark = pytest.mark.timeout(600)
 LONG_TIMEOUT_S = 2 * TIMEOUT_S
+RAFTUDP = ("-m", "raftudp")
+FAULTS = DrawnFaults(loss=0.02, doubling=0.02, delay_ms=2)
 
 
-def cluster_of(source: Path, durability: str, tmp_path: Path) -> RealCluster:
-    """Three replicas that run the version in `source`. They are not started yet."""
-    names = ["ss-0", "ss-1", "ss-2"]
-    disks = {name: tmp_path / f"data-{name}" for name in names} if durability == "disk" else None
-    cluster = RealCluster(tmp_path, 3, disks=disks)
-    cluster.sources = dict.fromkeys(names, source)
-    return cluster
+def check_all_done(client: Client, writers: Writers) -> None:
+    """No write was lost, done twice or refused."""
+    assert writers.acknowledged
+    check_nothing_lost(client, writers)
+    assert not any(one.unknown or one.not_done for one in writers.told)
+
+
+def make_leader(cluster: RealCluster, client: Client, name: str) -> None:
+    def leads() -> bool:
+        if cluster.leader(client) == name:
+            return True
+        with suppress(NotDone, OutcomeUnknown):  # another one can win the election
+            client.transfer(name)
+        return False
+
+    wait_until(leads)
+
+
+def use(client: Client, watch: Watch, lease: int) -> None:
+    """A request of each kind, from a client that has known the replica's other version."""
+    revision = client.put("large", value := os.urandom(40_000), lease=lease).revision
+    assert next(watch) == (b"large", value, revision, False)
+    assert client.list("large", revision=revision) == [client.get("large")] != []
+    assert client.renew_lease(lease).ttl == 600 and client.leases() == [lease]
+    with client.lock("job", ttl=600) as held:
+        assert client.holder("job").token == held.token
 
 
 @pytest.mark.parametrize("durability", ["memory", "disk"])
 def test_update_and_back(durability: str, tmp_path: Path) -> None:
-    """Each of three replicas is updated, then each goes back to the released version, while clients
-    of both versions write. At each step every replica leads once. No write is lost, done twice or
-    refused, and the replicas hold the same data.
+    """Clients of both versions write meanwhile. Datagrams are lost, doubled and reordered. Each
+    version leads as a minority and as a majority, and a leader of each is killed.
     """
-    source = released_source(tmp_path)
-    cluster = cluster_of(source, durability, tmp_path)
-    names = [*cluster.sources]
+    cluster = cluster_of(PREVIOUS, durability, tmp_path, drawn_faults=FAULTS)
     with cluster, cluster.client(timeout=LONG_TIMEOUT_S) as client:
-        wait_for_voters(client, *names)
-        with ReleasedWriter(source, cluster, client) as released, Writers(client, 2) as writers:
-            each_leads(cluster, client, writers)
-            for name in names:
-                restart(cluster, client, name, None)
-                each_leads(cluster, client, writers)
-            for name in names:
-                restart(cluster, client, name, source)
-                each_leads(cluster, client, writers)
-        for told in (writers, released.writers):
-            assert told.acknowledged
-            check_nothing_lost(client, told)
-            assert not any(one.unknown or one.not_done for one in told.told)
-        check_same_data(client, names)
+        wait_for_voters(client, *cluster.names)
+        lease = client.grant_lease(600).id
+        with (
+            ReleasedWriter(PREVIOUS, cluster, client) as released,
+            Writers(client, 2) as writers,
+            client.watch("large", timeout=LONG_TIMEOUT_S) as watch,
+        ):
+            watch.read()
+            for release in (NEW, PREVIOUS):
+                for name in cluster.names:
+                    if name == "ss-1":
+                        make_leader(cluster, client, name)
+                        check_all_understood(cluster)
+                        cluster.kill(name)
+                        start(cluster, release, name)
+                        wait_for_voters(client, *cluster.names)
+                    else:
+                        roll(cluster, client, release, name)
+                    make_leader(cluster, client, name)
+                    use(client, watch, lease)
+                    writers.wait_for_more(30, TIMEOUT_S)
+                    assert client.compare().equal
+                    check_all_understood(cluster)
+        check_all_done(client, writers)
+        check_all_done(client, released.writers)
 
 
-def restart(cluster: RealCluster, client: Client, name: str, source: Path | None) -> None:
-    """Stop a replica gracefully, and start it in the version of `source`, or in the present one."""
-    cluster.terminate(name)
-    assert cluster.wait_until_ended(name) == 0
-    if source is None:
-        del cluster.sources[name]
-    else:
-        cluster.sources[name] = source
-    cluster.start(name)
+@contextmanager
+def stopped_rollout(release: str, cluster: RealCluster, client: Client) -> Iterator[None]:
+    """During the block, one replica has skipped a release. Then it goes back."""
     wait_for_voters(client, *cluster.names)
+    stop(cluster, "ss-2")
+    start(cluster, NEW, "ss-2")
+    wait_until(lambda: f"Install version {PREVIOUS}" in cluster.log("ss-2"))
+    run_program(release, cluster, "count")
+    yield
+    assert Http(cluster.http["ss-2"])("GET /readyz").status == 503
+    roll(cluster, client, release, "ss-2")
 
 
-def each_leads(cluster: RealCluster, client: Client, writers: Writers) -> None:
-    """Give leadership to each replica in turn; writes go on under each."""
-    for name in cluster.names:
-        if cluster.leader(client) != name:
-            client.transfer(name)
-        for _ in until_timeout():
-            if cluster.leader(client) == name:
-                break
-        else:
-            raise AssertionError(f"{name} does not become leader")
-        writers.wait_for_more(50, TIMEOUT_S)
-
-
-def check_same_data(client: Client, names: list[str]) -> None:
-    """All replicas hold the same keys, values and revisions, once all have applied the same."""
-    dumps: list[Dump] = []
-    for _ in until_timeout():
-        dumps = [client.store(name) for name in names]
-        if len({dump.applied_index for dump in dumps}) == 1:
-            break
-    assert len({dump.applied_index for dump in dumps}) == 1
-    assert all(dump.items == dumps[0].items for dump in dumps)
-
-
-OLD_READER = """
-import json, sys
-from raftudp.disk.files import RealFiles
-from raftudp.disk.manifest import read_manifest
-from raftudp.encoding.snapshots import SnapshotDecoder
-from raftudp.errors import ConfigurationError, DecodeError
-from raftudp.wire.codec import decode_message
-from pathlib import Path
-refused = []
-for read in (
-    lambda: decode_message(bytes.fromhex(sys.argv[1])),
-    lambda: SnapshotDecoder().feed(bytes.fromhex(sys.argv[2])),
-    lambda: read_manifest(RealFiles(Path(sys.argv[3]))),
-):
-    try:
-        read()
-    except (ConfigurationError, DecodeError) as error:
-        refused.append(type(error).__name__)
-print(json.dumps(refused))
-"""
-
-
-def test_the_released_version_reads_nothing_behind_a_feature_level(tmp_path: Path) -> None:
-    """It rejects the entry that raises the level, and snapshots and data directories with a level.
-    So it can't take a transaction for invalid bytes, as it would.
-    """
-    source = released_source(tmp_path)
-    entries = (Entry(1, EntryKind.LEVEL, 1), Entry(1, EntryKind.COMMAND, b"transaction"))
-    message = encode_message(AppendEntries(1, 1, 1, 1, 1, entries))
-    membership = Membership((Member("ss-0", "host:1", b"i" * 16),))
-    snapshot = SnapshotEncoder().head(SnapshotHead(9, 1, membership, 1, 1, None, 1))
-    files = RealFiles(tmp_path / "data")
-    (tmp_path / "data").mkdir()
-    write_manifest(files, Manifest("ss-0", 1, 1))
-    assert read_manifest(files) == Manifest("ss-0", 1, 1)
-    told = subprocess.run(
-        [sys.executable, "-c", OLD_READER, message.hex(), snapshot.hex(), str(tmp_path / "data")],
-        cwd=source,
-        env=clean_environment(),
-        capture_output=True,
-        check=True,
-    )
-    assert json.loads(told.stdout) == ["DecodeError", "DecodeError", "ConfigurationError"]
+def check_new_commands(release: str, cluster: RealCluster) -> None:
+    """`status`, `why` and `backup` work. Others name the release to install."""
+    assert release in python_of(NEW, cluster, *RAFTUDP, "status", "--json", status=None)
+    assert PREVIOUS in python_of(NEW, cluster, *RAFTUDP, "why", status=None)
+    assert PREVIOUS in python_of(NEW, cluster, *RAFTUDP, "put", "a", "1", status=1)
+    python_of(NEW, cluster, *RAFTUDP, "backup", file := cluster.directory / "backup")
+    assert (b"counter", b"99") in [item[:2] for item in backup_file.items(file)]
 
 
 @pytest.mark.parametrize("durability", ["memory", "disk"])
-def test_transactions_need_a_finished_update(durability: str, tmp_path: Path) -> None:
-    """Until the update is finished, transactions are refused, no matter which version leads.
-    Afterwards an old replica can't join again: it gets a message that says what to do, and the
-    others continue without it.
+def test_a_rollout_that_skips_a_release_stops(durability: str, tmp_path: Path) -> None:
+    """The others serve, and the replica can go back. The way through the previous release works,
+    and nobody has to raise the level. An old program writes all the time.
     """
-    source = released_source(tmp_path)
-    cluster = cluster_of(source, durability, tmp_path)
-    names = [*cluster.sources]
+    cluster = cluster_of(TOO_OLD, durability, tmp_path)
     with cluster, cluster.client(timeout=LONG_TIMEOUT_S) as client:
-        wait_for_voters(client, *names)
-        for name in names:
-            with pytest.raises(NotDone, match=r"ss-\d runs 0\.1\.0.*finish the update"):
-                client.transact(put={"a": "1"})
-            restart(cluster, client, name, None)
-        assert client.transact(expect={"a": None}, put={"a": "1", "b": "2"})
-        assert not client.transact(expect={"a": None}, put={"a": "3"})
-
-        old = next(name for name in names if name != cluster.leader(client))
-        cluster.terminate(old)
-        assert cluster.wait_until_ended(old) == 0
-        cluster.sources[old] = source
-        cluster.start(old)
+        with ReleasedWriter(TOO_OLD, cluster, client) as released:
+            with stopped_rollout(TOO_OLD, cluster, client):
+                if durability == "memory":
+                    with servers_of(NEW, cluster) as servers:
+                        check_new_commands(TOO_OLD, cluster)
+                        assert [one("GET /readyz").status for one in servers] == [503, 503]
+                        assert [one("GET /livez").status for one in servers] == [200, 200]
+            roll(cluster, client, PREVIOUS)
+            assert client.feature_level(timeout=TIMEOUT_S).level < FLOOR
+            roll(cluster, client, NEW, "ss-2")
+            wait_until(lambda: Http(cluster.http["ss-2"])("GET /readyz").status == 200)
+            check_all_understood(cluster)
+            roll(cluster, client, NEW, "ss-1", "ss-0")
+            wait_until(lambda: client.feature_level().level == FLOOR)
+        check_all_done(client, released.writers)
+        assert client.compare().equal
         if durability == "disk":
-            assert cluster.wait_until_ended(old) == 2
-            assert "run the version that wrote it, or a later one" in cluster.log(old)
-        else:
-            for _ in until_timeout():
-                if any(cluster.lines(name, "outdated_version") for name in names):
-                    break
-            else:
-                raise AssertionError("no leader reports the old version")
-            cluster.kill(old)
-        assert client.transact(expect={"a": "1"}, put={"a": "4"}, delete=["b"])
-        del cluster.sources[old]
-        cluster.start(old)
-        wait_for_voters(client, *names)
-        check_same_data(client, names)
-        assert [item.value for item in client.store(old).items] == [b"4"]
+            stop(cluster, "ss-2")
+            start(cluster, TOO_OLD, "ss-2")
+            assert cluster.wait_until_ended("ss-2") == 2
+            assert "run the version that wrote it, or a later one" in cluster.log("ss-2")
+
+
+def test_a_rollout_from_the_first_release_stops(tmp_path: Path) -> None:
+    """That release knows no feature levels, and few of the questions."""
+    cluster = cluster_of(RELEASES[0], "memory", tmp_path)
+    with cluster, cluster.client() as client, stopped_rollout(RELEASES[0], cluster, client):
+        check_new_commands(RELEASES[0], cluster)
+
+
+def test_a_new_client_raises_the_previous_release_to_the_floor(tmp_path: Path) -> None:
+    """So it needs no other ways for a cluster that an older release has created."""
+    cluster = cluster_of(TOO_OLD, "disk", tmp_path, 1)
+    with cluster, cluster.client(timeout=TIMEOUT_S) as client:
+        roll(cluster, client, PREVIOUS)
+        assert client.feature_level(timeout=TIMEOUT_S).level < FLOOR
+        first, last = (client.put("a", value).revision for value in "12")
+        item = client.get("a")
+        assert (item.create_revision, item.revision, item.version) == (first, last, 2)
+        assert client.feature_level(timeout=TIMEOUT_S).level == FLOOR
+        check_all_understood(cluster)

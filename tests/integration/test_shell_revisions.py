@@ -16,15 +16,11 @@ import pytest
 
 from raftudp import Client, Compacted
 from raftudp.client.keys.watches import Position
-from raftudp.compat.levels import MACHINES
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import LIST_ITEMS_MAXIMUM
 from raftudp_shell.commands import key_watch
 from raftudp_shell.shell_session import run_shell
-from tests.integration.cluster_status import wait_for_voters
-from tests.integration.released_version import BEFORE_RENEWALS_COMMIT, released_source
 from tests.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, wait_until
-from tests.integration.test_rolling_updates import cluster_of, restart
 
 pytestmark = pytest.mark.timeout(300)
 Captured = pytest.CaptureFixture[str]
@@ -238,28 +234,3 @@ def test_export_and_import_treat_leases_as_times_to_live(client: Client, shell: 
 def test_a_new_cluster_has_the_newest_level(shell: Shell) -> None:
     """So `level raise` asks nothing."""
     assert shell.json("level")["level"] == shell.json("level raise")["level"] == LEVEL_SUPPORTED
-
-
-def test_an_upgraded_cluster_keeps_its_level_until_it_is_raised(
-    tmp_path: Path, capsys: Captured
-) -> None:
-    """Lists and exports don't raise it. `level raise` needs a confirmation, and new versions."""
-    source = released_source(tmp_path, BEFORE_RENEWALS_COMMIT)
-    with (
-        cluster_of(source, "memory", tmp_path) as cluster,
-        cluster.client(timeout=TIMEOUT_S) as client,
-    ):
-        shell, count = Shell(client, capsys), LIST_ITEMS_MAXIMUM + 1
-        wait_for_voters(client, *cluster.names)
-        client.transact(put={f"k{number}": "1" for number in range(count)})
-        assert shell("export").count("\n") == count and shell.json("level")["level"] is None
-        for name in ("ss-0", "ss-1"):
-            restart(cluster, client, name, None)
-        assert "ss-2 must get a newer version" in shell("level")
-        shell("level raise --yes", status=1)
-        restart(cluster, client, "ss-2", None)
-        assert shell("export", "lease list").count("\n") == count
-        shell("level raise", status=2)
-        assert shell.json("level")["level"] == MACHINES
-        shell("level raise --yes")
-        wait_until(lambda: shell.json("level")["level"] == LEVEL_SUPPORTED)

@@ -15,9 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from raftudp import AsyncClient, Change, Client, ClientError, NoAnswer, NotDone
+from raftudp import AsyncClient, Change, Client, ClientError, NoAnswer
 from tests.integration.cluster_status import wait_for_voters
-from tests.integration.released_version import BEFORE_RENEWALS_COMMIT, released_source
 from tests.integration.replicas import (
     ROOT,
     TIMEOUT_S,
@@ -28,7 +27,6 @@ from tests.integration.replicas import (
     wait_until,
 )
 from tests.integration.scripted_servers import KEY, ScriptedServers
-from tests.integration.test_rolling_updates import cluster_of, restart
 from tests.integration.writers import Writers
 
 pytestmark = pytest.mark.timeout(300)
@@ -175,51 +173,6 @@ def test_replicas_are_killed_while_clients_watch(tmp_path: Path) -> None:
             assert mirror.age < TIMEOUT_S
         for one_client in clients:
             one_client.close()
-
-
-def test_replicas_of_the_released_version_do_not_know_watches(tmp_path: Path) -> None:
-    """The error says to finish the update. As soon as one replica is updated, it serves watches."""
-    source = released_source(tmp_path)
-    metadata = source / "raftudp-0.1.0.dist-info" / "METADATA"  # it reads its version there
-    metadata.parent.mkdir()
-    metadata.write_text("Metadata-Version: 2.1\nName: raftudp\nVersion: 0.1.0\n")
-    names = ["ss-0", "ss-1", "ss-2"]
-    cluster = RealCluster(tmp_path, 3)
-    cluster.sources = dict.fromkeys(names, source)
-    with cluster, cluster.client(timeout=TIMEOUT_S) as client:
-        wait_for_voters(client, *names)
-        client.put("a", "1")
-        watch = client.watch("a")
-        assert next(watch).value == b"1"  # read as a list
-        with pytest.raises(NotDone, match="finish the update"):
-            next(watch)
-        cluster.terminate("ss-1")
-        assert cluster.wait_until_ended("ss-1") == 0
-        del cluster.sources["ss-1"]
-        cluster.start("ss-1")
-        wait_for_voters(client, *names)
-        with client.watch("a") as later:
-            assert next(later).value == b"1"
-            client.put("a", "2")
-            assert next(later).value == b"2"
-
-
-def test_a_watch_goes_on_while_replicas_are_updated_and_go_back(tmp_path: Path) -> None:
-    """It needs no feature level. Only a watch after a plain revision does."""
-    source = released_source(tmp_path, BEFORE_RENEWALS_COMMIT)
-    with (
-        cluster_of(source, "disk", tmp_path) as cluster,
-        cluster.client(timeout=TIMEOUT_S) as client,
-    ):
-        wait_for_voters(client, *cluster.names)
-        watch = client.watch("a", timeout=LONG_S)
-        watch.read()
-        for name, version in [*zip(cluster.names, [None] * 3, strict=True), ("ss-0", source)]:
-            restart(cluster, client, name, version)
-            revision = client.put("a", name).revision
-            assert next(watch) == (b"a", name.encode(), revision, False)
-        with pytest.raises(NotDone, match=r"ss-0.*finish the update"):
-            next(client.watch("a", after=revision))
 
 
 def test_the_example_of_the_manual(tmp_path: Path) -> None:

@@ -25,10 +25,11 @@ class Told:
 class Writers:
     """Threads that write new keys through one client until they are stopped."""
 
-    def __init__(self, client: Client, threads: int, prefix: str = "w") -> None:
+    def __init__(self, client: Client, threads: int, prefix: str = "w", pause_s: float = 0) -> None:
         """`prefix` begins the keys of these writers, and of no others."""
         self._client = client
         self.prefix = prefix
+        self._pause_s = pause_s
         self._stop = threading.Event()
         self.told = [Told() for _ in range(threads)]
         self._threads = [
@@ -48,7 +49,7 @@ class Writers:
 
     def _write(self, number: int, told: Told) -> None:
         count = 0
-        while not self._stop.is_set():
+        while not self._stop.wait(self._pause_s):
             count += 1
             key = f"{self.prefix}{number}-{count}"
             try:

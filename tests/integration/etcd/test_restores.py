@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import json
-import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -14,17 +11,14 @@ import pytest
 from raftudp import Client
 from raftudp.administration import backup_file
 from raftudp.administration.restore import LOCK
-from raftudp.compat.levels import KEYSPACE
 from raftudp.limits import LOCK_PREFIX
-from tests.integration.cluster_status import wait_for_voters
 from tests.integration.commands import raftudp, shell
 from tests.integration.etcd.clients import Grpc
 from tests.integration.etcd.servers import OPEN, server
 from tests.integration.gateway.callers import until
-from tests.integration.released_version import BEFORE_RENEWALS_COMMIT, released_source
-from tests.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
+from tests.integration.released_version import released_source, run_program
+from tests.integration.replicas import TIMEOUT_S, RealCluster
 from tests.integration.test_backups import answer, on
-from tests.integration.test_rolling_updates import restart
 from tests.released.test_released_files import FILES
 
 pytestmark = pytest.mark.timeout(300)
@@ -67,11 +61,11 @@ def check_restored(client: Client, file: Path) -> None:
 def test_one_write_has_one_revision_above_those_of_version_0_5(tmp_path: Path) -> None:
     """The old cluster counts only log indexes. It goes on after the backup."""
     file, old = tmp_path / "backup", RealCluster(tmp_path, 1)
-    old.sources["ss-0"] = released_source(tmp_path, BEFORE_RENEWALS_COMMIT)
-    with old, old.client(timeout=TIMEOUT_S) as client:
-        client.put("counter", "0")
+    old.sources["ss-0"] = released_source("0.5.0")
+    with old:
+        run_program("0.5.0", old, "count")
         assert on(old, "backup", str(file)).returncode == 0
-        last = max(client.put("counter", str(number)).revision for number in range(100))
+        last = run_program("0.5.0", old, "count")
     with without_cluster(tmp_path / "new") as new:
         restore(new, file)
         with server(new, *OPEN) as port, Grpc(port) as etcd:
@@ -120,29 +114,3 @@ def test_running_processes_keep_their_keys_when_data_is_replaced(tmp_path: Path)
         assert client.get("early") is None and client.get("late") is None
         assert client.lease_info(lease, keys=True).keys == (b"leased",)
         assert client.lifetime("expiring") > HOUR_S
-
-
-def test_a_cluster_with_an_old_member_is_restored(tmp_path: Path) -> None:
-    """Unless the backup has a long key. After the update, the same command raises the revisions."""
-    source, cluster = released_source(tmp_path, BEFORE_RENEWALS_COMMIT), RealCluster(tmp_path, 3)
-    cluster.sources["ss-2"] = source
-    with cluster, cluster.client(timeout=TIMEOUT_S) as client:
-        wait_for_voters(client, *cluster.names)
-        refused = raftudp(cluster, "restore", str(FORMATS / "3"))
-        assert "No key was restored" in refused.stderr and "ss-2 runs 0.5.0" in refused.stderr
-        assert not client.list()
-        assert "may be lower than in the old cluster" in restore(cluster, FORMATS / "2")
-        assert client.lifetime("expiring") and client.lifetime("leased")
-        until(lambda: client.feature_level().level == KEYSPACE)
-        assert client.compare().equal
-        restart(cluster, client, "ss-2", None)
-        restore(cluster, FORMATS / "2")
-        assert all(item.revision > 2**40 for item in client.list())
-    old = subprocess.run(
-        [sys.executable, "-m", "raftudp", "inspect", str(FORMATS / "3"), "--json"],
-        cwd=source,
-        env=clean_environment(),
-        capture_output=True,
-        check=False,
-    )
-    assert "has format 3, and this version" in json.loads(old.stdout)["error"]

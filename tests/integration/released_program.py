@@ -1,0 +1,219 @@
+"""A user's program. It runs with any release, and uses what that release offers.
+
+Run by `released_version.run_program`: FUNCTION SERVER... It prints the result as JSON.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import sys
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from itertools import islice
+from typing import Any
+
+import raftudp
+from raftudp import Client
+
+VERSION = tuple(map(int, raftudp.__version__.split(".")[:2]))
+LARGE = b"0123456789abcdef" * 65_536
+MANY = [b"many/%04d" % number for number in range(1_100)]
+"""More than a page."""
+HOUR_S = 3_600
+
+
+class Sum:
+    """A state machine that adds numbers."""
+
+    version = 1
+
+    def __init__(self) -> None:
+        self.total = 0
+
+    def apply(self, command: bytes) -> bytes:
+        self.total += int(command)
+        return self.save()
+
+    def read(self, _: bytes) -> bytes:
+        return self.save()
+
+    def save(self) -> bytes:
+        return b"%d" % self.total
+
+    def load(self, data: bytes) -> None:
+        self.total = int(data)
+
+
+def connect(kind: Any = Client) -> Any:
+    return kind(sys.argv[2:], key_file=os.environ["RAFTUDP_KEY_FILE"], timeout=60)
+
+
+@contextmanager
+def raises(error: type[Exception]) -> Iterator[None]:
+    """As in pytest, whose import would take longer than this program."""
+    try:
+        yield
+    except error:
+        return
+    raise AssertionError(f"no {error.__name__}")
+
+
+def count(client: Client) -> int:
+    """Returns the last revision."""
+    return max(client.put("counter", str(number)).revision for number in range(100))
+
+
+def items(client: Client) -> list[tuple[str, str, int]]:
+    return [(one.key.hex(), one.value.hex(), one.revision) for one in client.list()]
+
+
+def leave_data(client: Client) -> list[tuple[str, str, int]]:
+    """Some of each kind. Returns all items."""
+    for key, value in ((b"a", b"1"), (b"large", LARGE), (b"\x01\xff", b"\xff\0"), (b"gone", b"")):
+        client.put(key, value)
+    assert client.compare_and_set("a", "1", "2") and client.delete("gone")
+    if VERSION >= (0, 2):
+        assert client.transact(expect={"a": "2"}, put={"b": "", "x/1": ""})
+    if VERSION >= (0, 3):
+        client.put("expiring", "1", ttl=HOUR_S)
+    if VERSION >= (0, 5):
+        client.delete_prefix("x/")
+        client.grant_leases({7: 1_000 * HOUR_S}, timeout=60)
+    if VERSION >= (0, 6):
+        client.put("leased" * 500, "1", lease=7)
+    return items(client)
+
+
+def use_keys(client: Client) -> None:
+    async def put_many() -> None:
+        async with connect(raftudp.AsyncClient) as other:
+            await asyncio.gather(*(other.put(key, key) for key in MANY))
+            assert [one.value for one in await asyncio.gather(*map(other.get, MANY))] == MANY
+
+    revision = client.put("a", "1").revision
+    assert client.get("a") == (b"a", b"1", revision) and client.get("absent") is None
+    assert client.compare_and_set("a", "1", "2") and not client.compare_and_set("a", "1", "3")
+    assert client.delete("a") and not client.delete("a")
+    client.put("large", LARGE)
+    assert client.compare_and_set("large", LARGE, LARGE[::-1])
+    assert client.get("large").value == client.list("large")[0].value == LARGE[::-1]
+    asyncio.run(put_many())
+    assert [one.key for one in client.list("many/")] == MANY
+    assert [one.key for one in client.list("many/", after=MANY[4], limit=2)] == MANY[5:7]
+    (leader,) = {one.answer.leader for one in client.status(timeout=30)}
+    assert {one.key for one in client.store(leader).items} >= {b"large", *MANY}
+
+
+def use_watches(client: Client) -> None:
+    with client.watch("many/") as watch, client.mirror("many/") as mirror:
+        assert [change.key for change in islice(watch, len(MANY))] == MANY
+        position = watch.position
+        done = client.transact(expect={MANY[0]: MANY[0]}, put={MANY[0]: LARGE}, delete=[MANY[1]])
+        changes = sorted(islice(watch, 2))
+        assert [change[:3] for change in changes] == [
+            (MANY[0], LARGE, done.revision),
+            (MANY[1], None, done.revision),
+        ]
+        while MANY[1] in mirror:
+            time.sleep(0.01)
+    with client.watch("many/", after=position) as watch:
+        assert sorted(islice(watch, 2)) == changes
+    assert not client.transact(expect={MANY[0]: done.revision - 1}, delete=[MANY[0]])
+    assert client.update(MANY[0], lambda _: b"short").value == b"short"
+    assert client.explain()
+
+
+def use_locks(client: Client) -> None:
+    def take_turns(_: int) -> None:
+        with connect() as other:
+            for _ in range(3):
+                with other.lock("job", timeout=60) as held:
+                    tokens.append(held.token)
+                    assert other.holder("job").token == held.token
+
+    tokens: list[int] = []
+    with (
+        connect() as other,
+        client.lock("job"),
+        raises(raftudp.LockHeld),
+        other.lock("job", wait=False),
+    ):
+        pass
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(take_turns, range(3)))
+    assert tokens == sorted(set(tokens)) and client.holder("job") is None
+
+
+def use_expiry_and_machine(client: Client) -> None:
+    assert client.renew("expiring", client.put("expiring", "", ttl=600).revision, HOUR_S)
+    assert client.lifetime("expiring") > 600
+    before = int(client.ask(b""))
+    assert int(client.call(b"2")) == int(client.ask(b"")) == before + 2
+    assert client.compare().equal
+
+
+def use_recipes(client: Client) -> None:
+    with client.present("here", "1"):
+        assert [one.key for one in client.read_page("here").items] == [b"here"]
+    assert client.run_as_leader("work", lambda _: 7) == 7
+
+
+def use_prefixes(client: Client) -> None:
+    with client.watch("many/01") as watch:
+        keys = [change.key for change in islice(watch, 100)]
+        assert client.delete_prefix("many/").deleted == len(MANY) - 1
+        assert [change[:2] for change in islice(watch, 100)] == [(key, None) for key in keys]
+
+
+def use_leases_and_revisions(client: Client) -> None:
+    with client.lease(600) as lease:
+        first = client.put("leased", "1", lease=lease.id).revision
+        client.put("leased", "2", keep_lease=True)
+        assert (client.get("leased").version, client.get("leased").lease) == (2, lease.id)
+        assert client.renew_lease(lease.id).ttl == 600 and lease.id in client.leases()
+        assert [*client.lease_info(lease.id, keys=True).keys] == [b"leased"]
+    assert client.get("leased", revision=first).value == b"1"
+    with client.watch("leased", after=first) as watch:
+        assert [change.value for change in islice(watch, 2)] == [b"2", None]
+    assert client.get("absent", stale=True) is None and not client.list("absent", stale=True)
+    with raises(raftudp.LeaseNotFound):
+        client.put("leased", "", lease=lease.id)
+    with raises(raftudp.FutureRevision):
+        client.list(revision=first + 10**6)
+    assert client.feature_level(timeout=30).level >= 6
+
+
+def fill_the_store(client: Client) -> None:
+    error = raftudp.StoreFull if VERSION >= (0, 3) else raftudp.NotDone
+    for size in (300_000, 15_000, 500):
+        with raises(error):
+            for number in range(100):
+                client.put(key := f"fill/{size}/{number}", LARGE[:size])
+        assert client.get(key) is None
+    assert client.delete("large") and client.put(key, "again")
+
+
+def use_all(client: Client) -> str:
+    """Needs the state machine `Sum`, and a low data limit. Returns the client's version."""
+    for since, use in (
+        ((0, 1), use_keys),
+        ((0, 2), use_watches),
+        ((0, 3), use_locks),
+        ((0, 3), use_expiry_and_machine),
+        ((0, 4), use_recipes),
+        ((0, 5), use_prefixes),
+        ((0, 6), use_leases_and_revisions),
+        ((0, 1), fill_the_store),
+    ):
+        if since <= VERSION:
+            use(client)
+    return raftudp.__version__
+
+
+if __name__ == "__main__":
+    with connect() as connected:
+        print(json.dumps(globals()[sys.argv[1]](connected)))
