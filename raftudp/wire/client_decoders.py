@@ -97,9 +97,9 @@ _REASONS = {int(reason): reason for reason in RefusalReason}
 
 
 def _write(fields: tuple[object, ...]) -> Write:
-    if len(fields) != 3:
+    if len(fields) < 3:
         raise DecodeError("not a Write")
-    process, attempt, commands = fields
+    process, attempt, commands = fields[:3]
     if not (
         type(process) is bytes
         and len(process) == IDENTIFIER_BYTES
@@ -116,9 +116,9 @@ def _write(fields: tuple[object, ...]) -> Write:
 
 
 def _read(fields: tuple[object, ...]) -> Read:
-    if len(fields) != 2:
+    if len(fields) < 2:
         raise DecodeError("not a Read")
-    stale, gets = fields
+    stale, gets = fields[:2]
     if (
         type(stale) is not bool
         or type(gets) is not tuple
@@ -127,9 +127,9 @@ def _read(fields: tuple[object, ...]) -> Read:
         raise DecodeError("not a Read")
     taken = []
     for get in gets:
-        if type(get) is not tuple or len(get) != 2:
+        if type(get) is not tuple or len(get) < 2:
             raise DecodeError("not a get")
-        request, wanted = get
+        request, wanted = get[:2]
         if not (
             type(request) is int
             and 0 <= request <= INTEGER_MAXIMUM
@@ -164,9 +164,9 @@ def _leader_hint(value: object) -> LeaderHint:
 
 
 def _written(fields: tuple[object, ...]) -> WriteAnswer:
-    if len(fields) != 2:
+    if len(fields) < 2:
         raise DecodeError("not a WriteAnswer")
-    client_id, results = fields
+    client_id, results = fields[:2]
     if not (
         type(client_id) is bytes
         and len(client_id) == IDENTIFIER_BYTES
@@ -175,7 +175,9 @@ def _written(fields: tuple[object, ...]) -> WriteAnswer:
     ):
         raise DecodeError("not a WriteAnswer")
     if not _are_write_results(results):
-        raise DecodeError("not the results of writes")
+        results = tuple([one[:3] if type(one) is tuple else one for one in results])
+        if not _are_write_results(results):
+            raise DecodeError("not the results of writes")
     taken = [
         new_tuple(WriteResult, (sequence, _OUTCOMES[code], revision))
         for sequence, code, revision in results
@@ -217,9 +219,9 @@ def _reason(value: object) -> RefusalReason:
 
 
 def _read_answer(fields: tuple[object, ...]) -> ReadAnswer:
-    if len(fields) != 2:
+    if len(fields) < 2:
         raise DecodeError("not a ReadAnswer")
-    applied_index, results = fields
+    applied_index, results = fields[:2]
     if not (
         type(applied_index) is int
         and 0 <= applied_index <= INTEGER_MAXIMUM
@@ -229,7 +231,7 @@ def _read_answer(fields: tuple[object, ...]) -> ReadAnswer:
         raise DecodeError("not a ReadAnswer")
     taken: list[GetResult | LongGetResult] = []
     for result in results:
-        if type(result) is not tuple or len(result) not in (3, 4):
+        if type(result) is not tuple or len(result) < 3:
             raise DecodeError("not the result of a get")
         request, value, revision = result[:3]
         if not (
@@ -242,7 +244,7 @@ def _read_answer(fields: tuple[object, ...]) -> ReadAnswer:
         if len(result) == 3:
             taken.append(new_tuple(GetResult, result))
         elif value is not None and type(result[3]) is bytes and len(result[3]) == NUMBERS.size:
-            taken.append(new_tuple(LongGetResult, result))
+            taken.append(new_tuple(LongGetResult, result[:4]))
         else:
             raise DecodeError("not the result of a get")
     return new_tuple(ReadAnswer, (applied_index, tuple(taken)))

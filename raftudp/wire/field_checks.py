@@ -7,7 +7,8 @@ from operator import call
 from typing import Any, TypeAlias, TypeVar
 
 from raftudp.common.quick import new_tuple
-from raftudp.encoding.fields import array, each, integer, octets
+from raftudp.encoding.fields import each, integer, octets
+from raftudp.errors import DecodeError
 from raftudp.limits import INTEGER_MAXIMUM
 
 T = TypeVar("T")
@@ -20,10 +21,22 @@ Row: TypeAlias = tuple[type[T], Check[T]]
 
 
 def record(kind: type[RecordT], /, **checks: Check[object]) -> Check[RecordT]:
-    """An array with the fields of a named tuple. A field that is not named here is an integer."""
+    """An array with the fields of a named tuple. A field that is not named here is an integer.
+
+    Further fields are ignored, and those with a default may be missing. So a message can grow.
+    """
     in_order = [checks.pop(field, integer) for field in vars(kind)["_fields"]]
     assert not checks, "each check is for a field"
-    return lambda value: new_tuple(kind, map(call, in_order, array(value, len(in_order))))
+    count = len(in_order)
+    required = count - len(vars(kind)["_field_defaults"])
+
+    def decode(value: object) -> RecordT:
+        if type(value) is not tuple or len(value) < required:
+            raise DecodeError(f"not an array of at least {required}")
+        fields = map(call, in_order, value)
+        return new_tuple(kind, fields) if len(value) >= count else kind(*fields)
+
+    return decode
 
 
 def row(
