@@ -141,7 +141,7 @@ class ListKeys(NamedTuple):
     revision: int = 0
     """0: the current one."""
     is_one_key: bool = False
-    """Whether only the key `prefix` is wanted. Older replicas may still give the next one."""
+    """Whether only the key `prefix` is wanted."""
 
     @property
     def continues(self) -> bool:
@@ -168,7 +168,7 @@ class ReadRange(NamedTuple):
     revision: int = 0
     """0: the current one."""
     entries: int | None = None
-    """Not None if it continues an earlier read. See `RangeRequest`."""
+    """Not None if it continues an earlier read. See `RangePages`."""
     stale: bool = False
     server: str | None = None
     """Only with `stale`: the address of the server to ask."""

@@ -118,7 +118,7 @@ class Listing(NamedTuple):
     applied_index: int
     """The earlier name of `revision`."""
     first_applied_index: int
-    """The same, unless a replica of version 0.1.0 has read the pages at different moments."""
+    """Always the same as `revision`."""
     cluster: Cluster | None
     """The cluster that answered, with its recovery epoch."""
     more: bool = False
@@ -149,6 +149,8 @@ class RangeKeys(NamedTuple):
     items: Sequence[KeyValue]
     total: int
     """The number of keys in the whole range."""
+    cluster: Cluster | None = None
+    """The cluster that answered, with its recovery epoch."""
 
 
 class Changes(NamedTuple):
@@ -233,7 +235,7 @@ class FeatureLevel(NamedTuple):
     """Which features a cluster may use. See raftudp/docs/upgrading.md#go-back."""
 
     level: int | None
-    """The level of the cluster. None if no server with a version after 0.5.0 has answered."""
+    """The level of the cluster. None if no server has told it."""
     newest: int
     """The highest level of this version."""
     outdated: tuple[str, ...]

@@ -5,10 +5,10 @@ from __future__ import annotations
 from random import Random
 
 from raftudp.client.session.request_transport import (
-    GAP_PAUSE_US,
     RequestTransport,
 )
 from raftudp.client.session.timers import Timers
+from raftudp.compat.replicas.pulled_parts import GAP_PAUSE_US
 from raftudp.congestion.runs import cut_runs
 from raftudp.limits import BODY_BYTES_MINIMUM, PART_BYTES_OVERHEAD, TRANSFER_SILENCE_US
 from raftudp.wire.client_messages import PACED, Part, PartsReceived, Write

@@ -5,7 +5,7 @@ clock that jumps from one event to the next.
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from itertools import count
 from random import Random
@@ -17,13 +17,13 @@ from raftudp.client.results import Value, Written
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.roster import Source
-from raftudp.compat.levels import MACHINES
 from raftudp.congestion.runs import Run, cut
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, ServerId
 from raftudp.diagnosis.commands import Places
-from raftudp.encoding.changes import encode_changes
+from raftudp.encoding.changes import encode_page
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import ClientError
+from raftudp.feature_level import FLOOR
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     PART_BYTES_OVERHEAD,
@@ -32,10 +32,12 @@ from raftudp.limits import (
 from raftudp.replica import range_requests
 from raftudp.replica.received import Origin
 from raftudp.store.commands import Command, Outcome, Put, UseMachine
+from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import finish
 from raftudp.wire.client_messages import (
+    LEVEL_SEQUENCE,
     AddressAnswer,
     AddressRequest,
     Admin,
@@ -62,7 +64,6 @@ from raftudp.wire.client_messages import (
     PartsArrived,
     PartsReceived,
     RaiseLevel,
-    RangePages,
     RangeRead,
     Read,
     ReadAnswer,
@@ -72,7 +73,7 @@ from raftudp.wire.client_messages import (
     StartMachine,
     Status,
     StatusAnswer,
-    WatchAnswer,
+    WatchPage,
     WatchRequest,
     Write,
     WriteAnswer,
@@ -108,6 +109,11 @@ def refusal_of(
         return WriteRefused(commands[0].client_id, request.attempt, reason, hint, sequences)
     asked = request.gets if isinstance(request, Read) else (request,)
     return RequestRefused(tuple(each.request for each in asked) * times, reason, hint)
+
+
+def watch_page(number: int, changes: Sequence[Any], revision: int, current: int) -> WatchPage:
+    """An answer with all changes up to a revision."""
+    return WatchPage(number, Loss.NONE, current, Place(revision), encode_page(changes))
 
 
 def for_kind(kind: type | tuple[type, ...], script: Script) -> Script:
@@ -183,8 +189,13 @@ class State:
     applied: list[Command] = field(default_factory=list)
     """Every command in the log, repetitions included."""
     leader: str | None = "ss-0"
+    level: int = FLOOR
+    """What a leader tells when it opens a session."""
     ip_addresses: dict[str, str] = field(default_factory=dict)
     """What replicas tell of servers that they know by name."""
+
+    def __post_init__(self) -> None:
+        self.machine.apply_level(1, FLOOR)
 
     def commit(self, data: bytes) -> WriteResult:
         """Append, commit and apply a command."""
@@ -204,7 +215,7 @@ class Replica:
         self.state = state
         self.replicas = replicas
         self.is_up = True
-        self.version = "0.5.0"
+        self.version = "0.6.0"
         self.is_open = True
         self.cluster: Cluster | None = CLUSTER
         self.membership = Membership(())
@@ -309,17 +320,13 @@ class Replica:
                 return [self._answer_other(request)]
 
     def _range(self, request: RangeRead) -> list[Answer]:
-        """Versions up to 0.5.0 only repeat the number, and don't know `RangePages`."""
-        state, is_old = self.state.machine, self.version <= "0.5.0"
-        if is_old and isinstance(request, RangePages):
+        state = self.state.machine
+        if self.version <= "0.5.0":
             return []
-        asked = request._replace(request=0) if is_old else request
-        if range_requests.is_series(asked):
-            steps = range_requests.series(state, ORIGIN, asked)
-            answers = [step for step in steps if not isinstance(step, int)]
-        else:
-            answers = [finish(range_requests.one_page(state, ORIGIN, asked))]
-        return [answer._replace(request=request.request) for answer in answers]
+        if range_requests.is_series(request):
+            steps = range_requests.series(state, ORIGIN, request)
+            return [step for step in steps if not isinstance(step, int)]
+        return [finish(range_requests.one_page(state, ORIGIN, request))]
 
     def _watch(self, watch: WatchRequest) -> list[Answer]:
         """The changes. If there are none, the request waits for ever, unless it must not wait."""
@@ -327,12 +334,11 @@ class Replica:
         history, applied = self.state.machine.history, self.applied
         begins_after = max(history.begins_after, self.knows_after)
         if after < begins_after:
-            return [WatchAnswer(number, begins_after, after, True, b"")]
+            return [WatchPage(number, Loss.DROPPED, begins_after, Place(after), b"")]
         changes, revision = changes_of(self.state.machine, prefix, after, WATCH_ANSWER_BYTES)
-        if not changes:
-            return [WatchAnswer(number, begins_after, revision, False, b"")] if not wait_ms else []
-        more = revision < applied
-        return [WatchAnswer(number, begins_after, revision, more, encode_changes(changes))]
+        if not changes and wait_ms:
+            return []
+        return [watch_page(number, changes, revision, applied)]
 
     def _answer_query(self, request: Ask | LifetimeRequest) -> Answer:
         if isinstance(request, LifetimeRequest):
@@ -361,9 +367,8 @@ class Replica:
             case Admin(number, _, action):
                 self.actions.append(request)
                 if isinstance(action, RaiseLevel):
-                    self.state.machine.apply_level(self.applied + 1, action.level)
+                    self.state.level = action.level
                 if isinstance(action, StartMachine):
-                    self.state.machine.apply_level(self.applied + 1, MACHINES)
                     self.state.commit(USE_MACHINE)
                 return AdminAnswer(number)
             case _:
@@ -385,6 +390,8 @@ class Replica:
             called = self.state.machine.call_answer(revision)
             assert called is not None
             return Called(client_id, sequence, revision, *called)
+        if sequence == 0:
+            results += (WriteResult(LEVEL_SEQUENCE, Outcome.DONE, self.state.level),)
         return WriteAnswer(client_id, results)
 
     def _get(self, number: int, key: bytes) -> GetResult:

@@ -52,7 +52,6 @@ from raftudp.client.results import (
 )
 from raftudp.client.session.range_reads import STARTS_MAXIMUM, too_many_changes
 from raftudp.common.quick import new_tuple
-from raftudp.compat.levels import ONE_REVISION
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.errors import (
@@ -61,10 +60,10 @@ from raftudp.errors import (
     Compacted,
     FutureRevision,
     InvalidRequest,
-    LeaseNotFound,
     NoAnswer,
     NotDone,
 )
+from raftudp.feature_level import FLOOR
 from raftudp.limits import (
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
@@ -95,8 +94,6 @@ _NO_KEYS: Final = commands.Range(b"", b"", 0, False)
 
 Outcomes: TypeAlias = Sequence[Value | ClientError]
 T = TypeVar("T")
-CommandT = TypeVar("CommandT", Txn, RevokeLease)
-AnswerT = TypeVar("AnswerT", wire.LeaseAnswer, wire.LeasesAnswer)
 
 
 def new_lease_id() -> int:
@@ -138,8 +135,8 @@ class Keyspace:
         self._result_of = result_of
         self._timeout_s = timeout_s
         self._cluster = cluster
-        self._one_revision_in: Cluster | None = None
-        """The recovery epoch whose log is known to have the level `ONE_REVISION`."""
+        self._floor_in: Cluster | None = None
+        """The recovery epoch whose log is known to have the floor."""
         self._long_comparisons = long_comparisons or nullcontext()
 
     async def enable(self, *, timeout: float | None = None) -> int:
@@ -156,9 +153,9 @@ class Keyspace:
         self, wanted: Range, *, stale: bool = False, timeout: float | None = None
     ) -> RangeResult:
         """Read keys at one revision. With `stale`, any replica answers."""
-        if not stale and _is_plain_key(wanted) and await self._has_one_revision(False, timeout):
-            # From that level on, a get tells the same. Gets share datagrams, and cost much less.
-            cluster = self._one_revision_in
+        if not stale and _is_plain_key(wanted) and await self._has_floor(timeout):
+            # A get tells the same. Gets share datagrams, and cost much less.
+            cluster = self._floor_in
             item, revision = await self.call(new_tuple(Get, (wanted.key, False)), Found, timeout)
             if self._cluster() == cluster:  # a recovery may have lost the level
                 items = () if item is None else (_key_value(item),)
@@ -196,10 +193,6 @@ class Keyspace:
 
     async def _read_range(self, read: ReadRange, timeout: float | None) -> RangeKeys:
         found = await self.call(read, RangeKeys, timeout)
-        if found.failure is Failure.NOT_ENABLED:
-            await self.enable(timeout=timeout)
-            read = read._replace(stale=False)  # a follower may not know it yet
-            found = await self.call(read, RangeKeys, timeout)
         if found.failure:
             raise error_of(found.failure)
         return found
@@ -232,8 +225,6 @@ class Keyspace:
     ) -> Swapped:
         """`Client.put` and `Client.compare_and_set` with `lease`, `keep_lease` or `must_exist`.
         `within` is as for `txn`.
-
-        It raises the level to `ONE_REVISION`. Below that, its callers know log indexes only.
         """
         if (lease is not None) + bool(keep_lease) + (ttl is not None) > 1:
             raise InvalidRequest("use only one of `ttl`, `lease` and `keep_lease`")
@@ -308,7 +299,7 @@ class Keyspace:
         """
         may_write = txn.may_write
         if may_write and txn.leases:
-            txn = await self._restricted(txn, within, timeout)
+            txn = txn._replace(within=ANY_KEY if within is None else within)
         for start in range(STARTS_MAXIMUM):
             if may_write:
                 receipt, pages, *_ = await self.call(txn, Executed, timeout)
@@ -332,10 +323,7 @@ class Keyspace:
         check_limits(txn)
         question = Question(wire.TxnRequest(0, stale, encode_operation(txn)))
         async with self._long_comparisons if is_long(txn) else nullcontext():
-            result = decode_result((await self.call(question, wire.TxnAnswer, timeout)).result)
-        if result[0].failure is Failure.NOT_ENABLED:
-            return (await self.call(txn, Executed, timeout))[:2]  # that raises the level
-        return result
+            return decode_result((await self.call(question, wire.TxnAnswer, timeout)).result)
 
     async def read_rest(
         self, sink: PageSink, read: ReadRange, first: Page | None, timeout: float | None = None
@@ -371,7 +359,7 @@ class Keyspace:
         )
 
     def watch_prefix(self, prefix: bytes, after: Position) -> PrefixWatch:
-        """The changes that `Client.watch` yields, in batches. This needs no feature level."""
+        """The changes that `Client.watch` yields, in batches."""
         return PrefixWatch(self, WatchProgress(prefix, after))
 
     # ---- leases
@@ -397,7 +385,7 @@ class Keyspace:
         """End a lease and delete its keys. Returns the revision after that. `within` is as for
         `txn`.
         """
-        command = await self._restricted(RevokeLease(lease), within, timeout)
+        command = RevokeLease(lease, ANY_KEY if within is None else within)
         return (await self._write(command, timeout)).revision
 
     async def keep_alive(self, lease: int, *, timeout: float | None = None) -> LeaseInfo:
@@ -417,7 +405,7 @@ class Keyspace:
     async def renew(
         self, leases: Sequence[int], *, timeout: float | None = None
     ) -> dict[int, LeaseInfo | ClientError]:
-        """The same for many leases, with few requests and normally no log entry. A lease that does
+        """The same for many leases, with few requests and no log entry. A lease that does
         not exist gets the time 0.
 
         A lease is left out if the leader has not applied its grant or end yet. That can take
@@ -427,19 +415,14 @@ class Keyspace:
         batches = [leases[at : at + size] for at in range(0, len(leases), size)]
         questions = [Question(wire.renewal_of(b"".join(map(lease_name, one)))) for one in batches]
         results: dict[int, LeaseInfo | ClientError] = {}
-        rest: list[commands.KeepLease] = []
         for batch, answer in zip(batches, await self.results_of(questions, timeout_s), strict=True):
             if isinstance(answer, ClientError):
                 results |= dict.fromkeys(batch, answer)
-            elif isinstance(answer, wire.RenewalAnswer):  # version 0.5.0 sends another answer
-                for lease, ttl_ms in zip(batch, answer.ttls_ms, strict=True):
-                    if ttl_ms is not None:
-                        results[lease] = _renewed(lease, ttl_ms, answer.revision)
-            else:
-                rest += map(commands.KeepLease, batch)
-        if rest:
-            for keep, outcome in zip(rest, await self.results_of(rest, timeout_s), strict=True):
-                results[keep.lease] = renewed_in_log(keep.lease, outcome)
+                continue
+            renewal = value_or_raise(answer, wire.RenewalAnswer)
+            for lease, ttl_ms in zip(batch, renewal.ttls_ms, strict=True):
+                if ttl_ms is not None:
+                    results[lease] = _renewed(lease, ttl_ms, renewal.revision)
         return results
 
     async def check_lease(
@@ -452,40 +435,21 @@ class Keyspace:
         """
         first = wire.LOWEST_KEY if is_urgent else b""
         while first != ABOVE_ALL_KEYS:
-            page = await self._read(wire.LeaseRequest(0, lease, first), wire.LeaseAnswer, timeout)
+            page, more = await self.lease_page(lease, first, timeout=timeout)
             if not all(key.startswith(within) for key in page.keys):
                 raise error_of(Failure.LEASE_FORBIDDEN)
-            if not page.more:
+            if not more:
                 return
             first = prefix_end(min(filter(page.keys[-1].startswith, within)))
 
-    async def _restricted(
-        self, command: CommandT, within: Prefixes | None, timeout: float | None
-    ) -> CommandT:
-        """The command with the prefixes for its leases. Below the level `ONE_REVISION` it can't
-        have them, and this must not raise the level. Then the leases are checked now.
-        """
-        if await self._has_one_revision(within is not None, timeout):
-            return command._replace(within=ANY_KEY if within is None else within)
-        if within is not None:
-            for lease in command.leases:
-                with suppress(LeaseNotFound):  # the command reports this, if it uses the lease
-                    await self.check_lease(lease, within, timeout=timeout)
-        return command
-
-    async def _has_one_revision(self, must_know: bool, timeout: float | None) -> bool:
-        """Whether the log is known to have that level. Leaders tell it when they open a session,
-        and when they answer a command whose leases have no prefixes.
-        """
-        if self._one_revision_in is not None and self._one_revision_in == self._cluster():
+    async def _has_floor(self, timeout: float | None) -> bool:
+        """Whether the session knows that the log has the floor. Nothing is sent."""
+        if self._floor_in is not None and self._floor_in == self._cluster():
             return True
         level = (await self.call(KnownLevel(), LevelAtLeast, timeout)).level
-        if not level and must_know:
-            await self.enable(timeout=timeout)
-            level = (await self.call(KnownLevel(), LevelAtLeast, timeout)).level
-        if level >= ONE_REVISION:
-            self._one_revision_in = self._cluster()
-        return level >= ONE_REVISION
+        if level >= FLOOR:
+            self._floor_in = self._cluster()
+        return level >= FLOOR
 
     async def time_to_live(
         self, lease: int, *, with_keys: bool = False, timeout: float | None = None
@@ -502,13 +466,12 @@ class Keyspace:
         self, lease: int, first: bytes | None, *, timeout: float | None = None
     ) -> tuple[LeaseInfo, bool]:
         """A lease with one page of its keys from `first` on, and whether more follow. With None it
-        has no keys. This never raises the feature level.
+        has no keys.
         """
         question = Question(wire.LeaseRequest(0, lease, first))
         answer = await self.call(question, wire.LeaseAnswer, timeout)
         if answer.failure:
-            has_no_leases = answer.failure is Failure.NOT_ENABLED
-            raise error_of(Failure.LEASE_NOT_FOUND if has_no_leases else answer.failure)
+            raise error_of(answer.failure)
         ttl_s, left_s = answer.ttl_ms // 1_000, answer.left_us / 1_000_000
         return LeaseInfo(lease, ttl_s, left_s, answer.keys, answer.revision), answer.more
 
@@ -524,7 +487,7 @@ class Keyspace:
     async def leases_page(
         self, after: int | None, *, timeout: float | None = None
     ) -> tuple[LeaseList, bool]:
-        """One page of IDs, and whether more follow. This never raises the feature level."""
+        """One page of IDs, and whether more follow."""
         answer = await self.call(Question(wire.LeasesRequest(0, after)), wire.LeasesAnswer, timeout)
         return LeaseList(answer.revision, answer.leases), answer.more
 
@@ -543,17 +506,6 @@ class Keyspace:
         if receipt.failure:
             raise error_of(receipt.failure)
         return receipt
-
-    async def _read(
-        self, request: wire.KeyspaceRead, kind: type[AnswerT], timeout: float | None
-    ) -> AnswerT:
-        answer = await self.call(Question(request), kind, timeout)
-        if answer.failure is Failure.NOT_ENABLED:
-            await self.enable(timeout=timeout)
-            answer = await self.call(Question(request), kind, timeout)
-        if answer.failure:
-            raise error_of(answer.failure)
-        return answer
 
 
 class PrefixWatch:
@@ -602,8 +554,6 @@ class RangeWatch:
                 changes = value_or_raise(answer, Changes)
                 progress.advance(changes)
                 return changes
-            elif answer.failure is Failure.NOT_ENABLED:
-                await keyspace.enable(timeout=timeout)
             else:
                 raise error_of(answer.failure, answer.revision)
 

@@ -11,7 +11,6 @@ from raftudp.errors import (
     InvalidRequest,
     KeyNotFound,
     LeaseNotFound,
-    NoAnswer,
     NotDone,
     OutcomeUnknown,
 )
@@ -48,8 +47,6 @@ def error_of(failure: Failure, revision: int = 0) -> ClientError:
     if failure is Failure.FORGOTTEN:
         text = "the write was committed, but the replicas no longer have its result"
         return OutcomeUnknown(f"result unknown: {text}. Read the keys to check", "")
-    if failure is Failure.NOT_ENABLED:
-        return NoAnswer("no answer: the replica is behind the others. Try again", "slow")
     if failure is Failure.TOO_LARGE:
         text = "the transaction compares too many keys, or keeps too many large values"
         return InvalidRequest(f"{text}. Nothing was changed. Divide it")

@@ -16,7 +16,6 @@ from raftudp.client.keys.failures import error_of
 from raftudp.client.requests import (
     START_AGAIN,
     WAIT_MS,
-    Administer,
     ListKeys,
     ReadChanges,
     ReadRange,
@@ -26,23 +25,23 @@ from raftudp.client.requests import (
 )
 from raftudp.client.results import Change, Changes, Listing, RangeKeys, Value
 from raftudp.common.quick import new_tuple
-from raftudp.compat.levels import ONE_REVISION
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, InvalidRequest
 from raftudp.limits import INTEGER_MAXIMUM, RESERVED_PREFIX
 from raftudp.store.keys.changes import KeyChange
 from raftudp.store.keys.commands import Failure, Range
 from raftudp.store.keys.items import Item
-from raftudp.wire.client_messages import RaiseLevel
 
 BUSY_WAIT_MS: Final = 100
 """Replaces `WAIT_MS` after a change, so that a lost answer does not delay the next ones long."""
 
 _POSITION: Final = re.compile(r"([0-9a-f]{32})-([0-9]{1,19})-([0-9a-f]{32})-([0-9]{1,19})")
 _NO_KEYS: Final = Range(RESERVED_PREFIX, b"", 0, False)
-"""It can be read at any revision, without the history."""
+"""It can be read at any revision, without the history. But the read refuses a revision from before
+a recovery or restore, and tells the cluster. So it turns a revision into a position.
+"""
 
-WatchStep: TypeAlias = ListKeys | ReadChanges | Administer | ReadRange
+WatchStep: TypeAlias = ListKeys | ReadChanges | ReadRange
 
 
 class Position(NamedTuple):
@@ -83,10 +82,12 @@ class WatchProgress:
         """All changes up to here were taken. None until the contents were."""
         self._read = self.revision or 0
         """All changes up to here were read."""
-        self._start: deque[WatchStep] = deque()
+        self._start: ListKeys | ReadRange | None = None
         """What must be answered before changes are asked for."""
-        if isinstance(watched, bytes) and not isinstance(after, Position):
-            self._start += [ListKeys(watched, watch=self.key)] if after is None else _checks(after)
+        if isinstance(watched, bytes) and after is None:
+            self._start = ListKeys(watched, watch=self.key)
+        elif isinstance(watched, bytes) and isinstance(after, int):
+            self._start = ReadRange(_NO_KEYS, after, entries=0)
         self._contents: deque[Item] = deque()
         self._changes: deque[KeyChange] = deque()
         """These were read, and not taken yet. The changes follow the contents."""
@@ -110,8 +111,8 @@ class WatchProgress:
     def next_request(self, timeout_s: float) -> WatchStep:
         """What to ask for. A replica never waits for longer than half of the timeout."""
         if self._start:
-            return self._start[0]
-        assert self.cluster is not None, "a list has told it"
+            return self._start
+        assert self.cluster is not None, "the first read has told it"
         watched, wait_ms = self._watched, min(self._wait_ms, int(timeout_s * 500))
         if isinstance(watched, WatchedRange):
             return ReadChanges(b"", self.cluster, self._read, wait_ms, range=watched)
@@ -124,7 +125,7 @@ class WatchProgress:
             self.advance(answer)
         else:
             self._receive_start(answer)
-            self._start.popleft()
+            self._start = None
         if not (self._start or self._contents or self._changes):
             self.revision = self._read
 
@@ -138,18 +139,19 @@ class WatchProgress:
     def _receive_start(self, answer: Value) -> None:
         if isinstance(answer, Listing):
             self.cluster = answer.cluster
-            if self.revision is None:
-                self._contents += answer.items
-                # A leader of version 0.1.0 can't show one moment. Then still no change is missed.
-                self._read = self._contents_at = answer.first_applied_index
-                self.is_current = True
-        elif isinstance(answer, RangeKeys) and answer.failure is Failure.COMPACTED:
+            self._contents += answer.items
+            self._read = self._contents_at = answer.revision
+            self.is_current = True
+            return
+        assert isinstance(answer, RangeKeys)
+        if answer.failure is Failure.COMPACTED:
             raise ChangesLost(
                 f"the watch can't start after revision {self.revision}: the cluster was recovered"
                 f" or restored since then, and earlier changes may have been undone. {START_AGAIN}"
             )
-        elif isinstance(answer, RangeKeys) and answer.failure:
+        if answer.failure:
             raise error_of(answer.failure)
+        self.cluster = answer.cluster
 
     def next_change(self) -> Change | None:
         """The next change, or None if more must be read. `revision` moves after the last one of the
@@ -175,22 +177,10 @@ def as_change(change: KeyChange, *, more: bool) -> Change:
     """A change as users get it."""
     key, value, revision, create_revision, version, lease, _ = change
     made = new_tuple(Change, (key, value, revision, more))
-    # A new key needs no numbers, and an old replica sends none.
-    if value is None or (version and (create_revision != revision or version > 1 or lease)):
+    # A new key needs no numbers.
+    if value is None or create_revision != revision or version > 1 or lease:
         return made.with_numbers((create_revision, version, lease))
     return made
-
-
-def _checks(revision: int) -> list[WatchStep]:
-    """How a plain revision becomes a position. From the level `ONE_REVISION` on, no revision is
-    repeated, and a read refuses those from before a recovery or restore. The list tells the
-    cluster. It comes before that read, so that a recovery between the two ends the watch.
-    """
-    return [
-        Administer(None, RaiseLevel(ONE_REVISION)),
-        ListKeys(b"\xff" * 8, limit=1),
-        ReadRange(_NO_KEYS, revision, entries=0),
-    ]
 
 
 def new_watch(prefix: str | bytes, after: str | int | None) -> WatchProgress:

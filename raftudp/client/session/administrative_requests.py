@@ -22,7 +22,6 @@ from raftudp.client.session.refusals import NOT_THE_LEADER, OF_VERSIONS, RETRY_L
 from raftudp.client.session.request_table import REQUESTS
 from raftudp.client.session.response_timer import ResponseTimer
 from raftudp.client.session.roster import KnownServer, Source
-from raftudp.compat.levels import MACHINES, SKIPS
 from raftudp.errors import NoAnswer, NotDone, OutcomeUnknown
 from raftudp.wire.client_messages import (
     Action,
@@ -33,12 +32,10 @@ from raftudp.wire.client_messages import (
     ChallengeAnswer,
     ChallengeRequest,
     ForceSkip,
-    RaiseLevel,
     RefusalReason,
     RemoveMember,
     RequestRefused,
     SkipCommand,
-    StartMachine,
     Stop,
     Transfer,
 )
@@ -53,7 +50,6 @@ class ActionAttempt:
         self.process = process
         """The process that created the challenge."""
         self.times_sent = 0
-        self.first_sent_us = 0
         self.is_accepted = False
         """The process appended the change to its log, and lost leadership before the commit."""
         self.can_answer = True
@@ -84,7 +80,6 @@ class PendingAction(PendingRequest):
         """Request IDs begin with `client_name`."""
         super().__init__(submission, REQUESTS[Admin], operation.server)
         self.action = operation.action
-        self.level = _level_of(self.action)
         self._client_name = client_name
         self._is_challenge_due = True
         self._challenger: KnownServer | None = None
@@ -114,7 +109,6 @@ class PendingAction(PendingRequest):
                 repeat, tries = partial(self._repeat, attempt), attempt.times_sent
                 attempt.response_timer = expect(attempt.server, delivery, tries, repeat, now_us)
                 attempt.is_due, attempt.times_sent = False, tries + 1
-                attempt.first_sent_us = attempt.first_sent_us or now_us
         if self._is_challenge_due and (server := self.choose_server(self.requests.search.leader)):
             self._is_challenge_due, self._challenger = False, server
             delivery = transport.send(server.address, ChallengeRequest(self.number), now_us)
@@ -214,7 +208,7 @@ class PendingAction(PendingRequest):
     def _act_on_refusal(self, server: KnownServer, answer: RequestRefused, now_us: int) -> None:
         """Ask again if that can help."""
         _, reason, hint = answer
-        text = refusal_text(server, reason, hint.name, self.level)
+        text = refusal_text(server, reason, hint.name)
         self.renumber()
         if not self._may_repeat():
             self._fail(text)
@@ -267,13 +261,6 @@ class PendingAction(PendingRequest):
         for attempt in self._open_attempts.values():
             self._close(attempt)
         super().drop(is_answered=is_answered)
-
-
-def _level_of(action: Action) -> int:
-    """The feature level that the request needs."""
-    if isinstance(action, RaiseLevel):
-        return action.level
-    return {StartMachine: MACHINES, SkipCommand: SKIPS, ForceSkip: SKIPS}.get(type(action), 0)
 
 
 def _is_done_already(action: Action, reason: RefusalReason) -> bool:

@@ -28,7 +28,7 @@ from raftudp.client.session.roster import KnownServer, Source
 from raftudp.client.session.timers import Deadlines
 from raftudp.client.session.window import Window
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.encoding.changes import decode_changes, decode_page
+from raftudp.encoding.changes import decode_page
 from raftudp.errors import ChangesLost, NoAnswer, NotDone
 from raftudp.limits import INTEGER_MAXIMUM, WATCH_WAIT_MS_MAXIMUM
 from raftudp.store.keys.changes import KeyChange, Loss, Place, change_of
@@ -44,8 +44,6 @@ from raftudp.wire.client_messages import (
     RefusalReason,
     RequestRefused,
     Status,
-    StatusAnswer,
-    WatchAnswer,
     WatchPage,
     WatchRequest,
 )
@@ -63,9 +61,6 @@ they are sent, and not a number of unanswered requests.
 """
 QUIET_REQUESTS_PER_SECOND: Final = 1_000
 """A session with more watches lets each one wait longer at the replica."""
-WITHOUT_WATCHES: Final = ("0.1.",)
-WITHOUT_EVENTS: Final = ("0.1.", "0.2.", "0.3.", "0.4.")
-"""The versions that ignore a `WatchRequest`, and an `EventsRequest`."""
 ROUNDS_MAXIMUM: Final = 2
 """How often servers that are silent or not ready are asked, if the others do not have the changes.
 """
@@ -75,10 +70,8 @@ CAUSES: Final = {
     Loss.NOT_APPLIED: "a replica has no changes from before its last start or resync",
     Loss.DELETED_RANGE: "the replicas' history has no room for the keys of a deleted range"
     " (`--history-bytes-maximum`)",
-    Loss.NONE: "replicas keep only the latest changes and none from before their last start, and"
-    " up to version 0.5.0 they can't send a deletion of very many keys",
+    Loss.NONE: "replicas keep only the latest changes and none from before their last start",
 }
-"""Older replicas don't say why they lack changes."""
 
 
 class WatchedServers:
@@ -97,8 +90,6 @@ class WatchedServers:
         """By address: when the server was last asked for its status."""
         self._silent_us: dict[str, int] = {}
         """By address: when it was last found that the server does not answer that either."""
-        self._versions: dict[str, str] = {}
-        """By address: the version in the server's latest status."""
         self._burst_end_us = 0
         self._burst_left = 0
         self._wake_up_us = 0
@@ -126,11 +117,6 @@ class WatchedServers:
             self._requests.send_once(server.address, Status, now_us)
         return probed_us
 
-    def receive_status(self, source: Source, answer: StatusAnswer) -> None:
-        """Record the version of a server."""
-        if server := self._requests.roster.server_of(source):
-            self._versions[server.address] = answer.version
-
     def note_silence(self, server: KnownServer, now_us: int) -> None:
         """The server has answered neither a request for changes nor the question for its status."""
         self._silent_us[server.address] = now_us
@@ -138,12 +124,6 @@ class WatchedServers:
     def is_silent(self, server: KnownServer) -> bool:
         """Whether the server has answered nothing since `note_silence`."""
         return self._silent_us.get(server.address, -1) > (server.answered_us or 0)
-
-    def old_version(self, server: KnownServer, wanted: ReadChanges) -> str:
-        """The version of a server that does not know this request. Otherwise empty."""
-        version = self._versions.get(server.address, "")
-        is_old = version.startswith(WITHOUT_WATCHES if wanted.range is None else WITHOUT_EVENTS)
-        return version if is_old else ""
 
 
 class PendingChanges(PendingRequest):
@@ -247,8 +227,6 @@ class PendingChanges(PendingRequest):
             self.other_cluster = theirs  # it ignores what is meant for another cluster
             self.without_changes.add(server.address)
             self._avoid(server)
-        elif self._watched.old_version(server, self.wanted):
-            self._avoid(server)
         else:
             self._late_at, self._late_count = server, self._late_count + 1
             self._watched.current = self._watched.current or server
@@ -271,11 +249,8 @@ class PendingChanges(PendingRequest):
         if not possible:
             members = [roster.server_at(address) for address in roster.members]
             possible = [s for s in members if s.address not in useless]
-        answering = [s for s in possible if s.unanswered_count == 0 and not self._old_version(s)]
+        answering = [s for s in possible if s.unanswered_count == 0]
         return self._watched.random.choice(answering or possible) if possible else None
-
-    def _old_version(self, server: KnownServer) -> str:
-        return self._watched.old_version(server, self.wanted)
 
     def _ask_later(self, now_us: int) -> None:
         """Each server was asked. End the request if none can help, or begin another round."""
@@ -285,11 +260,6 @@ class PendingChanges(PendingRequest):
             self._rounds > ROUNDS_MAXIMUM or self.without_changes.issuperset(roster.servers)
         ):
             self._lose()
-        elif self._old_servers() and all(
-            self._old_version(server) or server.unanswered_count or server.answered_us is None
-            for server in roster.servers.values()
-        ):
-            self._end_unsupported()
         elif roster.needs_administrator(self.submitted_us):
             self.finish(self.why_unanswered())
         else:
@@ -303,7 +273,7 @@ class PendingChanges(PendingRequest):
         self.avoided.add(server.address)
         self._late_at, self._late_count = None, 0
         self.stop_waiting()
-        if self._held:  # the next server may have a version that can't continue within a revision
+        if self._held:  # only the same replica can continue within a revision
             self._begin_again()
 
     def _begin_again(self) -> None:
@@ -341,11 +311,6 @@ class PendingChanges(PendingRequest):
                 self._lacks_changes(server, first - 1, Loss.NONE)
             case EventsAnswer():
                 self.finish(answer)
-            case WatchAnswer(_, begins_after) if begins_after > after:
-                self._lacks_changes(server, begins_after, Loss.NONE)
-            case WatchAnswer(_, _, revision, more, data) if revision >= after:
-                changes = decode_changes(data, after, revision) if data else ()
-                self._take(server, changes, Place(revision), revision + more, now_us)
             case _:
                 pass
 
@@ -415,8 +380,6 @@ class PendingChanges(PendingRequest):
             self._end_without_changes()
         elif why is None and self.without_changes:
             self._lose()
-        elif why is None and self._old_servers():
-            self._end_unsupported()
         else:
             super().give_up(why)
 
@@ -444,15 +407,6 @@ class PendingChanges(PendingRequest):
         """A request may wait in its window because all servers refuse the others."""
         server = self.overloaded_server
         return overloaded(server) if server else self.requests.roster.explain(self.submitted_us)
-
-    def _old_servers(self) -> list[str]:
-        """Each server that does not know the request, with its version."""
-        servers = self.requests.roster.servers.values()
-        return [f"{s.name} runs {version}" for s in servers if (version := self._old_version(s))]
-
-    def _end_unsupported(self) -> None:
-        servers = ", ".join(self._old_servers())
-        self.finish(NotDone(f"{servers}, which does not support watches: finish the update"))
 
     def _lose(self, theirs: Cluster | None = None) -> None:
         self.other_cluster = theirs or self.other_cluster

@@ -272,6 +272,9 @@ class Session:
                 self._receive_refusal(source, answer, now_us)
             case _:
                 self._learn(server, source, answer, now_us)
+                if server is None or server.checked_process != source.process:
+                    if self._requests.compat.takes(server, source, answer, now_us):
+                        return
                 if request := self._requests.by_number.get(answer.request):
                     request.receive(source, answer, now_us)
 
@@ -286,7 +289,6 @@ class Session:
         elif isinstance(answer, StatusAnswer):
             self._note_process(source, now_us)
             self._member_discovery.receive(answer)
-            self._watched.receive_status(source, answer)
 
     def _server_of(self, source: Source, answer: Answer) -> KnownServer | None:
         """The server that answered. For a Hello, the one that was asked."""
@@ -334,6 +336,8 @@ class Session:
     def _receive_hello(
         self, server: KnownServer | None, source: Source, answer: HelloAnswer, now_us: int
     ) -> None:
+        if server is not None and getattr(answer, "protocol", 0):
+            server.checked_process = source.process
         if self._search.asked(answer.request) is None or server is None:
             return
         if answer.is_open:

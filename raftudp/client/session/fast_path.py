@@ -21,7 +21,6 @@ from raftudp.client.session.response_timer import SentRequest
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.client.session.writes import WriteSession
 from raftudp.common.quick import new_tuple
-from raftudp.compat.levels import KEYSPACE
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.encoding.records import encode_put
 from raftudp.limits import BODY_BYTES_MINIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
@@ -111,9 +110,7 @@ class FastPathSession(Session):
         """Whether the fast path can be used: for a small write in an open session, or a small
         linearizable read.
         """
-        if type(operation) is Put or (
-            type(operation) is PlainPut and self._writes.level >= KEYSPACE
-        ):
+        if type(operation) is Put or type(operation) is PlainPut:
             key, value = operation
             return 0 < len(key) <= SMALL_BYTES - len(value) and path.writes.opened_at > 0
         return (

@@ -1,38 +1,31 @@
 """Decides whether the cluster supports a write, and asks the leader to make it so.
 
-Older versions drop a request with a command that they don't know, or that exceeds their limits, and
-never answer it. So such a write waits until the log has the feature level, or uses the state
-machine. Once that is so, it is so for every later leader of the recovery epoch.
+A write waits until the log has its feature level, or uses the state machine. Once that is so, it is
+so for every later leader of the recovery epoch.
 
 The leader reports both when it opens a session. So a request is needed only for the cluster's first
-use of a state machine, after an update, or with an older leader.
+use of a state machine, or after an update.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
 
-from raftudp.client.requests import Administer, command_bytes
+from raftudp.client.requests import Administer
 from raftudp.client.results import Value
-from raftudp.client.session.administrative_requests import ActionAttempt, PendingAction
+from raftudp.client.session.administrative_requests import PendingAction
 from raftudp.client.session.pending import PendingRequests, Submission
-from raftudp.client.session.refusals import refusal_text
-from raftudp.compat.levels import ONE_REVISION
 from raftudp.errors import ClientError, NoAnswer, NotDone
-from raftudp.store.commands import Call, Operation, RestoreMachine, exceeds_old_limits, level_of
+from raftudp.feature_level import FLOOR
+from raftudp.store.commands import Call, Operation, RestoreMachine, level_of
 from raftudp.wire.client_messages import (
     LEVEL_SEQUENCE,
     MACHINE_SEQUENCE,
     Action,
     RaiseLevel,
-    RefusalReason,
     StartMachine,
     WriteResult,
 )
-
-UNANSWERED_MAXIMUM: Final = 4
-"""It is unlikely that so many copies of a request are lost."""
 
 
 class FeatureGate:
@@ -58,16 +51,21 @@ class FeatureGate:
 
     def request_for(self, operation: Operation, submitted_us: int) -> FeatureRequest | None:
         """The request that this write must wait for. None if it can be sent."""
-        level, needs_machine = level_of(operation), isinstance(operation, Call | RestoreMachine)
-        if self.level < ONE_REVISION and exceeds_old_limits(operation, command_bytes(operation)):
-            level = ONE_REVISION
-        if level <= self.level and (self.has_machine or not needs_machine):
-            return None
-        action = StartMachine() if needs_machine else RaiseLevel(level)
+        if self.level < FLOOR:
+            if request := self._requests.compat.floor.request_for(self, operation, submitted_us):
+                return request
+        if (level := level_of(operation)) > FLOOR and level > self.level:
+            return self.ask(FeatureRequest, RaiseLevel(level), submitted_us)
+        if not self.has_machine and isinstance(operation, Call | RestoreMachine):
+            return self.ask(FeatureRequest, StartMachine(), submitted_us)
+        return None
+
+    def ask(self, kind: type[FeatureRequest], action: Action, submitted_us: int) -> FeatureRequest:
+        """Start a request, unless one for this action is pending."""
         if action not in self._asked or self._asked[action].is_ended:
             handle = -next(self._requests.numbers)  # callers have positive ones
             submission = Submission(self._requests, handle, submitted_us)
-            self._asked[action] = FeatureRequest(submission, action, self)
+            self._asked[action] = kind(submission, action, self)
         return self._asked[action]
 
 
@@ -78,19 +76,6 @@ class FeatureRequest(PendingAction):
         super().__init__(submission, Administer(None, action), "")
         self._gate = gate
 
-    def _repeat(self, attempt: ActionAttempt) -> None:
-        """Send it again, unless the server seems to run a version that does not know the request.
-
-        Such a server gives the challenge and answers all else. Others answer this request at once.
-        """
-        server = attempt.server
-        has_answered = (server.answered_us or 0) > attempt.first_sent_us
-        if attempt.times_sent >= UNANSWERED_MAXIMUM and has_answered:
-            reason, member = RefusalReason.NOT_SUPPORTED, server.name or server.address
-            self.finish(NotDone(refusal_text(server, reason, member, self.level)))
-        else:
-            super()._repeat(attempt)
-
     def _fail(self, why: NoAnswer | str) -> None:
         """The writes that wait were not sent, whatever became of this request."""
         self.finish(NotDone("not done: ").because(why))
@@ -99,6 +84,7 @@ class FeatureRequest(PendingAction):
         """Tell the writes that wait."""
         self.drop()
         if not isinstance(value, ClientError):
-            self._gate.level = max(self._gate.level, self.level)
+            if isinstance(self.action, RaiseLevel):
+                self._gate.level = max(self._gate.level, self.action.level)
             self._gate.has_machine |= isinstance(self.action, StartMachine)
         self._gate.on_end(self, value)

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
-from typing import Final, NamedTuple
+from functools import cached_property
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftudp.client.results import Value
 from raftudp.client.session.leadership import LeaderSearch
@@ -20,6 +21,9 @@ from raftudp.client.session.roster import KnownServer, Roster, Source
 from raftudp.client.session.window import Window
 from raftudp.errors import ClientError, NoAnswer
 from raftudp.wire.client_messages import Answer, RefusalReason, Request, RequestRefused
+
+if TYPE_CHECKING:
+    from raftudp.compat.replicas.old_replicas import OldReplicas
 
 GROWTH_MAXIMUM: Final = 4
 """A window of reads can grow to this multiple of its first size."""
@@ -51,6 +55,13 @@ class PendingRequests:
         self.leaderless: dict[PendingRequest, None] = {}
         """What waits for a leader. It is not in the queue, so that not every `flush` checks it."""
         self._windows: dict[object, Window[PendingRequest]] = {}
+
+    @cached_property
+    def compat(self) -> OldReplicas:
+        """For replicas of earlier releases. It is imported only if one may be there."""
+        from raftudp.compat.replicas.old_replicas import OldReplicas
+
+        return OldReplicas(self)
 
     def window_for(
         self, kind: object, size: int, growth: int = GROWTH_MAXIMUM

@@ -23,8 +23,6 @@ from raftudp.client.session.request_table import REQUESTS, Scope
 from raftudp.client.session.request_transport import Delivery
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.common.quick import new_tuple
-from raftudp.compat.levels import ONE_REVISION, VERSIONS_WITHOUT
-from raftudp.compat.limits import KEY_BYTES_OLD
 from raftudp.errors import BackupGone, NoAnswer, NotDone
 from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM, RIGHTS_PREFIXES
 from raftudp.store.keys.items import Item
@@ -61,8 +59,6 @@ class PendingQuestion(PendingRequest):
     """When the current server was first asked."""
     is_pausing = False
     """Whether the latest message was refused, and the next one waits for the end of a pause."""
-    late_at: KnownServer | None = None
-    """The latest server whose answer was late."""
     _was_refused_for_epoch = False
 
     def __init__(self, submission: Submission, question: Question) -> None:
@@ -86,6 +82,8 @@ class PendingQuestion(PendingRequest):
         server = self.choose_server(self.requests.search.open_leader)
         if server is None:
             return
+        if self.tries and server.checked_process is None and self.kind.scope is Scope.STORE:
+            self.requests.compat.ask_version(server, now_us)  # it may not know the request
         message = self._message_for(server, now_us)
         delivery = self.requests.transport.send(server.address, message, now_us)
         expect_answers([self], server, delivery, now_us)
@@ -149,24 +147,6 @@ class PendingQuestion(PendingRequest):
             roster.went_unanswered(server)  # so that another server is chosen
             self._pause(now_us)
 
-    @property
-    def _has_long_key(self) -> bool:
-        """Whether the request names a key that is too long for version 0.5.0."""
-        return len(getattr(self._message, "key", b"")) > KEY_BYTES_OLD
-
-    def why_unanswered(self) -> NoAnswer:
-        """An old server ignores a long key, and answers all else. So does one that is only busy."""
-        server = self.late_at
-        is_ignored = server is not None and (server.answered_us or 0) > self.asked_us
-        if server and is_ignored and server.range_process is None and self._has_long_key:
-            return NoAnswer(
-                f"no answer: the key has over {KEY_BYTES_OLD:,} bytes. If"
-                f" {server.name or server.address} runs {VERSIONS_WITHOUT[ONE_REVISION]}, finish"
-                " the update ('status' shows the versions). Otherwise it is busy: try again",
-                "slow",
-            )
-        return super().why_unanswered()
-
     def _pause(self, now_us: int) -> None:
         """Ask again after a pause, and not when the timer of the refused message ends."""
         self.is_pausing = True
@@ -193,7 +173,6 @@ def expect_answers(
     def ask_again() -> None:
         for question in questions:
             if question.response_timer is timer and not question.is_pausing:
-                question.late_at = server
                 question.repeat()
 
     tries = max(question.tries for question in questions)
@@ -222,10 +201,6 @@ class PendingGet(PendingQuestion):
             self, submission, REQUESTS[Read], stale=get.stale, number=number, window=window
         )
         self._batches = batches
-
-    @property
-    def _has_long_key(self) -> bool:
-        return len(self.key) > KEY_BYTES_OLD
 
     def send(self, _now_us: int) -> None:
         """Join the other gets for the same server."""
@@ -279,9 +254,6 @@ class GetBatches:
             batch_bytes = 0
             for get in gets:
                 size = GET_OVERHEAD_BYTES + len(get.key)
-                if size > GET_OVERHEAD_BYTES + KEY_BYTES_OLD:  # an old replica would drop all
-                    self._send(server, stale, [get], now_us)
-                    continue
                 if batch_bytes + size > budget or len(batch) == COMMANDS_PER_REQUEST_MAXIMUM:
                     self._send(server, stale, batch, now_us)
                     batch, batch_bytes = [], 0

@@ -1,29 +1,19 @@
-"""Reads a range of keys at one revision, page by page. Lists and etcd's ranges both use this.
-
-A replica of version 0.5.0 or older would not answer `RangePages`. So a server is first asked with
-a request that all versions know. A newer one answers that with a `RangePage`, and is known then.
-"""
+"""Reads a range of keys at one revision, page by page. Lists and etcd's ranges both use this."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from raftudp.client.requests import ListKeys, ReadRange
 from raftudp.client.results import Listing, RangeKeys, Value
-from raftudp.client.session.feature_gate import UNANSWERED_MAXIMUM
 from raftudp.client.session.pending import GROWTH_MAXIMUM, PendingRequest, Submission
 from raftudp.client.session.questions import QUESTIONS_AT_A_TIME, PendingQuestion
-from raftudp.client.session.refusals import TEXTS
 from raftudp.client.session.request_table import REQUESTS
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.client.session.timers import Deadlines
 from raftudp.client.session.window import Window
 from raftudp.common.quick import new_tuple
-from raftudp.compat.levels import ONE_REVISION, VERSIONS_WITHOUT
-from raftudp.compat.limits import KEY_BYTES_OLD
-from raftudp.encoding.changes import decode_changes
-from raftudp.errors import ClientError, Compacted, FutureRevision, NoAnswer, NotDone
+from raftudp.errors import ClientError, Compacted, FutureRevision, NoAnswer
 from raftudp.limits import (
     INTEGER_MAXIMUM,
     LIST_ITEMS_MAXIMUM,
@@ -33,7 +23,7 @@ from raftudp.limits import (
 )
 from raftudp.store.keys.commands import Failure, Page, Range
 from raftudp.store.keys.intervals import range_after
-from raftudp.store.keys.items import Item, item_of
+from raftudp.store.keys.items import item_of
 from raftudp.store.keys.records import index_of, key_value_of, page_bytes, revision_of
 from raftudp.wire import client_messages as wire
 
@@ -42,24 +32,6 @@ STARTS_MAXIMUM: Final = 5
 VERY_LONG_READS_MAXIMUM: Final = 2
 VERY_LONG_READ_PAGES: Final = 8
 """etcd's ranges with more pages wait for each other, because each keeps all its keys in memory."""
-
-
-class _Page(NamedTuple):
-    """An answer of any version."""
-
-    start: bytes
-    revision: int
-    items: Sequence[Any]
-    """The `Item`s of a list, or the keys of one of etcd's ranges."""
-    total: int
-    """More than the number of `items` if keys follow."""
-    is_last: bool = True
-    current: int = 0
-    failure: Failure = Failure.NONE
-    is_of_old_list: bool = False
-    """Whether the replica has read its present keys, whichever revision was wanted."""
-    records: tuple[bytes, ...] = ()
-    """For the keys of a range."""
 
 
 def too_many_changes() -> NoAnswer:
@@ -93,7 +65,7 @@ class PendingRange(PendingQuestion):
     _for_etcd = True
 
     def __init__(self, submission: Submission, wanted: ReadRange, deadlines: Deadlines) -> None:
-        self.requests, self._wanted, self._deadlines = submission.requests, wanted, deadlines
+        self.requests, self.wanted, self._deadlines = submission.requests, wanted, deadlines
         self._is_probing = False
         """Whether it only asks whether it is short."""
         fetch, window = wanted.fetch, None
@@ -113,31 +85,29 @@ class PendingRange(PendingQuestion):
         self._starts = 1
         self._server: KnownServer | None = None
         """It has sent the latest page."""
-        self._early: dict[bytes, _Page] = {}
+        self._early: dict[bytes, wire.RangePage] = {}
         """Pages that arrived before the previous one, by their start."""
         self._sunk_count = 0
         """The number of keys that the sink has got."""
         self._begin()
 
     def _window(self, name: str, size: int, growth: int = GROWTH_MAXIMUM) -> Window[PendingRequest]:
-        return self.requests.window_for((name, self._wanted.stale), size, growth)
+        return self.requests.window_for((name, self.wanted.stale), size, growth)
 
     def _begin(self) -> None:
         self._items: list[Any] = []
-        if self._sunk_count and self._wanted.sink is not None:
-            self._wanted.sink.begin()
+        if self._sunk_count and self.wanted.sink is not None:
+            self.wanted.sink.begin()
         self._sunk_count = 0
         self._is_stopped = False
         """Whether the sink wants no more."""
-        self._first: _Page | None = None
+        self._first: wire.RangePage | None = None
         self._size_bytes = 0
         self._more = True
-        self._revision = self._wanted.revision
+        self._revision = self.wanted.revision
         """0 until the first page names it."""
-        self._start = self._asked_start = self._wanted.fetch.key
-        """Where the next page begins; and the same for the requests with the current number,
-        because some answers of older versions don't say it.
-        """
+        self._start = self.wanted.fetch.key
+        """Where the next page begins."""
 
     @property
     def _count(self) -> int:
@@ -146,7 +116,6 @@ class PendingRange(PendingQuestion):
     def renumber(self) -> None:
         """Ignore the pages that are still on their way."""
         super().renumber()
-        self._asked_start = self._start
         self._early.clear()
 
     def _ask_again(self) -> None:
@@ -157,7 +126,7 @@ class PendingRange(PendingQuestion):
 
     def choose_server(self, leader: KnownServer | None) -> KnownServer | None:
         """A stale read stays with its server, because another one may be behind its revision."""
-        if self._wanted.stale and self._server is not None and not self._server.unanswered_count:
+        if self.wanted.stale and self._server is not None and not self._server.unanswered_count:
             return self._server
         return super().choose_server(leader)
 
@@ -167,8 +136,8 @@ class PendingRange(PendingQuestion):
             self._turn_us = now_us
         super().send(now_us)
 
-    def _message_for(self, server: KnownServer, now_us: int) -> wire.Request:
-        (_, end, limit, keys_only), _, entries, stale, _, size_bytes, _ = self._wanted
+    def _message_for(self, _server: KnownServer, _now_us: int) -> wire.Request:
+        (_, end, limit, keys_only), _, entries, stale, _, size_bytes, _ = self.wanted
         limit = limit and min(limit - self._count, INTEGER_MAXIMUM)
         if self._first is not None:
             entries = entries or 0
@@ -180,24 +149,7 @@ class PendingRange(PendingQuestion):
             size_bytes = min(max(size_bytes - self._size_bytes, 0), LIST_PAGES_BYTES_MAXIMUM)
         fetch = new_tuple(Range, (self._start, end, limit, keys_only))
         fields = (self.number, stale, fetch, self._revision, entries, self._for_etcd, size_bytes)
-        request = new_tuple(wire.RangePages, fields)
-        if server.range_process is not None:
-            return request
-        return self._for_any_version(request, server, now_us)
-
-    def _for_any_version(
-        self, request: wire.RangePages, _server: KnownServer, _now_us: int
-    ) -> wire.Request:
-        return wire.RangeRequest(self._number_for_one_page(), *request[1:5])
-
-    @property
-    def _has_long_key(self) -> bool:
-        return max(len(self._start), len(self._wanted.fetch.end)) > KEY_BYTES_OLD + 1
-
-    def _number_for_one_page(self) -> int:
-        if self._start != self._asked_start:
-            self.renumber()
-        return self.number
+        return new_tuple(wire.RangePages, fields)
 
     # ---- answers
 
@@ -205,9 +157,7 @@ class PendingRange(PendingQuestion):
         """Process a page, and those that have waited for it."""
         timer = self.response_timer
         server = self.requests.roster.server_of(source) or (timer.server if timer else None)
-        if server is not None and type(answer) is wire.RangePage:
-            server.range_process = source.process
-        if (page := self._page_of(answer)) is None:
+        if type(answer) is not wire.RangePage:
             return
         if self._first is None:  # only the first page shows the round-trip time
             self._note_answer(source, now_us)
@@ -215,71 +165,56 @@ class PendingRange(PendingQuestion):
             self.requests.search.confirm(server)
         if self.window is not None:
             self.window.progress_us = now_us
-        if not self._fits(page):
-            if page.is_last:  # it may answer a request that could not name the revision
+        if not self._fits(answer):
+            if answer.is_last:  # it may answer a request that could not name the revision
                 self._ask_again()
-        elif self._is_probing and page.total > min(len(page.items), SHORT_READ_KEYS):
+        elif self._is_probing and answer.page.total > min(len(answer.page.keys), SHORT_READ_KEYS):
             self._is_probing = False
             self._wait_in(self._window("long", LONG_CALLS_AT_A_TIME, growth=1))
         else:
             # A repeated request can start a second series, with other ends of the pages. So a page
             # is used only if it begins exactly where the keys end so far.
-            self._early[page.start], self._server = page, server
+            self._early[answer.start], self._server = answer, server
             while not self.is_ended and (page := self._early.pop(self._start, None)):
                 if self._fits(page):
                     self._add(page, now_us)
 
-    def _fits(self, page: _Page) -> bool:
-        return page.is_of_old_list or self._revision in (0, page.revision)
+    def _fits(self, page: wire.RangePage) -> bool:
+        return self._revision in (0, page.revision)
 
-    def _page_of(self, answer: wire.Answer) -> _Page | None:
-        if type(answer) is wire.RangePage:
-            _, failure, revision, current, start, (total, _, records), _, is_last = answer
-            fields = (start, revision, self._items_of(answer), total, is_last, current, failure)
-            return new_tuple(_Page, (*fields, False, records))
-        if type(answer) is wire.RangeAnswer and self._for_etcd:
-            _, failure, current, (total, keys, records) = answer
-            start, revision = self._asked_start, self._revision or current
-            return _Page(start, revision, keys, total, True, current, failure, False, records)
-        return None
-
-    def _items_of(self, answer: wire.RangePage) -> Sequence[Any]:
-        return answer.page.keys
-
-    def _keep(self, page: _Page) -> None:
+    def _keep(self, answer: wire.RangePage) -> None:
         """Take the keys of a page that has some."""
-        keys, records, sink = tuple(page.items), page.records, self._wanted.sink
+        (_, keys, records), sink = answer.page, self.wanted.sink
         self._start = keys[-1] + b"\0"
-        if self._wanted.size_bytes:
+        if self.wanted.size_bytes:
             self._size_bytes += page_bytes(keys, records)
         if sink is None:
             self._items += map(key_value_of, keys, records)
             return
         assert self._first is not None
-        limit = self._wanted.fetch.limit
+        limit = self.wanted.fetch.limit
         room = limit and limit - self._sunk_count  # pages of two series can have more together
-        total = self._first.total - self._sunk_count
+        total = self._first.page.total - self._sunk_count
         self._is_stopped = not sink.add(Page(total, keys[:room], records[:room]))
         self._sunk_count += len(keys)
 
-    def _add(self, page: _Page, now_us: int) -> None:
+    def _add(self, page: wire.RangePage, now_us: int) -> None:
         if page.failure:
             # A new start gets a new revision, unless the caller has named one. Then it only helps
             # if another server has answered, which was behind.
             is_behind = self._first is not None and page.failure is Failure.FUTURE_REVISION
-            can_help = is_behind or not self._wanted.revision
-            if can_help and page.failure is not Failure.NOT_ENABLED:
+            if is_behind or not self.wanted.revision:
                 self._begin_again()
             else:
                 self.finish(self._failure(page))
             return
         is_first, self._first = self._first is None, self._first or page
-        self._revision = max(self._revision, page.revision)
-        self._more = 0 < len(page.items) < page.total
-        if page.items:
+        total, keys, _ = page.page
+        self._revision, self._more = page.revision, 0 < len(keys) < total
+        if keys:
             self._keep(page)
         if not self._needs_more:
-            self._complete(now_us)
+            self._complete()
             return
         self._turn_us = 0
         self._set_deadline(now_us)
@@ -290,23 +225,23 @@ class PendingRange(PendingQuestion):
 
     @property
     def _needs_more(self) -> bool:
-        limit, size_bytes, count = self._wanted.fetch.limit, self._wanted.size_bytes, self._count
+        limit, size_bytes, count = self.wanted.fetch.limit, self.wanted.size_bytes, self._count
         has_room = size_bytes is None or self._size_bytes < size_bytes or not count
         return self._more and has_room and not self._is_stopped and (limit is None or count < limit)
 
-    def _is_very_long(self, first: _Page) -> bool:
+    def _is_very_long(self, first: wire.RangePage) -> bool:
         """Only etcd's ranges are counted."""
-        count = min(first.total, self._wanted.fetch.limit or first.total)
-        is_whole = self._wanted.size_bytes is None and self.window is not None
-        return is_whole and count > VERY_LONG_READ_PAGES * len(first.items)
+        count = min(first.page.total, self.wanted.fetch.limit or first.page.total)
+        is_whole = self.wanted.size_bytes is None and self.window is not None
+        return is_whole and count > VERY_LONG_READ_PAGES * len(first.page.keys)
 
-    def _complete(self, _now_us: int) -> None:
+    def _complete(self) -> None:
         assert self._first is not None
-        items, first = self._items[: self._wanted.fetch.limit], self._first
-        fields = (first.failure, self._revision, first.current, items, first.total)
-        self.finish(new_tuple(RangeKeys, fields))
+        items, first = self._items[: self.wanted.fetch.limit], self._first
+        fields = (first.failure, self._revision, first.current, items, first.page.total)
+        self.finish(new_tuple(RangeKeys, (*fields, self.requests.roster.cluster)))
 
-    def _failure(self, page: _Page) -> Value | ClientError:
+    def _failure(self, page: wire.RangePage) -> Value | ClientError:
         return RangeKeys(page.failure, page.revision, page.current, (), 0)
 
     def _begin_again(self) -> None:
@@ -340,13 +275,13 @@ class PendingRange(PendingQuestion):
 
     @property
     def _may_wait_long(self) -> bool:
-        return bool(self._wanted.fetch.end)
+        return bool(self.wanted.fetch.end)
 
     def extend_deadline(self, now_us: int) -> bool:
         """The time of this page is over. A long read gets more time, if it has only waited for
         others that make progress. Returns whether it has.
         """
-        window, limit = self.window, self._wanted.fetch.limit
+        window, limit = self.window, self.wanted.fetch.limit
         is_short = self._is_probing or (limit is not None and limit <= SHORT_READ_KEYS)
         if window is None or is_short or not self._may_wait_long:
             return False
@@ -369,11 +304,7 @@ class PendingRange(PendingQuestion):
 
 
 class PendingList(PendingRange):
-    """The keys with a prefix, as `Item`s.
-
-    A replica of version 0.5.0 or older reads each page from its present keys. If they have changed
-    between the pages, the list asks for these changes at its end, and applies them.
-    """
+    """The keys with a prefix, as `Item`s."""
 
     _for_etcd = False
 
@@ -386,70 +317,21 @@ class PendingList(PendingRange):
         read = ReadRange(fetch, wanted.revision, entries, wanted.stale, wanted.server, size_bytes)
         super().__init__(submission, read, deadlines)
 
-    def _begin(self) -> None:
-        super()._begin()
-        self._oldest = INTEGER_MAXIMUM
-        """The lowest revision of a page, or that up to which `_changed` has all changes."""
-        self._changed: dict[bytes, Item | None] | None = None
-        """None unless it asks for the changes between its pages."""
-
     @property
     def _may_wait_long(self) -> bool:
         limit = self._list.limit
         return not self._list.is_one_page and (limit is None or limit > LIST_ITEMS_MAXIMUM)
 
-    @property
-    def _has_long_key(self) -> bool:
-        return max(len(self._list.prefix), len(self._list.after or b"")) > KEY_BYTES_OLD
-
-    def _for_any_version(
-        self, request: wire.RangePages, server: KnownServer, now_us: int
-    ) -> wire.Request:
-        wanted, limit = self._list, request.fetch.limit or INTEGER_MAXIMUM
-        after = wanted.after if self._start == self._wanted.fetch.key else self._start[:-1]
-        fields = (wanted.stale, wanted.prefix, after)
-        if request.size_bytes and self.requests.transport.is_pacing(server.address, now_us):
-            return wire.ListPages(self.number, *fields, limit, request.size_bytes)
-        return wire.List(self._number_for_one_page(), *fields, min(limit, LIST_ITEMS_MAXIMUM))
-
-    def _page_of(self, answer: wire.Answer) -> _Page | None:
-        if type(answer) is wire.ListAnswer:
-            start, is_last = self._asked_start, True
-        elif type(answer) is wire.ListPage:
-            start, is_last = range_after(self._list.prefix, answer.after)[0], answer.is_last
-        else:
-            return super()._page_of(answer)
-        total = len(answer.items) + answer.more
-        return _Page(start, answer.applied_index, answer.items, total, is_last, is_of_old_list=True)
-
-    def _items_of(self, answer: wire.RangePage) -> Sequence[Item]:
+    def _keep(self, answer: wire.RangePage) -> None:
         _, keys, records = answer.page
         revisions = map(index_of if answer.has_indexes else revision_of, records)
-        return [*map(item_of, keys, records, revisions)]
+        items = [*map(item_of, keys, records, revisions)]
+        self._items += items
+        self._start = keys[-1] + b"\0"
+        if self.wanted.size_bytes:
+            self._size_bytes += sum([len(item.key) + len(item.value) for item in items])
 
-    def _keep(self, page: _Page) -> None:
-        self._items += page.items
-        self._start = page.items[-1].key + b"\0"
-        if self._wanted.size_bytes:
-            self._size_bytes += sum([len(item.key) + len(item.value) for item in page.items])
-
-    def _add(self, page: _Page, now_us: int) -> None:
-        wanted = self._list
-        if page.is_of_old_list and wanted.revision not in (0, page.revision):
-            if not wanted.continues:
-                name = self._server and (self._server.name or self._server.address)
-                text = TEXTS[wire.RefusalReason.NOT_SUPPORTED]
-                text = text.format(
-                    member=name or "a member", version=VERSIONS_WITHOUT[ONE_REVISION]
-                )
-                self.finish(NotDone(f"not done: the read names a revision, and {text}"))
-                return
-            if self._first is None:
-                self._revision = 0
-        self._oldest = min(self._oldest, page.revision)
-        super()._add(page, now_us)
-
-    def _failure(self, page: _Page) -> ClientError:
+    def _failure(self, page: wire.RangePage) -> ClientError:
         if page.failure is Failure.FUTURE_REVISION:
             return FutureRevision(
                 f"not done: revision {page.revision} does not exist yet. The current one is"
@@ -464,56 +346,8 @@ class PendingList(PendingRange):
             f" The current one is {page.current}. {advice}"
         )
 
-    def _complete(self, now_us: int) -> None:
-        if self._oldest < self._revision:
-            self._changed = {}
-            self._set_deadline(now_us)
-            self._ask_again()
-        else:
-            self._finish_list()
-
-    def _finish_list(self) -> None:
+    def _complete(self) -> None:
         items, cluster = tuple(self._items[: self._list.limit]), self.requests.roster.cluster
         # Pages of two series can have more keys together than each series would have sent.
         more = (self._more or len(items) < len(self._items)) and self._list.is_one_page
-        self.finish(Listing(items, self._revision, self._oldest, cluster, more))
-
-    # ---- the changes between the pages of an older replica
-
-    def send(self, now_us: int) -> None:
-        """Version 0.1.0 has no watches. It answers all else, and its pages are used as they are."""
-        server = self._server
-        if self._changed is not None and self.tries >= UNANSWERED_MAXIMUM and server is not None:
-            if not self.is_for_leader or (server.answered_us or 0) > self.asked_us:
-                self._finish_list()
-                return
-        super().send(now_us)
-
-    def _message_for(self, server: KnownServer, now_us: int) -> wire.Request:
-        if self._changed is None:
-            return super()._message_for(server, now_us)
-        return wire.WatchRequest(self.number, self._list.prefix, self._oldest, 0)
-
-    def receive(self, source: Source, answer: wire.Answer, now_us: int) -> None:
-        """Process a page, or changes. Raises DecodeError."""
-        if self._changed is None:
-            super().receive(source, answer, now_us)
-        elif type(answer) is not wire.WatchAnswer or answer.begins_after > self._oldest:
-            self._begin_again()
-        elif answer.revision > self._oldest:  # otherwise that replica is behind, and is asked again
-            changes = answer.changes and decode_changes(
-                answer.changes, self._oldest, answer.revision
-            )
-            for key, value, revision, *_ in changes or ():
-                is_read = key >= self._wanted.fetch.key and (key < self._start or not self._more)
-                if is_read and revision <= self._revision:
-                    self._changed[key] = None if value is None else Item(key, value, revision)
-            self._oldest = min(answer.revision, self._revision)
-            if self._oldest == self._revision:
-                merged = {item.key: item for item in self._items} | self._changed
-                self._items, self._changed = sorted(filter(None, merged.values())), None
-            if self._changed is None and not self._needs_more:
-                self._finish_list()
-            else:
-                self._set_deadline(now_us)
-                self._ask_again()
+        self.finish(Listing(items, self._revision, self._revision, cluster, more))

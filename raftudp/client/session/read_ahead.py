@@ -91,7 +91,7 @@ class ReadAhead:
             return False
         assert asked.watch is not None
         if isinstance(value, Listing) and value.cluster is not None:
-            following = ReadChanges(asked.prefix, value.cluster, value.first_applied_index, WAIT_MS)
+            following = ReadChanges(asked.prefix, value.cluster, value.revision, WAIT_MS)
         elif isinstance(value, Changes) and isinstance(asked, ReadChanges):
             following = ReadChanges(asked.prefix, asked.cluster, value.revision, WAIT_MS)
         else:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Final
 
 from raftudp.client.session.roster import KnownServer
-from raftudp.compat.levels import VERSIONS_WITHOUT
 from raftudp.errors import NoAnswer
 from raftudp.wire.client_messages import RefusalReason
 
@@ -87,7 +86,7 @@ TEXTS: Final = {
         " create a new one)"
     ),
     RefusalReason.NOT_SUPPORTED: (
-        "{member} runs {version}, which does not support this: finish the update"
+        "{member} runs a version that does not support this: finish the update"
     ),
     RefusalReason.STORE_FULL: (
         "the store is full, and this write adds data. Delete keys that are not needed, or restart"
@@ -129,11 +128,8 @@ def overloaded(server: KnownServer) -> NoAnswer:
     return NoAnswer(f"{name} {OVERLOAD}, and refused the request. {_SEND_LESS}", "slow")
 
 
-def refusal_text(
-    server: KnownServer, reason: RefusalReason, member: str = "", level: int = 0
-) -> str:
-    """Which server refused a request and why, or which `member` does not support a `level`."""
+def refusal_text(server: KnownServer, reason: RefusalReason, member: str = "") -> str:
+    """Which server refused a request and why, or which `member` does not support it."""
     if reason in OF_VERSIONS:
-        version = VERSIONS_WITHOUT.get(level)
-        return TEXTS[reason].format(member=member or "a member", version=version)
+        return TEXTS[reason].format(member=member or "a member")
     return f"{server.name or server.address} refused the request: {TEXTS[reason]}"

@@ -43,19 +43,12 @@ class RequestKind(NamedTuple):
 REQUESTS: Final[dict[type[wire.Request], RequestKind]] = {
     wire.Write: RequestKind((wire.WriteAnswer, wire.Called), Receiver.LEADER, Scope.STORE),
     wire.Read: RequestKind((wire.ReadAnswer,), Receiver.LEADER, Scope.STORE),
-    wire.List: RequestKind((wire.ListAnswer, wire.RangePage), Receiver.LEADER, Scope.STORE),
-    wire.ListPages: RequestKind((wire.ListPage, wire.RangePage), Receiver.LEADER, Scope.STORE),
     wire.Ask: RequestKind((wire.AskAnswer,), Receiver.LEADER, Scope.STORE),
     wire.LifetimeRequest: RequestKind((wire.LifetimeAnswer,), Receiver.LEADER, Scope.STORE),
     wire.Backup: RequestKind((wire.BackupBlock,), Receiver.LEADER, Scope.STORE),
-    wire.WatchRequest: RequestKind(
-        (wire.WatchPage, wire.WatchAnswer, wire.LockTurn), Receiver.ANY, Scope.STORE
-    ),
+    wire.WatchRequest: RequestKind((wire.WatchPage, wire.LockTurn), Receiver.ANY, Scope.STORE),
     wire.ContinueWatch: RequestKind((wire.WatchPage,), Receiver.ANY, Scope.STORE),
     wire.RangePages: RequestKind((wire.RangePage,), Receiver.LEADER, Scope.STORE),
-    wire.RangeRequest: RequestKind(
-        (wire.RangeAnswer, wire.RangePage), Receiver.LEADER, Scope.STORE
-    ),
     wire.TxnRequest: RequestKind((wire.TxnAnswer,), Receiver.LEADER, Scope.STORE),
     wire.LeaseRequest: RequestKind(
         (wire.LeaseAnswer, wire.RenewalAnswer), Receiver.LEADER, Scope.STORE

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from functools import cached_property
 from itertools import count
 from random import Random
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from raftudp.client.session.request_table import SCOPES, Scope
-from raftudp.client.session.timers import Timer, Timers, retry_us
+from raftudp.client.session.timers import Timer, Timers
 from raftudp.congestion.path import NEVER
 from raftudp.congestion.runs import Run
 from raftudp.consensus.vocabulary import Cluster
@@ -16,14 +17,10 @@ from raftudp.limits import TRANSFER_BYTES_PER_PEER_MAXIMUM, TRANSFER_SILENCE_US
 from raftudp.wire.client_messages import PACED, Part, PartsArrived, PartsReceived, Request
 from raftudp.wire.codec import encode_request
 from raftudp.wire.part_sender import OutgoingParts, PartSender
-from raftudp.wire.parts import PartReceiver, TransferKey, Unacknowledged, first_part
+from raftudp.wire.parts import PartReceiver, Unacknowledged, first_part
 
-UNANSWERED_MAXIMUM: Final = 6
-"""How often an acknowledgement is repeated for a replica up to version 0.4."""
-GAP_PAUSE_US: Final = 5_000
-"""Such a replica sends the missing parts again for each acknowledgement. So gaps are reported to it
-only after this pause.
-"""
+if TYPE_CHECKING:
+    from raftudp.compat.replicas.pulled_parts import PulledParts
 
 
 class Outgoing(NamedTuple):
@@ -111,17 +108,6 @@ class _PartedDelivery(Delivery):
         self._sender.cancel(self._message)
 
 
-class _Reminder:
-    """The timer that repeats the acknowledgement of one answer."""
-
-    def __init__(self, server: str) -> None:
-        self.server = server
-        self.timer: Timer | None = None
-        self.unanswered_count = 0
-        self.is_pausing = False
-        """Whether a gap waits to be reported."""
-
-
 class RequestTransport:
     """Sends the requests of one client, and puts its answers together."""
 
@@ -153,7 +139,6 @@ class RequestTransport:
         """By server and process."""
         self._latest_parts: dict[str, tuple[int, bool]] = {}
         """By server: when its latest part arrived, and whether that was `PACED`."""
-        self._reminders: dict[TransferKey, _Reminder] = {}
 
     def take_outgoing(self, now_us: int) -> list[Outgoing]:
         """The messages to send now: small requests, acknowledgements, and then parts."""
@@ -257,7 +242,7 @@ class RequestTransport:
             if body is not None:  # the program may end now
                 self._unacknowledged.due_us = now_us
         else:
-            self._pull(server, (process, part.transfer), now_us)
+            self._pulled.pull(server, (process, part.transfer), now_us)
         return body
 
     def is_receiving_from(self, server: str, since_us: int) -> bool:
@@ -266,46 +251,14 @@ class RequestTransport:
         return latest is not None and latest[0] >= since_us
 
     def is_pacing(self, server: str, now_us: int) -> bool:
-        """Whether the server has just shown that its version is 0.5 or later. It answers a repeated
-        request only once, knows `ListPages`, and keeps blocks of a backup for a client that asks
-        ahead.
+        """Whether the server has just shown that it paces its parts. Then it answers a repeated
+        request only once, and keeps blocks of a backup for a client that asks ahead.
         """
         heard_us, is_paced = self._latest_parts.get(server, (0, False))
         return is_paced and now_us - heard_us < TRANSFER_SILENCE_US
 
-    # ---- answers of replicas up to version 0.4. They send parts only when they get an
-    # acknowledgement, so the client must repeat it.
+    @cached_property
+    def _pulled(self) -> PulledParts:
+        from raftudp.compat.replicas.pulled_parts import PulledParts
 
-    def _pull(self, server: str, key: TransferKey, now_us: int) -> None:
-        if key not in self._receiver:
-            self._unacknowledged.add((server, key[0]), key[1], 0, now_us)
-            ended = self._reminders.pop(key, None)
-            if ended is not None and ended.timer is not None:
-                ended.timer.cancel()
-            return
-        reminder = self._reminders.setdefault(key, _Reminder(server))
-        reminder.unanswered_count = 0
-        arrived = self._receiver.arrived(key)
-        if not arrived & (arrived + 1):  # no gap
-            self._ask_for_more(key, reminder, now_us)
-        elif not reminder.is_pausing:
-            reminder.is_pausing = True
-            self._remind_at(now_us + GAP_PAUSE_US, key, reminder)
-
-    def _ask_for_more(self, key: TransferKey, reminder: _Reminder, now_us: int) -> None:
-        self._unacknowledged.add((reminder.server, key[0]), key[1], 0, now_us)
-        reminder.is_pausing = False
-        self._remind_at(now_us + retry_us(reminder.unanswered_count, self._random), key, reminder)
-
-    def _remind_at(self, when_us: int, key: TransferKey, reminder: _Reminder) -> None:
-        def remind(now_us: int) -> None:
-            reminder.unanswered_count += 1
-            if reminder.unanswered_count <= UNANSWERED_MAXIMUM:
-                self._ask_for_more(key, reminder, now_us)
-            else:
-                self._receiver.drop(key)
-                del self._reminders[key]
-
-        if reminder.timer is not None:
-            reminder.timer.cancel()
-        reminder.timer = self._timers.schedule(when_us, remind)
+        return PulledParts(self._receiver, self._unacknowledged, self._timers, self._random)

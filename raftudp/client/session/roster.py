@@ -63,8 +63,8 @@ class KnownServer:
         """Requests in a row that were not answered."""
         self.told_cluster: Cluster | None = None
         """The cluster of its latest answer."""
-        self.range_process: bytes | None = None
-        """Its process, if that has shown that it knows `RangePages`. The next one may not."""
+        self.checked_process: bytes | None = None
+        """Its process, if that has shown that it speaks the protocol of this version."""
 
 
 class Roster:
@@ -116,8 +116,6 @@ class Roster:
             server.unanswered_count = 0
             server.told_cluster = source.cluster
             server.name = source.identity.name
-            if server.range_process != source.process:
-                server.range_process = None
             if refusal is not None:
                 self._note(server, refusal)
         return refusal is None
@@ -241,8 +239,6 @@ class Roster:
     def went_unanswered(self, server: KnownServer) -> None:
         """Record that a request to this server was not answered in time."""
         server.unanswered_count += 1
-        if server.unanswered_count > 1:
-            server.range_process = None
         self._newly_silent.add(server.address)
         if not server.configured and server.unanswered_count >= UNANSWERED_MAXIMUM:
             self._drop(server)

@@ -35,10 +35,10 @@ from raftudp.client.session.response_timer import ResponseTimer, SentRequest
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.client.session.window import Window
 from raftudp.common.quick import new_tuple
-from raftudp.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.encoding.keyspace import decode_result
 from raftudp.encoding.records import encode_command, encode_put
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, SessionExpired, StoreFull
+from raftudp.feature_level import FLOOR
 from raftudp.limits import (
     CLIENT_ID_BYTES_SHOWN,
     COMMANDS_PER_REQUEST_MAXIMUM,
@@ -61,7 +61,6 @@ from raftudp.store.commands import (
     RestoreMachine,
     Transaction,
     UseMachine,
-    level_of,
 )
 from raftudp.store.keys.commands import (
     Compare,
@@ -336,7 +335,9 @@ class Writes:
         write.window.add(write, now_us)
 
     def idle_session(self) -> WriteSession | None:
-        """The session of the next write, if nothing is pending."""
+        """The session of the next write, if nothing is pending and a put need not wait."""
+        if self._current.opened_at and self._gate.level < FLOOR:
+            return None
         return None if self._current.pending or self._requests.by_handle else self._current
 
     def take_over(
@@ -452,11 +453,7 @@ class Writes:
         while session.opened_at and (writes := window.take_new(now_us, session.room())):
             for write in writes:
                 operation = write.operation
-                if (
-                    type(operation) is not Put  # the most frequent operation
-                    or len(operation.key) > KEY_BYTES_OLD
-                    or len(operation.value) > VALUE_BYTES_OLD
-                ):
+                if type(operation) is not Put or self._gate.level < FLOOR:
                     if request := self._gate.request_for(operation, write.submitted_us):
                         self._held[write] = request
                         window.remove(write, is_answered=False)
@@ -808,7 +805,7 @@ class Writes:
         self._gate = FeatureGate(self._requests, self._feature_answered)
         for write in self._unfinished():
             assert write.handle is not None, "it was found by its handle"
-            if not level_of(write.operation) or write.may_have_arrived:
+            if write.may_have_arrived:
                 continue
             if _names_revision(write.operation):
                 self.finish(write, NotDone(RECOVERED))

@@ -13,7 +13,7 @@ from raftudp.simulation.schedules import transfer_schedules
 from raftudp.store.keys.visibility import View
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps
-from raftudp.wire.client_messages import ListPage, RangePage, RangePages
+from raftudp.wire.client_messages import RangePage, RangePages
 from raftudp.wire.part_sender import OutgoingParts, PartSender
 
 _read = range_requests._read
@@ -70,10 +70,9 @@ def _keep_the_transfer(
 
 @bug("pages-in-order-of-arrival", ["list"], script=transfer_schedules.pages_of_two_series)
 @replaces(PendingList, "receive")
-def _append_each_page(self: PendingList, _: Source, page: ListPage, now_us: int) -> None:
+def _append_each_page(self: PendingList, _: Source, page: RangePage, now_us: int) -> None:
     """A client adds each page to its list, wherever the page begins."""
-    if (read := self._page_of(page)) is not None:
-        self._add(read, now_us)
+    self._add(page, now_us)
 
 
 @bug(

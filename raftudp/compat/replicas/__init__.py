@@ -1,0 +1,1 @@
+"""A client of this version at replicas of earlier releases."""

@@ -1,0 +1,81 @@
+"""What a session does about replicas that have not said their version.
+
+Up to 0.6.0 only the status has it. That is asked for beside the first request, so no call waits
+for it. At a replica that is older than 0.6.0, all reads and writes end with an error. Backups,
+questions about servers and changes of members go on.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+from weakref import WeakKeyDictionary
+
+from raftudp.client.session.administrative_requests import PendingAction
+from raftudp.client.session.pending import PendingRequest, PendingRequests
+from raftudp.client.session.request_table import REQUESTS, Scope
+from raftudp.client.session.roster import KnownServer, Source
+from raftudp.client.session.writes import PendingWrite
+from raftudp.compat.replicas.floor import Floor
+from raftudp.compat.replicas.releases import is_too_old, too_old_text
+from raftudp.errors import NotDone
+from raftudp.wire import client_messages as wire
+
+ASK_AGAIN_US: Final = 100_000
+
+
+class OldReplicas:
+    """Of one session."""
+
+    def __init__(self, requests: PendingRequests) -> None:
+        self._requests = requests
+        self.floor: Final = Floor(requests)
+        self._versions: WeakKeyDictionary[KnownServer, tuple[bytes, str]] = WeakKeyDictionary()
+        """The process and the version in each server's latest status."""
+        self._ask_us: WeakKeyDictionary[KnownServer, int] = WeakKeyDictionary()
+        """When each server may be asked again."""
+
+    def ask_version(self, server: KnownServer, now_us: int) -> None:
+        """Ask for the status, unless that was just done or has shown a version that works."""
+        known = self._versions.get(server)
+        if (known is None or is_too_old(known[1])) and now_us >= self._ask_us.get(server, 0):
+            self._ask_us[server] = now_us + ASK_AGAIN_US
+            self._requests.send_once(server.address, wire.Status, now_us)
+
+    def takes(
+        self, server: KnownServer | None, source: Source, answer: wire.Answer, now_us: int
+    ) -> bool:
+        """See an answer before its request does. Returns whether the request must not get it."""
+        requests = self._requests
+        if server is not None:
+            if type(answer) is wire.StatusAnswer:
+                self._versions[server] = (source.process, answer.version)
+            process, version = self._versions.get(server, (None, ""))
+            if process != source.process:
+                self._versions.pop(server, None)
+                if server is requests.search.leader:
+                    self.ask_version(server, now_us)
+            elif is_too_old(version):
+                self._refuse_all(server, version)
+        request = requests.by_number.get(getattr(answer, "request", 0))
+        return request is not None and self.floor.holds(request, answer)
+
+    def _refuse_all(self, server: KnownServer, version: str) -> None:
+        requests = self._requests
+        text = f"not done: {too_old_text(server.name or server.address, version)}"
+        leads = server is requests.search.leader
+        for write in list(requests.by_handle.values()) if leads else ():
+            if isinstance(write, PendingWrite) and not write.may_have_arrived:
+                write.writes.finish(write, NotDone(text))
+        for request in requests:
+            timer = request.response_timer
+            is_there = leads if request.is_for_leader else timer and timer.server is server
+            if is_there and not _works_anywhere(request):
+                request.finish(NotDone(text))
+        if leads and not any(one.waits_for_leader for one in requests.by_handle.values()):
+            requests.search.leader = None  # the next call finds out whether it was upgraded
+
+
+def _works_anywhere(request: PendingRequest) -> bool:
+    if isinstance(request, PendingAction):
+        return not isinstance(request.action, wire.RaiseLevel | wire.StartMachine)
+    return request.kind.scope is not Scope.STORE or request.kind is REQUESTS[wire.Backup]

@@ -1,0 +1,82 @@
+"""Large answers of replicas up to version 0.4, for `status`, `why` and `backup`.
+
+They send parts only when they get an acknowledgement, so the client must repeat it.
+"""
+
+from __future__ import annotations
+
+from random import Random
+from typing import Final
+
+from raftudp.client.session.timers import Timer, Timers, retry_us
+from raftudp.wire.parts import PartReceiver, TransferKey, Unacknowledged
+
+UNANSWERED_MAXIMUM: Final = 6
+"""How often an acknowledgement is repeated for a replica up to version 0.4."""
+GAP_PAUSE_US: Final = 5_000
+"""Such a replica sends the missing parts again for each acknowledgement. So gaps are reported to it
+only after this pause.
+"""
+
+
+class _Reminder:
+    """The timer that repeats the acknowledgement of one answer."""
+
+    def __init__(self, server: str) -> None:
+        self.server = server
+        self.timer: Timer | None = None
+        self.unanswered_count = 0
+        self.is_pausing = False
+        """Whether a gap waits to be reported."""
+
+
+class PulledParts:
+    """The answers of one session that are not complete yet."""
+
+    def __init__(
+        self,
+        receiver: PartReceiver,
+        unacknowledged: Unacknowledged[tuple[str, bytes]],
+        timers: Timers,
+        random: Random,
+    ) -> None:
+        self._receiver = receiver
+        self._unacknowledged = unacknowledged
+        self._timers = timers
+        self._random = random
+        self._reminders: dict[TransferKey, _Reminder] = {}
+
+    def pull(self, server: str, key: TransferKey, now_us: int) -> None:
+        """A part has arrived. Ask for the next ones."""
+        if key not in self._receiver:
+            self._unacknowledged.add((server, key[0]), key[1], 0, now_us)
+            ended = self._reminders.pop(key, None)
+            if ended is not None and ended.timer is not None:
+                ended.timer.cancel()
+            return
+        reminder = self._reminders.setdefault(key, _Reminder(server))
+        reminder.unanswered_count = 0
+        arrived = self._receiver.arrived(key)
+        if not arrived & (arrived + 1):  # no gap
+            self._ask_for_more(key, reminder, now_us)
+        elif not reminder.is_pausing:
+            reminder.is_pausing = True
+            self._remind_at(now_us + GAP_PAUSE_US, key, reminder)
+
+    def _ask_for_more(self, key: TransferKey, reminder: _Reminder, now_us: int) -> None:
+        self._unacknowledged.add((reminder.server, key[0]), key[1], 0, now_us)
+        reminder.is_pausing = False
+        self._remind_at(now_us + retry_us(reminder.unanswered_count, self._random), key, reminder)
+
+    def _remind_at(self, when_us: int, key: TransferKey, reminder: _Reminder) -> None:
+        def remind(now_us: int) -> None:
+            reminder.unanswered_count += 1
+            if reminder.unanswered_count <= UNANSWERED_MAXIMUM:
+                self._ask_for_more(key, reminder, now_us)
+            else:
+                self._receiver.drop(key)
+                del self._reminders[key]
+
+        if reminder.timer is not None:
+            reminder.timer.cancel()
+        reminder.timer = self._timers.schedule(when_us, remind)
