@@ -5,7 +5,7 @@ know. See raftudp/consensus/README.md#feature-levels.
 
 To add a level, add its constant, raise `LEVEL_SUPPORTED`, and say in `store.commands` which
 operations need the level. The log gets it when a client asks for it. `client.feature_gate` does
-so before the first of these operations. New clusters have it from the beginning.
+so before the first of these operations. New clusters begin at the floor.
 """
 
 from __future__ import annotations

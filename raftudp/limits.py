@@ -124,18 +124,16 @@ SNAPSHOT_PIECE_BYTES_MAXIMUM = 32 * KIB
 """The data of one piece. It is less if the path allows only less."""
 SNAPSHOT_PIECES_AHEAD_MAXIMUM = 16_384
 """The most pieces of a snapshot that a follower keeps after a missing one."""
+SNAPSHOT_PIECES_AHEAD_MINIMUM = 1_024
+"""It keeps so many, however large they are."""
 SNAPSHOT_RUNS_MAXIMUM = 64
 """The runs of pieces that one report lists."""
-SNAPSHOT_MISSING_MAXIMUM = 64
-"""The missing pieces that one report lists, before version 0.5.0."""
 SNAPSHOTS_PER_PROCESS_BITS = 24
 """The low bits of a snapshot's number, which count the snapshots of a process. The high bits are
 the term.
 """
-SNAPSHOT_WANTS_RUNS = 1 << (SNAPSHOTS_PER_PROCESS_BITS - 1)
-"""This bit of a snapshot's number says that its leader can read `PiecesReceived`. Older leaders
-count from 0, and never reach it.
-"""
+SNAPSHOT_NUMBER_FIRST = 1 << (SNAPSHOTS_PER_PROCESS_BITS - 1)
+"""Where this count begins."""
 SNAPSHOT_PIECES_MAXIMUM = 2**32
 SNAPSHOT_SLICE_BYTES = 64 * KIB
 """Keys and values in one record of a snapshot. A single larger one is a record by itself."""

@@ -22,14 +22,6 @@ values may be larger, and commands may check the rights on a lease's keys.
 """
 WHOLE_COMMANDS: Final = ONE_REVISION
 """From this level on, a command of any size is one entry."""
-LARGE_WINDOWS: Final = KEYSPACE
-"""A follower that supports this level keeps `limits.REORDER_BYTES_MAXIMUM` after a lost datagram.
-The log's own level does not matter for that.
-"""
-LEVELS_OF_NEW_CLUSTERS: Final = (ONE_REVISION, MACHINES)
-"""A new cluster has the first of these that all its members support. The second one is what
-versions 0.3.0 to 0.5.0 give it.
-"""
 VERSIONS_WITHOUT: Final = {
     TRANSACTIONS: "0.1.0",
     LEASES: "0.2.0 or older",

@@ -23,8 +23,6 @@ MESSAGE_BYTES_OLD = COMMAND_BYTES_OLD + 4 * KIB
 """These four hold for clients up to version 0.5.0, and in a log below the feature level 6."""
 ENTRY_DATA_BYTES_MAXIMUM = 768
 """Below the feature level 6, a larger command is several entries."""
-SNAPSHOT_PIECES_AHEAD_OLD = 1_024
-REORDER_BYTES_OLD = 1 * MIB
 
 assert LIST_BYTES_MAXIMUM + 32 * LIST_ITEMS_MAXIMUM <= MESSAGE_BYTES_OLD, "old clients read pages"
 assert max(CALL_BYTES_MAXIMUM, QUERY_RESULT_BYTES_MAXIMUM) + KIB <= COMMAND_BYTES_OLD

@@ -206,6 +206,14 @@ class PathMeasured(NamedTuple):
     """The largest encoded message that fits into one."""
 
 
+class TooOldPeersChanged(NamedTuple):
+    """These servers are running, and this version can't run beside theirs. The runtime drops their
+    messages.
+    """
+
+    names: frozenset[str]
+
+
 RuntimeInput: TypeAlias = (
     CommandsProposed
     | ReadRequested
@@ -229,6 +237,7 @@ RuntimeInput: TypeAlias = (
     | VoteSaving
     | ProcessPaused
     | PathMeasured
+    | TooOldPeersChanged
 )
 """Inputs that come from the server's own runtime."""
 Input: TypeAlias = MessageReceived | RuntimeInput

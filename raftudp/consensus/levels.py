@@ -8,13 +8,28 @@ from __future__ import annotations
 from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.state import State
 from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import ServerId
+from raftudp.consensus.vocabulary import ANY_INSTANCE, ServerId
 from raftudp.machines.numbers import can_replace
 
 
 def is_committed(state: State, level: int) -> bool:
     """Whether the log has this level for good."""
     return state.log.level_at(state.commit_index) >= level
+
+
+def too_old_members(state: State) -> tuple[str, ...]:
+    """The running members that the floor would shut out. While there is one, this server starts no
+    election and is not ready. Once the log has the floor, they only count as down.
+    """
+    names = state.too_old_peers
+    if not names or state.log.level >= state.floor:
+        return ()
+    if state.membership.members:
+        return tuple(member.name for member in state.membership.members if member.name in names)
+    # This server does not know the members yet. Another leader may still send it the log.
+    is_led_by_one = state.leader_seen is not None and state.leader_seen[0] in names
+    knows_no_other = state.cluster is None and state.cluster_seen is None
+    return tuple(sorted(names)) if is_led_by_one or knows_no_other else ()
 
 
 def obstacle(state: State, level: int, now_us: int) -> tuple[Refusal, str] | None:
@@ -72,6 +87,9 @@ def machine_obstacle(state: State, now_us: int) -> tuple[Refusal, str] | None:
 
 def note_outdated(state: State) -> None:
     """Report each follower once that does not support the log's level. It gets no data."""
+    for name in sorted(state.too_old_peers - state.too_old_reported):
+        state.note(Action.OUTDATED, ServerId(name, ANY_INSTANCE))
+    state.too_old_reported = state.too_old_peers
     level = state.log.level
     if not level:
         return

@@ -76,72 +76,51 @@ class AppendEntries(NamedTuple):
 
 
 class AppendEntriesResponse(NamedTuple):
-    """The answer to one AppendEntries: an acceptance or a rejection.
-
-    Three fields mean one thing in an acceptance and another in a rejection, because new facts had
-    to fit into the fields that older versions know. Create it with `acceptance` or `rejection`, and
-    read it through the properties.
+    """The answer to one AppendEntries: an acceptance or a rejection. Fields that do not apply
+    are 0.
     """
 
     term: Term
     round: int
     """0 if the answered message was of an earlier term."""
     success: bool
-    match_index_or_level: int
-    machine_or_rejected_index: int
+    match_index: Index
+    """In an acceptance: the last index that the message verified. The log may be longer."""
+    rejected_index: Index
+    """In a rejection: the `previous_log_index` at which the logs did not match."""
     hint_index: Index
     """In a rejection: the highest index whose term is not above the requested one (optimisation in
     section 5.3).
     """
-    level_or_hint_term: int
-
-    @property
-    def match_index(self) -> Index:
-        """In an acceptance: the last index that the message verified. The log may be longer."""
-        return self.match_index_or_level
-
-    @property
-    def machine(self) -> int:
-        """In an acceptance: the number of the state machine that the follower runs
-        (`raftudp.machines.numbers`). Versions without state machines send 0.
-        """
-        return self.machine_or_rejected_index
-
-    @property
-    def rejected_index(self) -> Index:
-        """In a rejection: the `previous_log_index` at which the logs did not match."""
-        return self.machine_or_rejected_index
-
-    @property
-    def hint_term(self) -> Term:
-        """In a rejection: the term at `hint_index`."""
-        return self.level_or_hint_term
-
-    @property
-    def level(self) -> int:
-        """The highest feature level that the follower supports. Versions without feature levels
-        send 0, and so does the rejection of an earlier term.
-        """
-        return self.level_or_hint_term if self.success else self.match_index_or_level
+    hint_term: Term
+    """In a rejection: the term at `hint_index`."""
+    level: int = 0
+    """With a round: the highest feature level that the follower supports."""
+    machine: int = 0
+    """In an acceptance: the number of the state machine that the follower runs
+    (`raftudp.machines.numbers`).
+    """
 
 
 def acceptance(
     term: Term, round_: int, match_index: Index, machine: int, level: int
 ) -> AppendEntriesResponse:
     """The answer that the follower's log matches the leader's up to `match_index`."""
-    return new_tuple(AppendEntriesResponse, (term, round_, True, match_index, machine, 0, level))
+    return new_tuple(
+        AppendEntriesResponse, (term, round_, True, match_index, 0, 0, 0, level, machine)
+    )
 
 
 def rejection(
     term: Term, round_: int, rejected_index: Index, hint: tuple[Index, Term], level: int
 ) -> AppendEntriesResponse:
     """The answer that the logs don't match at `rejected_index`, but may match at `hint`."""
-    return AppendEntriesResponse(term, round_, False, level, rejected_index, *hint)
+    return AppendEntriesResponse(term, round_, False, 0, rejected_index, *hint, level)
 
 
 def sign_of_life(answer: AppendEntriesResponse) -> AppendEntriesResponse:
     """What a follower can say at once, while `answer` waits for its disk: that it got this round in
-    this term. It is a rejection of index 0, from which no version concludes anything about the log.
+    this term. It is a rejection of index 0, which says nothing about the log.
     """
     return rejection(answer.term, answer.round, 0, (0, 0), answer.level)
 
@@ -318,23 +297,6 @@ class PiecesReceived(NamedTuple):
     """
 
 
-class InstallSnapshotResponse(NamedTuple):
-    """Replaces PiecesReceived if the leader or the follower is older than version 0.5.0."""
-
-    term: Term
-    round: int
-    """The latest round of the pieces that it answers."""
-    snapshot: int
-    received_below: int
-    """All pieces below this number have arrived."""
-    seen_below: int
-    """No piece from this number on has arrived."""
-    missing: tuple[int, ...]
-    """The missing pieces between these two numbers, in order. At most SNAPSHOT_MISSING_MAXIMUM. If
-    the list is full, nothing is known about later pieces.
-    """
-
-
 ElectionMessage: TypeAlias = (
     RequestVote | RequestVoteResponse | RequestPreVote | RequestPreVoteResponse | TimeoutNow
 )
@@ -359,7 +321,6 @@ Message: TypeAlias = (
     | FirstMembership
     | MembershipMessage
     | InstallSnapshot
-    | InstallSnapshotResponse
     | PiecesReceived
 )
 

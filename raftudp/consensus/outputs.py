@@ -223,3 +223,5 @@ class ServerStatus(NamedTuple):
     """
     level: int = 0
     """The feature level of the log, with the entries that are not committed yet."""
+    too_old_members: tuple[str, ...] = ()
+    """See `levels.too_old_members`."""

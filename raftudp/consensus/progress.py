@@ -11,8 +11,6 @@ from __future__ import annotations
 
 from enum import IntEnum
 
-from raftudp.compat.levels import LARGE_WINDOWS
-from raftudp.compat.limits import REORDER_BYTES_OLD
 from raftudp.congestion.path import Path
 from raftudp.consensus.entry_transfer import EntryTransfer
 from raftudp.consensus.snapshot_transfer import Cut, SnapshotTransfer
@@ -113,19 +111,12 @@ class Progress:
         """
         return not level or (self.level is not None and self.level >= level)
 
-    @property
-    def has_large_buffer(self) -> bool:
-        """Whether it is known to keep REORDER_BYTES_MAXIMUM after a lost datagram."""
-        return self.level is not None and self.level >= LARGE_WINDOWS
-
     def is_buffer_full(self, size_bytes: int) -> bool:
         """Whether the follower would drop one more message with entries of this size, if the oldest
         one were lost.
         """
         room_bytes = self.entries.unacknowledged_bytes + size_bytes + DATAGRAM_BYTES_MAXIMUM
-        return room_bytes > REORDER_BYTES_OLD and (
-            room_bytes > REORDER_BYTES_MAXIMUM or not self.has_large_buffer
-        )
+        return room_bytes > REORDER_BYTES_MAXIMUM
 
     def matched(self, index: Index, round_: int, now_us: int) -> bool:
         """Record that the follower's log matches up to `index`. Returns whether that is new.

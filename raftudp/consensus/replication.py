@@ -13,8 +13,6 @@ from collections.abc import Collection, Sequence
 from typing import TypeAlias
 
 from raftudp.common.quick import new_tuple
-from raftudp.compat.levels import WHOLE_COMMANDS
-from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.congestion.runs import datagram_count, run_of
 from raftudp.consensus.entry_transfer import SentMessage
 from raftudp.consensus.messages import (
@@ -43,27 +41,6 @@ ToFollower: TypeAlias = AppendEntries | EntryPiece
 """In place of an EntryPiece there may be a `Run` of them."""
 _Built: TypeAlias = dict[tuple[Index, Index], AppendEntries]
 """The messages of one step, by the arguments of `_build`."""
-
-
-def entries_of(term: int, commands: Sequence[bytes], level: int) -> list[Entry]:
-    """Make entries of commands, for a log with this feature level. Below `WHOLE_COMMANDS`, a
-    command that does not fit the smallest datagram becomes several entries.
-    """
-    entries: list[Entry] = []
-    for command in commands:
-        if level >= WHOLE_COMMANDS or len(command) <= ENTRY_DATA_BYTES_MAXIMUM:
-            entries.append(new_tuple(Entry, (term, EntryKind.COMMAND, command)))
-        else:
-            entries += _parts_of(term, command)
-    return entries
-
-
-def _parts_of(term: int, command: bytes) -> list[Entry]:
-    step = ENTRY_DATA_BYTES_MAXIMUM
-    parts = [command[i : i + step] for i in range(0, len(command), step)]
-    entries = [Entry(term, EntryKind.COMMAND_PART, part) for part in parts[:-1]]
-    entries.append(Entry(term, EntryKind.COMMAND, parts[-1]))
-    return entries
 
 
 # ---- the follower
@@ -202,7 +179,8 @@ def append_commands(state: State, commands: Sequence[bytes]) -> Index:
 
     The feature level need not be committed: a log that has these entries has its entry too.
     """
-    return append(state, entries_of(state.current_term, commands, state.log.level))
+    term, kind = state.current_term, EntryKind.COMMAND
+    return append(state, [new_tuple(Entry, (term, kind, command)) for command in commands])
 
 
 def resize(state: State, name: str, body_bytes: int) -> None:
@@ -457,9 +435,8 @@ def _next_new(state: State, progress: Progress) -> SentMessage | None:
     if progress.is_buffer_full(size_bytes):
         return None
     if size_bytes > room_bytes:
-        data = log.entry_at(first).data
-        # A log below `WHOLE_COMMANDS` has no such entry, so an older follower never gets a piece.
-        if type(data) is bytes and len(data) > ENTRY_DATA_BYTES_MAXIMUM:
+        _, kind, data = log.entry_at(first)
+        if kind is EntryKind.COMMAND and type(data) is bytes:
             piece_bytes = progress.body_bytes - ENTRY_PIECE_OVERHEAD_BYTES
             return SentMessage(first - 1, first, len(data), piece_bytes)
     return SentMessage(first - 1, last, size_bytes)

@@ -58,6 +58,7 @@ from raftudp.consensus.inputs import (
     SnapshotDamaged,
     SnapshotProduced,
     StopRequested,
+    TooOldPeersChanged,
     TransferRequested,
     VoteSaving,
 )
@@ -77,7 +78,6 @@ from raftudp.consensus.messages import (
     Evicted,
     FirstMembership,
     InstallSnapshot,
-    InstallSnapshotResponse,
     Leave,
     MayStop,
     MembershipMessage,
@@ -269,6 +269,7 @@ class Server:
             leader_seen=state.leader_seen,
             long_round_trip=timeouts.long_round_trip(state),
             level=state.log.level,
+            too_old_members=levels.too_old_members(state),
         )
 
     @property
@@ -358,7 +359,7 @@ class Server:
                 self._send_timeout_now(only_to=sender)
         elif isinstance(message, InstallSnapshot):
             self._on_install_snapshot(addressed, message, now_us)
-        elif isinstance(message, PiecesReceived | InstallSnapshotResponse):
+        elif isinstance(message, PiecesReceived):
             if self._check_term(message.term, now_us) and state.role is Role.LEADER:
                 progress = snapshotting.handle_response(state, sender, message, now_us)
                 if progress is not None:
@@ -438,7 +439,7 @@ class Server:
                 if (
                     self._check_term(message.term, now_us)
                     and state.role is Role.FOLLOWER
-                    and rollback_detection.may_take_part(state, now_us)
+                    and self._may_campaign(now_us)
                 ):
                     self._campaign(now_us)
             case FirstMembership():
@@ -679,6 +680,8 @@ class Server:
                 timeouts.discount_pause(self._state, duration_us, now_us)
             case PathMeasured(name, body_bytes):
                 replication.resize(self._state, name, body_bytes)
+            case TooOldPeersChanged(names):
+                self._note_too_old(names, now_us)
             case EntriesApplied(index, has_failed):
                 self._state.applied_index = index
                 self._state.failed_index = index + 1 if has_failed else 0
@@ -713,7 +716,7 @@ class Server:
         state = self._state
         match event:
             case OpenRequested(token):
-                self._open(token, now_us)
+                self._open(token)
             case CreateRequested():
                 self._create(event, now_us)
             case TransferRequested(token, target):
@@ -798,7 +801,7 @@ class Server:
         else:
             self._outputs.reads.append(ReadGrant(token, refusal))
 
-    def _open(self, token: Hashable, now_us: int) -> None:
+    def _open(self, token: Hashable) -> None:
         state = self._state
         if state.role is not Role.LEADER:
             self._answer(token, Refusal.EMPTY if state.role is Role.EMPTY else Refusal.NOT_LEADER)
@@ -928,7 +931,7 @@ class Server:
         if now_us >= state.election_deadline_us:
             if (
                 state.role is Role.LEARNER
-                or not rollback_detection.may_take_part(state, now_us)
+                or not self._may_campaign(now_us)
                 # The only member waits for no vote.
                 or (state.is_saving_vote and state.others())
             ):
@@ -1053,6 +1056,17 @@ class Server:
             state.membership_tokens.clear()
 
     # ---- helpers
+
+    def _may_campaign(self, now_us: int) -> bool:
+        state = self._state
+        return rollback_detection.may_take_part(state, now_us) and not levels.too_old_members(state)
+
+    def _note_too_old(self, names: frozenset[str], now_us: int) -> None:
+        """An election that has begun must not be won either: a leader raises the level at once."""
+        state = self._state
+        state.too_old_peers = names
+        if state.role in (Role.PRE_CANDIDATE, Role.CANDIDATE) and levels.too_old_members(state):
+            transitions.become_follower(state, now_us)
 
     def _campaign(self, now_us: int) -> None:
         state = self._state

@@ -9,18 +9,17 @@ from __future__ import annotations
 from collections import deque
 from typing import Final, NamedTuple
 
-from raftudp.compat.limits import SNAPSHOT_PIECES_AHEAD_OLD
 from raftudp.congestion.flight import Flight, single
 from raftudp.congestion.path import Path
 from raftudp.congestion.pieces import Progress
 from raftudp.congestion.ranges import Ranges
 from raftudp.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM
-from raftudp.consensus.messages import InstallSnapshotResponse, PiecesReceived
+from raftudp.consensus.messages import PiecesReceived
 from raftudp.consensus.vocabulary import Index, ServerId
 from raftudp.limits import (
     REORDER_BYTES_MAXIMUM,
-    SNAPSHOT_MISSING_MAXIMUM,
     SNAPSHOT_PIECES_AHEAD_MAXIMUM,
+    SNAPSHOT_PIECES_AHEAD_MINIMUM,
     SNAPSHOT_RUNS_MAXIMUM,
 )
 
@@ -31,18 +30,7 @@ EARLY_DIVISOR: Final = 50
 def pieces_ahead(piece_bytes: int) -> int:
     """How many pieces of this size a follower accepts from its first missing piece on."""
     count = min(REORDER_BYTES_MAXIMUM // max(1, piece_bytes), SNAPSHOT_PIECES_AHEAD_MAXIMUM)
-    return max(count, SNAPSHOT_PIECES_AHEAD_OLD)
-
-
-def as_runs(message: InstallSnapshotResponse) -> PiecesReceived:
-    """The report of a follower before version 0.5.0, in the present form."""
-    is_full = len(message.missing) == SNAPSHOT_MISSING_MAXIMUM
-    ends = message.missing[1:] if is_full else (*message.missing[1:], message.seen_below)
-    runs = [(gap + 1, end) for gap, end in zip(message.missing, ends, strict=False)]
-    bounds = tuple(bound for first, end in runs if first < end for bound in (first, end))
-    return PiecesReceived(
-        message.term, message.round, message.snapshot, message.received_below, bounds
-    )
+    return max(count, SNAPSHOT_PIECES_AHEAD_MINIMUM)
 
 
 class Cut(NamedTuple):
@@ -64,7 +52,6 @@ class SnapshotTransfer:
 
     __slots__ = (
         "_answered_round",
-        "_has_timed_out",
         "_is_moving",
         "_is_to_probe",
         "_pieces",
@@ -85,8 +72,6 @@ class SnapshotTransfer:
         self._pieces = Progress(0)
         self._answered_round = 0
         """The latest round in all answers."""
-        self._has_timed_out = False
-        """Whether no report has arrived since the latest timeout."""
         self._is_to_probe = False
         """Nothing is in flight and nothing was acknowledged: ask the follower what it has."""
         self._is_moving = True
@@ -122,7 +107,6 @@ class SnapshotTransfer:
         """Find the pieces that count as lost now."""
         for numbers in self.flight.take_lost(now_us):
             self._pieces.lost.add(numbers)
-            self._has_timed_out |= self.flight.path.may_probe
 
     def acknowledged(self, message: PiecesReceived, now_us: int) -> None:
         """Process a follower's report of its pieces."""
@@ -141,13 +125,7 @@ class SnapshotTransfer:
         arrived = [new for numbers in reported for new in known.acknowledge(numbers)]
         self.received_below = message.received_below
         self._is_moving = self._is_moving or bool(arrived)
-        is_in_vain = not self.flight.arrived(arrived, now_us) and self._has_timed_out
-        if is_in_vain and self.received_below in self.flight:
-            # An old follower reports no piece after its first gaps, so it can't confirm the probe.
-            # The first missing piece becomes the next probe.
-            self.flight.forget(single(self.received_below))
-            known.lost.add(single(self.received_below))
-        self._has_timed_out = False
+        self.flight.arrived(arrived, now_us)
 
     def heartbeat(self) -> None:
         """Called at each heartbeat. A follower drops a damaged snapshot silently, so a leader that
@@ -182,11 +160,6 @@ class IncomingSnapshot:
         """The latest runs of pieces that arrived one after the other: the first one, and the end.
         """
 
-    @property
-    def seen_below(self) -> int:
-        """The highest number that arrived, plus 1."""
-        return max((numbers.stop for numbers in self._arrived), default=0)
-
     def receive(self, numbers: range, round_: int, ahead: int) -> list[range]:
         """Record a run of pieces. Returns those that are new, and among the `ahead` pieces from the
         first missing one on.
@@ -209,15 +182,3 @@ class IncomingSnapshot:
     def runs(self) -> tuple[int, ...]:
         """For `PiecesReceived.runs`."""
         return tuple(bound for run in self._runs if run[1] > self.received_below for bound in run)
-
-    def missing(self) -> tuple[int, ...]:
-        """For `InstallSnapshotResponse.missing`."""
-        gaps: list[int] = []
-        expected = 0
-        for numbers in self._arrived:
-            room = SNAPSHOT_MISSING_MAXIMUM - len(gaps)
-            gaps.extend(range(expected, min(numbers.start, expected + room)))
-            if len(gaps) == SNAPSHOT_MISSING_MAXIMUM:
-                break
-            expected = numbers.stop
-        return tuple(gaps)

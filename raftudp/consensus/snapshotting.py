@@ -7,14 +7,11 @@ Once the snapshot is complete, the core replaces store and log by it.
 
 from __future__ import annotations
 
-from raftudp.compat.levels import LARGE_WINDOWS
-from raftudp.compat.limits import SNAPSHOT_PIECES_AHEAD_OLD
 from raftudp.congestion.runs import Run, only, piece_of
 from raftudp.consensus.inputs import SnapshotArrived, SnapshotDamaged, SnapshotProduced
 from raftudp.consensus.messages import (
     AppendEntriesResponse,
     InstallSnapshot,
-    InstallSnapshotResponse,
     Message,
     PiecesReceived,
     acceptance,
@@ -25,7 +22,6 @@ from raftudp.consensus.snapshot_transfer import (
     Cut,
     IncomingSnapshot,
     SnapshotTransfer,
-    as_runs,
     pieces_ahead,
 )
 from raftudp.consensus.state import OwnSnapshot, State
@@ -34,7 +30,6 @@ from raftudp.consensus.vocabulary import Index, Role, ServerId, SnapshotHead
 from raftudp.limits import (
     ENVELOPE_BYTES_MAXIMUM,
     SNAPSHOT_PIECE_OVERHEAD_BYTES,
-    SNAPSHOT_WANTS_RUNS,
 )
 
 # ---- the leader
@@ -113,7 +108,7 @@ def _runs_for(
     """The numbers of the pieces that may leave for one follower now, if `ready` pieces exist."""
     transfer, path = progress.snapshot, progress.path
     assert transfer is not None
-    ahead = pieces_ahead(piece_bytes) if progress.has_large_buffer else SNAPSHOT_PIECES_AHEAD_OLD
+    ahead = pieces_ahead(piece_bytes)
     must_yield = _is_quorum_waiting(state)
     runs = []
     while transfer.has_more(ready, ahead):
@@ -142,7 +137,7 @@ def _is_quorum_waiting(state: State) -> bool:
 
 
 def handle_response(
-    state: State, follower: ServerId, message: PiecesReceived | InstallSnapshotResponse, now_us: int
+    state: State, follower: ServerId, message: PiecesReceived, now_us: int
 ) -> Progress | None:
     """Process a follower's report of its pieces.
 
@@ -153,8 +148,7 @@ def handle_response(
         return None
     transfer = progress.snapshot
     if transfer is not None and transfer.snapshot == message.snapshot:
-        report = message if isinstance(message, PiecesReceived) else as_runs(message)
-        transfer.acknowledged(report, now_us)
+        transfer.acknowledged(message, now_us)
     return progress
 
 
@@ -200,31 +194,18 @@ def handle_pieces(
                 return []  # a late piece must not end the transfer of a newer snapshot
         incoming = state.incoming = IncomingSnapshot(leader, message.snapshot, message.index)
     state.has_new_pieces = True
-    ahead = SNAPSHOT_PIECES_AHEAD_OLD
-    if _reports_runs(state, incoming):
-        ahead = pieces_ahead(piece_bytes)
-    added = incoming.receive(numbers, message.round, ahead)
+    added = incoming.receive(numbers, message.round, pieces_ahead(piece_bytes))
     return [PieceReceived(leader, only(received, new)) for new in added]
 
 
-def _reports_runs(state: State, incoming: IncomingSnapshot) -> bool:
-    """Whether the leader and this server both have version 0.5.0 or later."""
-    has_asked = bool(incoming.snapshot & SNAPSHOT_WANTS_RUNS)
-    return has_asked and state.configuration.level >= LARGE_WINDOWS
-
-
-def respond(state: State) -> tuple[ServerId, PiecesReceived | InstallSnapshotResponse] | None:
+def respond(state: State) -> tuple[ServerId, PiecesReceived] | None:
     """Return one answer to all pieces of this step."""
     incoming, is_news = state.incoming, state.has_new_pieces
     state.has_new_pieces = False
     if not is_news or incoming is None or incoming.leader != state.leader:
         return None
     fields = state.current_term, incoming.round, incoming.snapshot, incoming.received_below
-    if _reports_runs(state, incoming):
-        return incoming.leader, PiecesReceived(*fields, incoming.runs())
-    return incoming.leader, InstallSnapshotResponse(
-        *fields, incoming.seen_below, incoming.missing()
-    )
+    return incoming.leader, PiecesReceived(*fields, incoming.runs())
 
 
 def install(

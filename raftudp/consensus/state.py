@@ -250,6 +250,10 @@ class State:
     """The term with which this process began."""
     body_bytes: dict[str, int] = field(default_factory=dict)
     """The latest `PathMeasured` for each name."""
+    too_old_peers: frozenset[str] = frozenset()
+    """The latest `TooOldPeersChanged`."""
+    too_old_reported: frozenset[str] = frozenset()
+    """Those of them that this server has reported as a leader."""
 
     # Volatile, on followers
     reorder_buffer: ReorderBuffer = field(default_factory=ReorderBuffer)

@@ -195,7 +195,12 @@ def give_up_leader(state: State, now_us: int) -> None:
     """The leader is silent, and this server can't start an election. It waits for the
     next leader.
     """
-    assert state.role is Role.LEARNER or state.rollback_check is not None or state.is_saving_vote
+    assert (
+        state.role is Role.LEARNER
+        or state.rollback_check is not None
+        or state.is_saving_vote
+        or state.too_old_peers
+    )
     state.leader = None
     _reset_election_timer(state, now_us)
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 VARIABLE: Final = "RAFTUDP_NATIVE"
 """The environment variable that disables the module."""
-INTERFACE: Final = 9
+INTERFACE: Final = 10
 """Must be equal to INTERFACE in native.h, so that a module built from older source is not used."""
 REBUILD: Final = (
     "install a C compiler and Python's headers (apt install gcc python3-dev), then install raftudp"

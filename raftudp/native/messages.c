@@ -370,20 +370,22 @@ static PyObject *decode_append_entries(Codec *codec, Reader *reader)
 
 static PyObject *decode_append_entries_response(Codec *codec, Reader *reader)
 {
-    uint64_t term, round, match_index, previous_index, hint_index, hint_term;
+    uint64_t term, round, match_index, rejected_index, hint_index, hint_term, level, machine;
     if (!read_number(reader, &term) || !read_number(reader, &round))
         return NULL;
     if (reader->at >= reader->end || (*reader->at != FALSE_BYTE && *reader->at != TRUE_BYTE))
         return NULL;
     int success = *reader->at++ == TRUE_BYTE;
-    if (!read_number(reader, &match_index) || !read_number(reader, &previous_index)
-        || !read_number(reader, &hint_index) || !read_number(reader, &hint_term))
+    if (!read_number(reader, &match_index) || !read_number(reader, &rejected_index)
+        || !read_number(reader, &hint_index) || !read_number(reader, &hint_term)
+        || !read_number(reader, &level) || !read_number(reader, &machine))
         return NULL;
     return instance_of(
-        codec->classes[APPEND_ENTRIES_RESPONSE], 7, PyLong_FromUnsignedLongLong(term),
+        codec->classes[APPEND_ENTRIES_RESPONSE], 9, PyLong_FromUnsignedLongLong(term),
         PyLong_FromUnsignedLongLong(round), PyBool_FromLong(success),
-        PyLong_FromUnsignedLongLong(match_index), PyLong_FromUnsignedLongLong(previous_index),
-        PyLong_FromUnsignedLongLong(hint_index), PyLong_FromUnsignedLongLong(hint_term));
+        PyLong_FromUnsignedLongLong(match_index), PyLong_FromUnsignedLongLong(rejected_index),
+        PyLong_FromUnsignedLongLong(hint_index), PyLong_FromUnsignedLongLong(hint_term),
+        PyLong_FromUnsignedLongLong(level), PyLong_FromUnsignedLongLong(machine));
 }
 
 static PyObject *decode_entry_piece(Codec *codec, Reader *reader)
@@ -451,7 +453,7 @@ static const struct {
     PyObject *(*decode)(Codec *codec, Reader *reader);
 } DECODERS[] = {
     {SERVER, 1, 7, decode_append_entries},
-    {SERVER, 2, 8, decode_append_entries_response},
+    {SERVER, 120, 10, decode_append_entries_response},
     {SERVER, 91, 11, decode_entry_piece},
     {SERVER, 92, 6, decode_entry_pieces_received},
     {REQUEST, 21, 4, decode_write},

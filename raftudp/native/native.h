@@ -11,7 +11,7 @@
 #include <stdint.h>
 
 /* Must be equal to INTERFACE in __init__.py. Increase both if a function or its arguments change. */
-#define INTERFACE 9
+#define INTERFACE 10
 
 /* Names that are looked up often: attributes, methods, and reasons for a refusal. */
 enum name_index {

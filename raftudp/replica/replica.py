@@ -20,6 +20,7 @@ from raftudp.consensus.inputs import (
     PathMeasured,
     ProcessPaused,
     StopRequested,
+    TooOldPeersChanged,
     TransferRequested,
     VoteSaving,
 )
@@ -157,6 +158,8 @@ class Replica:
         self._client_body_bytes = client_body_bytes or (lambda _: body_bytes)
         self._paths: dict[str, PathMeasured] = {}
         """The latest size for each server. Each new instance is told them."""
+        self.too_old_peers: frozenset[str] = frozenset()
+        """See `note_too_old`. Each new instance is told them."""
         self._compaction = compaction
         self._snapshot_files = snapshot_files
         self._data_bytes_maximum = data_bytes_maximum
@@ -188,6 +191,8 @@ class Replica:
         self._inputs: list[Input] = [] if self._ending is None else [self._ending]
         """Inputs for the next step, before all others."""
         self._inputs += self._paths.values()
+        if self.too_old_peers:
+            self._inputs.append(TooOldPeersChanged(self.too_old_peers))
         self._awaiting_sync: deque[_AwaitingSync] = deque()
         self._votes_awaiting_sync = 0
         """How many of these writes have the term and vote."""
@@ -296,6 +301,13 @@ class Replica:
         if self._paths.get(name) != measured:
             self._paths[name] = measured
             self._inputs.append(measured)
+
+    def note_too_old(self, names: frozenset[str]) -> None:
+        """The running servers whose messages are dropped because of their version, from the next
+        `handle` on.
+        """
+        self.too_old_peers = names
+        self._inputs.append(TooOldPeersChanged(names))
 
     def transfer_leadership(self, now_us: int) -> None:
         """Ask the core to hand leadership to the server with the most data. There may be none."""
@@ -643,7 +655,7 @@ class Replica:
         return self._server.status(now_us)
 
     def state(self, now_us: int) -> str:
-        """unformed, returning, ready, no-quorum, quorum-lost or total-loss.
+        """unformed, returning, ready, no-quorum, quorum-lost, total-loss or peers-too-old.
 
         See raftudp/docs/shell.md#states-of-a-server.
 
@@ -653,6 +665,13 @@ class Replica:
         return self._state_of(self._server.status(now_us))
 
     def _state_of(self, status: ServerStatus) -> str:
+        state = self._state_by_raft(status)
+        may_get_floor = state == replica_states.CATCHING_UP and status.leader is not None
+        if status.too_old_members and not may_get_floor:
+            return replica_states.PEERS_TOO_OLD
+        return state
+
+    def _state_by_raft(self, status: ServerStatus) -> str:
         if status.is_quorum_lost:
             return "quorum-lost"
         if status.cluster is None:

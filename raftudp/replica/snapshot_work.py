@@ -16,7 +16,7 @@ from raftudp.consensus.server import Server
 from raftudp.consensus.vocabulary import Cluster, ServerId, SnapshotHead
 from raftudp.limits import (
     SNAPSHOT_BACKLOG_BYTES,
-    SNAPSHOT_WANTS_RUNS,
+    SNAPSHOT_NUMBER_FIRST,
     SNAPSHOTS_PER_PROCESS_BITS,
 )
 from raftudp.replica.backup_requests import Backups
@@ -49,7 +49,7 @@ class SnapshotWork:
         self._state_machine = state_machine
         # The term is in the high bits. A server that restarts and leads again has a higher term, so
         # the numbers of snapshots never repeat.
-        number = server.status(0).term << SNAPSHOTS_PER_PROCESS_BITS | SNAPSHOT_WANTS_RUNS
+        number = server.status(0).term << SNAPSHOTS_PER_PROCESS_BITS | SNAPSHOT_NUMBER_FIRST
         self._outgoing = OutgoingSnapshots(state_machine, number)
         self._incoming = IncomingSnapshots(make_state_machine, budget, files)
         self._budget = budget

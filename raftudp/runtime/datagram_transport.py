@@ -5,7 +5,7 @@ what is sent, and counts both.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from raftudp.common.quick import new_tuple
@@ -25,6 +25,7 @@ from raftudp.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
 from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest
 from raftudp.runtime.application_datagrams import ApplicationDatagrams
 from raftudp.runtime.duplicate_process import DuplicateProcessWatch
+from raftudp.runtime.peer_versions import PeerVersions
 from raftudp.wire.batches import decrypt_batch, encrypt_answers, encrypt_messages
 from raftudp.wire.client_messages import (
     PROBE,
@@ -38,6 +39,7 @@ from raftudp.wire.client_messages import (
     PartsArrived,
     PartsReceived,
     Read,
+    Request,
     Write,
 )
 from raftudp.wire.codec import (
@@ -79,6 +81,9 @@ class DatagramTransport:
         self._datagram_bytes_maximum = datagram_bytes_maximum
         self._peer_paths = Paths(socket, datagram_bytes_maximum, self._probe_for_peer)
         self._client_paths = Paths(socket, datagram_bytes_maximum, self._probe_for_client)
+        self.versions: Final = PeerVersions(self._send_request)
+        self._translations: dict[str, Callable[[Message], Message] | None] = {}
+        """By a peer's name: the one for its process that was heard last."""
         self._has_path_news = False
         """Whether a peer has acknowledged a probe since the last `measure_paths`."""
         self._logged_bytes: dict[str, int] = {}
@@ -158,7 +163,7 @@ class DatagramTransport:
         self, opened: DecryptedDatagram, address: SocketAddress, arrivals: Arrivals, now_us: int
     ) -> None:
         if opened.kind is Kind.ANSWER and opened.receiver.instance_id == self._process:
-            self._take_acknowledgement(opened, now_us)
+            self._take_answer(opened, arrivals, now_us)
             return
         message = opened.message
         message_class, count = datagram_count(message)
@@ -172,9 +177,14 @@ class DatagramTransport:
             return
         if opened.kind is Kind.SERVER:
             self.duplicate_processes.observe(opened.sender, opened.process, now_us)
-            arrivals.addressed_messages.append(
-                AddressedMessage(opened.sender, opened.receiver, opened.cluster, message)
-            )
+            addressed = AddressedMessage(opened.sender, opened.receiver, opened.cluster, message)
+            if opened.process in self.versions.accepted:
+                self._translations[opened.sender.name] = self.versions.accepted[opened.process]
+                arrivals.addressed_messages.append(addressed)
+            elif self._is_of_my_cluster(opened):
+                self.versions.hold(opened.process, addressed, address, now_us)
+            else:
+                self.refused["misaddressed"] += count
             if self.cluster is None or opened.cluster in (None, self.cluster):
                 if isinstance(message, DiscoveryMessage):
                     self._addresses.add_if_unknown(opened.sender.name, message.address, now_us)
@@ -229,9 +239,11 @@ class DatagramTransport:
             return False
         if opened.kind is Kind.SERVER:
             return name == self._identity.name
+        return name in ("", self._identity.name) and self._is_of_my_cluster(opened)
+
+    def _is_of_my_cluster(self, opened: DecryptedDatagram) -> bool:
         named, mine = opened.cluster, self.cluster
-        is_mine = named is None or mine is None or named.cluster_id == mine.cluster_id
-        return name in ("", self._identity.name) and is_mine
+        return named is None or mine is None or named.cluster_id == mine.cluster_id
 
     # ---- sending
 
@@ -240,13 +252,17 @@ class DatagramTransport:
         dropped.
         """
         messages: list[tuple[tuple[SocketAddress, Route], Message]] = []
+        counted: list[tuple[SocketAddress, Message]] = []
         for sender, receiver, cluster, message in addressed_messages:
             address = self._addresses.address_of(receiver)
             if address is None:
                 self.without_address += datagram_count(message)[1]
                 continue
-            messages.append(((address, (Kind.SERVER, sender, receiver, cluster)), message))
-        self._count_sent(messages)
+            translate = self._translations.get(receiver.name)
+            sent = message if translate is None else translate(message)
+            messages.append(((address, (Kind.SERVER, sender, receiver, cluster)), sent))
+            counted.append((address, message))
+        self._count_sent(counted)
         by_address: dict[SocketAddress, list[Datagrams]] = {}
         for datagrams in encrypt_messages(self._encryptor, messages):
             by_address.setdefault(datagrams[1], []).append(datagrams)
@@ -326,17 +342,25 @@ class DatagramTransport:
 
     def _probe_for_peer(self, name: str, probe: Part) -> Datagram | None:
         """It is a client's request, because every version of a replica acknowledges that."""
-        me, receiver = ServerId("", self._process), ServerId(name, ANY_INSTANCE)
-        address = self._addresses.address_of(receiver)
-        if address is None:
-            return None
-        body = encode_request(probe)
-        return self._encryptor.encrypt(Kind.REQUEST, me, receiver, None, body), address
+        address = self._addresses.address_of(ServerId(name, ANY_INSTANCE))
+        return None if address is None else (self._encrypt_request(name, probe), address)
 
-    def _take_acknowledgement(self, opened: DecryptedDatagram, now_us: int) -> None:
+    # ---- this replica as a client of its peers
+
+    def _send_request(self, name: str, address: SocketAddress, request: Request) -> None:
+        self._socket.send_batch([(self._encrypt_request(name, request), address)])
+
+    def _encrypt_request(self, name: str, request: Request) -> bytes:
+        me, receiver = ServerId("", self._process), ServerId(name, ANY_INSTANCE)
+        return self._encryptor.encrypt(Kind.REQUEST, me, receiver, None, encode_request(request))
+
+    def _take_answer(self, opened: DecryptedDatagram, arrivals: Arrivals, now_us: int) -> None:
         answer = opened.message
         if answer is None:
             self.refused["malformed"] += 1
         elif isinstance(answer, PartsArrived | PartsReceived):
             self._peer_paths.acknowledge(opened.sender.name, answer, now_us)
             self._has_path_news = True
+        elif held := self.versions.handle_answer(opened.process, answer, now_us):
+            self._translations[opened.sender.name] = self.versions.accepted[opened.process]
+            arrivals.addressed_messages.extend(held)

@@ -83,6 +83,9 @@ class GracefulShutdown:
 
     def _may_end_now(self, status: ServerStatus) -> bool:
         """Whether the process may end now: the other replicas can continue without this one."""
+        keeps_data = status.cluster is None or self._last_copy_until_us == self.began_us
+        if status.too_old_members and status.leader is None and keeps_data:
+            return True  # they do so already, and no leader of theirs can permit the stop
         if status.cluster is None or not status.membership.is_filled_by(status.identity):
             return not self._may_be_listed(status)
         membership = status.membership

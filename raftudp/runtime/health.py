@@ -10,7 +10,15 @@ from raftudp.common.histogram import Histogram
 LIVE_WITHIN_US: Final = 5_000_000
 """An event loop without an iteration for this long is stuck."""
 ROLES: Final = ("leader", "candidate", "follower", "learner", "blank")
-STATES: Final = ("ready", "unformed", "returning", "no-quorum", "quorum-lost", "total-loss")
+STATES: Final = (
+    "ready",
+    "unformed",
+    "returning",
+    "no-quorum",
+    "quorum-lost",
+    "total-loss",
+    "peers-too-old",
+)
 
 
 class StatusSnapshot(NamedTuple):

@@ -24,7 +24,7 @@ EVENTS: Final[Mapping[Action, str]] = {
     Action.ALLOW: "A server that was removed may join the cluster again.",
     Action.MOVED: "{other} has a new address: {detail}.",
     Action.READDRESS: "The membership gets the new address of {other}.",
-    Action.OUTDATED: "{other} runs an older version, which can't read the data of this cluster."
+    Action.OUTDATED: "{other} runs a version that can't read the data of this cluster."
     " It gets no data until you update it.",
     Action.EVICT: "{other} lost data that it had acknowledged: its disk holds an old copy."
     " It must start empty.",
@@ -65,6 +65,7 @@ STATES: Final[Mapping[str, str]] = {
     "quorum-lost": "Quorum lost: a majority of the members lost their data."
     " Reads and writes are refused.",
     "total-loss": "Total loss: all servers are empty, and the data of the cluster is lost.",
+    replica_states.PEERS_TOO_OLD: "This replica can't run beside the version of other members.",
 }
 
 REFUSED: Final[Mapping[str, str]] = {

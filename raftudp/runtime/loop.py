@@ -182,6 +182,8 @@ class Loop:
             publisher.wakeups += 1
             publisher.datagrams_received += count_datagrams(datagrams)
             arrivals = self._transport.open_batch(datagrams, now_us)
+            if self._transport.versions.too_old != self._replica.too_old_peers:
+                self._replica.note_too_old(self._transport.versions.too_old)
             self._replica.handle(arrivals.addressed_messages, arrivals.requests, now_us)
             self._update_status(now_us)
         self._addresses.refresh(now_us)
@@ -193,6 +195,7 @@ class Loop:
             self._published_us = now_us
             publisher.publish(None if self._ended else self._shutdown, now_us)
             self._watch_gso(now_us)
+            self._transport.versions.watch(now_us)
         # Kubernetes does not update the mounted files of a pod that is stopping. The periodic tasks
         # would take them for wrong.
         is_due = (

@@ -24,7 +24,11 @@ WAITS_FOR_OTHERS: Final = "WaitsForOthers"
 MAY_HOLD_ONLY_COPY: Final = "MayHoldOnlyCopy"
 STOPPING: Final = frozenset({WAITS_FOR_OTHERS, MAY_HOLD_ONLY_COPY})
 """Reasons of a pod that was told to stop. Their Events say how to end it now."""
-REASONS_OF_STATES: Final = {"quorum-lost": "QuorumLost", "total-loss": "TotalLoss"}
+REASONS_OF_STATES: Final = {
+    "quorum-lost": "QuorumLost",
+    "total-loss": "TotalLoss",
+    "peers-too-old": "PeersTooOld",
+}
 """States in which only an administrator can help, and the reasons of their Events."""
 MESSAGE_LENGTH_MAXIMUM: Final = 1_024
 """In characters. Kubernetes refuses longer messages."""

@@ -20,6 +20,7 @@ from raftudp.runtime.disk_storage import DiskStorage
 from raftudp.runtime.graceful_shutdown import GracefulShutdown
 from raftudp.runtime.health import HealthState, StatusSnapshot, message_label
 from raftudp.runtime.history_age import HistoryAge
+from raftudp.runtime.peer_versions import too_old_finding
 from raftudp.runtime.pod_events import MAY_HOLD_ONLY_COPY, REASONS_OF_STATES, WAITS_FOR_OTHERS
 from raftudp.runtime.telemetry import Telemetry
 from raftudp.wire import replica_states
@@ -81,7 +82,10 @@ class StatusPublisher:
         replica, service = self._replica, self._replica.service
         status = replica.status(now_us)
         state = replica.state(now_us)
-        found = self._advise(state, status)
+        if state == replica_states.PEERS_TOO_OLD:
+            found = too_old_finding(status.too_old_members)
+        else:
+            found = self._advise(state, status)
         stopped = self._stopped_machine()
         if stopped is not None and state == replica_states.CATCHING_UP:
             found = stopped.finding(["this replica"])

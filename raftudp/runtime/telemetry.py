@@ -99,7 +99,7 @@ DATA_EVENTS: Final = {
 """For each fullness: the log level, the event, what it means, and what to do."""
 COMMIT_INTERVAL_US: Final = 1_000_000
 NO_QUORUM: Final = "no-quorum"
-LOST_STATES: Final = {"quorum-lost": logging.ERROR, "total-loss": logging.ERROR}
+ERROR_STATES: Final = frozenset({"quorum-lost", "total-loss", "peers-too-old"})
 
 
 class LogOutput:
@@ -302,7 +302,7 @@ class Telemetry:
         facts = {"removed": True} if is_removed else {}
         level = logging.WARNING if is_removed or lasts else logging.INFO
         self.log_event(
-            LOST_STATES.get(state, level),
+            logging.ERROR if state in ERROR_STATES else level,
             "state",
             message=STATES[state],
             state=state,

@@ -1,4 +1,4 @@
-"""States in `StatusAnswer.state` whose released text differs from the word in the manual.
+"""States in `StatusAnswer.state` that are used by name. Some differ from the manual's word.
 
 Scripts and dashboards compare these texts, so they stay.
 """
@@ -9,3 +9,5 @@ NOT_INITIALISED: Final = "unformed"
 """The replica is empty, and knows of no cluster."""
 CATCHING_UP: Final = "returning"
 """The replica gets the data that it lacks, and can't vote yet."""
+PEERS_TOO_OLD: Final = "peers-too-old"
+"""The upgrade has skipped a release, so the replica does not run beside the other members."""

@@ -7,8 +7,12 @@ function calls.
 
 from __future__ import annotations
 
+from typing import Any
+
+from raftudp.common.quick import new_tuple
+from raftudp.compat import peers
 from raftudp.consensus import messages
-from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse, Message
+from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
 from raftudp.consensus.vocabulary import MembershipPosition, ObservedState
 from raftudp.encoding.fields import address, boolean
 from raftudp.encoding.records import entries_from, membership_from, server_id_from
@@ -19,7 +23,6 @@ from raftudp.limits import (
     ENTRY_PIECES_MAXIMUM,
     ENTRY_RUNS_MAXIMUM,
     INTEGER_MAXIMUM,
-    SNAPSHOT_MISSING_MAXIMUM,
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
     SNAPSHOT_PIECES_MAXIMUM,
     SNAPSHOT_RUNS_MAXIMUM,
@@ -37,9 +40,9 @@ from raftudp.wire.field_checks import (
 
 
 def _append_entries(fields: tuple[object, ...]) -> AppendEntries:
-    if len(fields) != 6:
+    if len(fields) < 6:
         raise DecodeError("not an AppendEntries")
-    term, round_, previous_log_index, previous_log_term, leader_commit, entries = fields
+    term, round_, previous_log_index, previous_log_term, leader_commit, entries = fields[:6]
     if not (
         type(term) is int
         and type(round_) is int
@@ -65,28 +68,12 @@ def _append_entries(fields: tuple[object, ...]) -> AppendEntries:
 
 
 def _append_entries_response(fields: tuple[object, ...]) -> AppendEntriesResponse:
-    if len(fields) != 7:
+    if len(fields) < 9 or type(fields[2]) is not bool:
         raise DecodeError("not an AppendEntriesResponse")
-    term, round_, success, match_or_level, machine_or_index, hint_index, level_or_term = fields
-    if not (
-        type(term) is int
-        and type(round_) is int
-        and type(success) is bool
-        and type(match_or_level) is int
-        and type(machine_or_index) is int
-        and type(hint_index) is int
-        and type(level_or_term) is int
-        and 0 <= term <= INTEGER_MAXIMUM
-        and 0 <= round_ <= INTEGER_MAXIMUM
-        and 0 <= match_or_level <= INTEGER_MAXIMUM
-        and 0 <= machine_or_index <= INTEGER_MAXIMUM
-        and 0 <= hint_index <= INTEGER_MAXIMUM
-        and 0 <= level_or_term <= INTEGER_MAXIMUM
-    ):
-        raise DecodeError("not an AppendEntriesResponse")
-    return AppendEntriesResponse(
-        term, round_, success, match_or_level, machine_or_index, hint_index, level_or_term
-    )
+    for number in fields[:2] + fields[3:9]:
+        if type(number) is not int or not 0 <= number <= INTEGER_MAXIMUM:
+            raise DecodeError("not an AppendEntriesResponse")
+    return new_tuple(AppendEntriesResponse, fields[:9])
 
 
 def _discovery_response(response: messages.DiscoveryResponse) -> messages.DiscoveryResponse:
@@ -118,13 +105,14 @@ def _entry_pieces_received(report: messages.EntryPiecesReceived) -> messages.Ent
     return report
 
 
+_packed_response = record(peers.PackedResponse, success=boolean)
 _position = record(MembershipPosition, was_member=boolean)
 _piece_count = in_range(0, SNAPSHOT_PIECES_MAXIMUM)
 _piece_number = in_range(0, SNAPSHOT_PIECES_MAXIMUM - 1)
 
-MESSAGES: dict[int, Row[Message]] = {
+MESSAGES: dict[int, Row[Any]] = {
     1: (AppendEntries, _append_entries),
-    2: (AppendEntriesResponse, _append_entries_response),
+    2: (peers.PackedResponse, lambda fields: peers.unpacked(_packed_response(fields))),
     3: row(messages.RequestVote),
     4: row(messages.RequestVoteResponse, vote_granted=boolean),
     5: row(messages.RequestPreVote),
@@ -159,12 +147,6 @@ MESSAGES: dict[int, Row[Message]] = {
         count=_piece_count,
         data=bytes_up_to(SNAPSHOT_PIECE_BYTES_MAXIMUM),
     ),
-    18: row(
-        messages.InstallSnapshotResponse,
-        received_below=_piece_count,
-        seen_below=_piece_count,
-        missing=array_of(_piece_number, SNAPSHOT_MISSING_MAXIMUM),
-    ),
     19: row(messages.Stopping),
     27: row(messages.MayStop),
     90: row(
@@ -186,5 +168,6 @@ MESSAGES: dict[int, Row[Message]] = {
         piece_bytes=in_range(1, DATAGRAM_BYTES_MAXIMUM),
         runs=array_of(in_range(0, ENTRY_PIECES_MAXIMUM), 2 * ENTRY_RUNS_MAXIMUM),
     ),
+    120: (AppendEntriesResponse, _append_entries_response),
 }
-"""By type code. Fields that a row does not name are integers."""
+"""By type code. Fields that a row does not name are integers. Code 18 must not be used again."""

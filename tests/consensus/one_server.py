@@ -99,7 +99,7 @@ class OneServer:
         self.identity = identity("a")
         peers = tuple((name.lower(), address if name == "a" else f"{name}:6000") for name in names)
         # Feature levels have tests of their own.
-        settings = {"body_bytes": BODY_BYTES, "level": 0, **settings}
+        settings = {"body_bytes": BODY_BYTES, "level": 0, "floor": 0, **settings}
         configuration = ServerConfiguration(self.identity, peers, commit_notice_us=0, **settings)
         self.server = Server(configuration, Random(0), 0, disk)
         self.last = Outputs()
@@ -241,7 +241,9 @@ class OneServer:
         state = self.state
         match = state.log.last_index if match_index is None else match_index
         answered = state.round if round_ is None else round_
-        return AppendEntriesResponse(state.current_term, answered, True, match, machine, 0, level)
+        return AppendEntriesResponse(
+            state.current_term, answered, True, match, 0, 0, 0, level, machine
+        )
 
     def rejection(self, previous: int, hint: int, hint_term: int = 2) -> AppendEntriesResponse:
         """In the latest round, a follower's log does not match at `previous`. It may at `hint`."""

@@ -299,18 +299,6 @@ def test_the_leader_tells_of_a_follower_that_lacks_a_few_large_entries() -> None
     assert path_figures(status)[LAG_BYTES] == status.followers[1].lag_bytes
 
 
-def test_commands_are_whole_only_behind_the_entry_of_the_level() -> None:
-    """It need not be committed. A follower that is older again gets nothing."""
-    one = Leading(level=WHOLE_COMMANDS)
-    assert len(one.propose(COMMAND).entries) == 6
-    one.replicate("bc", level=WHOLE_COMMANDS)
-    one.give(LevelRequested("level", WHOLE_COMMANDS))
-    assert one.state.log.level_at(one.state.commit_index) < one.state.log.level == WHOLE_COMMANDS
-    one.acknowledge("c", match_index=one.state.commit_index, level=WHOLE_COMMANDS - 1)
-    assert len(one.propose(COMMAND).entries) == 1
-    assert one.receivers() == [identity("b")]
-
-
 def test_each_follower_gets_messages_of_its_own_size() -> None:
     """A large path needs no pieces."""
     one = Sending()

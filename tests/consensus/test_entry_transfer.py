@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.levels import LARGE_WINDOWS
-from raftudp.compat.limits import REORDER_BYTES_OLD
+from raftudp.consensus import replication
 from raftudp.consensus.entry_transfer import key_of
 from raftudp.consensus.inputs import LogCompacted
 from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
-from raftudp.limits import BODY_BYTES_MINIMUM
+from raftudp.limits import BODY_BYTES_MINIMUM, MIB, REORDER_BYTES_MAXIMUM
 from tests.consensus.leading import HEARTBEAT_MS, Leading
 from tests.consensus.one_server import OneServer, command, identity
 
@@ -74,15 +73,14 @@ def test_the_bytes_in_flight_to_a_follower_stay_within_its_window() -> None:
     assert one.sent(AppendEntries, "c") == []
 
 
-@pytest.mark.parametrize("level", [LARGE_WINDOWS - 1, LARGE_WINDOWS])
-def test_an_older_follower_is_sent_no_more_than_it_can_buffer(level: int) -> None:
+def test_a_follower_is_sent_no_more_than_it_can_buffer() -> None:
     """However large the window is."""
     one = Leading()
     progress = one.state.progress[identity("b")]
-    progress.level, progress.path.window_bytes = level, 2 * REORDER_BYTES_OLD
-    one.propose(bytes(REORDER_BYTES_OLD), bytes(100_000))
-    is_within = progress.entries.unacknowledged_bytes <= REORDER_BYTES_OLD
-    assert is_within == (level < LARGE_WINDOWS)
+    progress.path.window_bytes = 2 * REORDER_BYTES_MAXIMUM
+    replication.append_commands(one.state, [bytes(MIB)] * (REORDER_BYTES_MAXIMUM // MIB + 1))
+    one.give()
+    assert MIB < progress.entries.unacknowledged_bytes <= REORDER_BYTES_MAXIMUM
 
 
 def test_a_single_message_is_sent_twice_on_a_lossy_path() -> None:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.levels import KEYSPACE, ONE_REVISION
 from raftudp.consensus.inputs import (
     CommandsProposed,
     OpenRequested,
@@ -33,6 +32,7 @@ from raftudp.consensus.vocabulary import (
     MembershipPosition,
     Role,
 )
+from raftudp.feature_level import FLOOR
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, opened
 from tests.consensus.leading import Leading
 from tests.consensus.one_server import (
@@ -79,14 +79,16 @@ def test_a_surviving_server_continues_alone_with_its_whole_log() -> None:
     assert [entry.data for entry in one.last.committed[:2]] == [b"y", ALONE]
 
 
-@pytest.mark.parametrize("level", [KEYSPACE, ONE_REVISION])
+@pytest.mark.parametrize("level", [FLOOR - 1, FLOOR])
 def test_the_first_command_is_stored_with_the_new_epoch(level: int) -> None:
-    """So no crash comes between them. An older version could not read it."""
+    """So no crash comes between them. It needs the floor, which comes before it."""
     one = survivor()
+    one.state.configuration = one.state.configuration._replace(level=FLOOR, floor=FLOOR)
     one.state.log.append([Entry(2, EntryKind.LEVEL, level)])
     outputs = one.give(RecoverRequested("recover", SECOND, b"first"))
     assert outputs.joined_cluster == SECOND
-    assert (command(4, b"first") in outputs.entries) == (level == ONE_REVISION)
+    assert outputs.entries[-1] == command(4, b"first")
+    assert one.state.log.level == FLOOR
 
 
 def test_removed_names_stay_removed_in_the_new_epoch() -> None:

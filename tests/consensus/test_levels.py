@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.levels import KEYSPACE, LEASES, MACHINES
+from raftudp.compat.levels import KEYSPACE, MACHINES
 from raftudp.consensus.inputs import (
     Input,
     LevelRequested,
@@ -12,7 +12,6 @@ from raftudp.consensus.inputs import (
     MachineRequested,
     MessageReceived,
     OpenRequested,
-    RecoverRequested,
 )
 from raftudp.consensus.messages import (
     AppendEntries,
@@ -25,10 +24,9 @@ from raftudp.consensus.messages import (
 )
 from raftudp.consensus.outputs import Outputs, Proposal, Refusal
 from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Entry, EntryKind, Role
+from raftudp.consensus.vocabulary import Entry, EntryKind
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.machines.numbers import machine_number
-from raftudp.simulation.old_version import readable_messages
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, ScriptedCluster
 from tests.consensus.leading import Leading
 from tests.consensus.one_server import OneServer, command
@@ -137,6 +135,12 @@ def test_an_entry_that_is_truncated_does_not_count() -> None:
     assert one.state.log.level == 0
 
 
+def has_level(message: object) -> bool:
+    """Whether a message has an entry that raises the level."""
+    entries = message.entries if isinstance(message, AppendEntries) else ()
+    return any(entry.kind is EntryKind.LEVEL for entry in entries)
+
+
 class MixedCluster(ScriptedCluster):
     """A cluster in which some servers run a version without feature levels."""
 
@@ -153,7 +157,7 @@ class MixedCluster(ScriptedCluster):
             inputs = tuple(
                 one
                 for one in inputs
-                if not isinstance(one, MessageReceived) or readable_messages([one.addressed], 0)
+                if not isinstance(one, MessageReceived) or not has_level(one.addressed.message)
             )
         return super().step(name, *inputs)
 
@@ -166,7 +170,7 @@ def test_a_level_that_no_quorum_can_read_does_not_stop_the_cluster(seed: int) ->
 
     A must give up leadership, so that B or C can lead. The level was never committed.
     """
-    cluster = MixedCluster(seed=seed, level=1)
+    cluster = MixedCluster(seed=seed, level=1, floor=0)
     cluster.create_cluster()
     cluster.settle()
     cluster.elect("a")
@@ -225,9 +229,6 @@ def test_the_machine_is_named_when_every_member_runs_it() -> None:
     for machine in (0, later):
         one.acknowledge("b", level=MACHINES, machine=machine)
         one.acknowledge("c", level=MACHINES, machine=mine)
-    one.give(MachineRequested("token", b"command"))
-    assert list(one.last.entries) == [Entry(one.state.current_term, EntryKind.LEVEL, MACHINES)]
-    one.persist()
     for machine in (0, machine_number("Shop", 1)):
         one.acknowledge("b", level=MACHINES, machine=machine)
         assert_answer(one, MachineRequested("token", b"command"), Refusal.OTHER_MACHINE, member="b")
@@ -268,56 +269,6 @@ def test_answers_to_a_snapshot_name_the_state_machine() -> None:
     assert (answered.success, answered.machine) == (True, machine)
 
 
-def new_cluster(*heard: str, level: int = LEVEL_SUPPORTED) -> OneServer:
-    """A cluster that opens when these members have answered, and support this level."""
-    one = OneServer(level=LEVEL_SUPPORTED)
-    one.win()
-    one.replicate(heard, level=level)
-    one.give(OpenRequested("open"))
-    return one
-
-
-def beat(one: OneServer, *names: str, level: int = LEVEL_SUPPORTED) -> None:
-    """These members answer for a while."""
-    for _ in range(20):
-        one.replicate(names, level=level)
-        one.wait(50)
-
-
-def test_a_new_cluster_opens_with_the_level() -> None:
-    """So the first lock doesn't need all members."""
-    one = new_cluster("b", "c")
-    assert [entry.kind for entry in one.last.entries] == [EntryKind.OPEN, EntryKind.LEVEL]
-    assert one.state.log.level == LEVEL_SUPPORTED
-    beat(one, "b")
-    assert_answer(one, LevelRequested("token", LEASES), None)
-
-
-def test_a_new_cluster_does_not_wait_for_a_silent_member() -> None:
-    """It opens without it, and gets the level when the member answers."""
-    one = new_cluster("b")
-    beat(one, "b")
-    assert one.state.is_open and not one.state.log.level
-    beat(one, "b", "c")
-    assert one.state.log.level == LEVEL_SUPPORTED
-
-
-def test_a_new_cluster_with_an_old_version_keeps_its_level() -> None:
-    """Also when that member was updated: it can still go back, until a client needs the level."""
-    one = new_cluster("b", "c", level=1)
-    beat(one, "b", "c", level=1)
-    assert one.state.is_open and not one.state.log.level
-    beat(one, "b", "c")
-    assert not one.state.log.level
-
-
-def test_a_new_cluster_with_version_0_5_0_gets_what_that_version_gave_it() -> None:
-    """So its first lock does not need all members either, and it can go back."""
-    one = new_cluster("b", "c", level=KEYSPACE)
-    beat(one, "b", "c")
-    assert one.state.log.level == MACHINES
-
-
 @pytest.mark.parametrize(("level", "refusal"), [(None, None), (KEYSPACE, Refusal.NOT_SUPPORTED)])
 def test_a_recovery_does_not_wait_for_silent_members(
     level: int | None, refusal: Refusal | None
@@ -333,26 +284,3 @@ def test_a_recovery_does_not_wait_for_silent_members(
     one.give(LevelRequested("token", LEVEL_SUPPORTED))
     assert one.last.proposals[0].refusal is (refusal or Refusal.NOT_READY)
     assert one.state.log.level == (0 if refusal else LEVEL_SUPPORTED)
-
-
-def test_only_the_leader_that_created_the_cluster_raises_the_level() -> None:
-    """Otherwise every update of an old cluster would raise it, and nobody could go back."""
-    one = new_cluster("b")
-    beat(one, "b")
-    one.follow(term=one.state.current_term + 1)
-    one.win()
-    beat(one, "b", "c")
-    assert one.state.is_open and not one.state.log.level
-
-
-def test_a_recovery_does_not_raise_the_level_by_itself() -> None:
-    """Replicas that join may run an old version. Only `recover` knows that, and asks for it."""
-    one = new_cluster("b")
-    beat(one, "b")
-    one.give(RecoverRequested("recover", CLUSTER._replace(epoch=2, epoch_id=bytes(16))))
-    while one.state.role is not Role.LEADER:
-        one.time_out()
-    one.persist()
-    one.give(OpenRequested("open"))
-    beat(one)
-    assert one.state.is_open and not one.state.log.level

@@ -4,14 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.levels import WHOLE_COMMANDS
-from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.consensus.inputs import LogCompacted
 from raftudp.consensus.log import entry_bytes
-from raftudp.consensus.messages import AppendEntries
+from raftudp.consensus.messages import AppendEntries, EntryPiece
 from raftudp.consensus.outputs import Refusal
-from raftudp.consensus.replication import entries_of
-from raftudp.consensus.vocabulary import EntryKind
 from raftudp.limits import (
     APPEND_ENTRIES_OVERHEAD_BYTES,
     BODY_BYTES_MINIMUM,
@@ -25,34 +21,13 @@ from raftudp.wire.codec import encode_message
 from tests.consensus.leading import Leading
 
 
-@pytest.mark.parametrize(
-    ("size", "parts"),
-    [
-        (0, 1),
-        (1, 1),
-        (ENTRY_DATA_BYTES_MAXIMUM, 1),
-        (ENTRY_DATA_BYTES_MAXIMUM + 1, 2),
-        (5 * ENTRY_DATA_BYTES_MAXIMUM, 5),
-    ],
-)
-def test_a_command_larger_than_an_entry_becomes_parts_that_each_fit(size: int, parts: int) -> None:
-    """The last one is a COMMAND, those before it COMMAND_PARTs; joined they are the command."""
-    data = bytes(n % 251 for n in range(size))
-    entries = entries_of(7, [data], WHOLE_COMMANDS - 1)
-    assert [entry.kind for entry in entries] == (
-        [EntryKind.COMMAND_PART] * (parts - 1) + [EntryKind.COMMAND]
-    )
-    assert b"".join(entry.data for entry in entries if isinstance(entry.data, bytes)) == data
-    assert all(entry_bytes(e) <= ENTRY_DATA_BYTES_MAXIMUM + ENTRY_OVERHEAD_BYTES for e in entries)
-
-
 def test_a_large_command_is_committed_through_the_smallest_datagrams() -> None:
-    """Every message fits, encoded, and the proposal names the last entry."""
+    """Every message fits, encoded, and the proposal names its entry."""
     cluster = opened()
     data = bytes(200_000)
     index = cluster.propose("a", data).proposals[0].index
-    assert index == 3 + -(-200_000 // ENTRY_DATA_BYTES_MAXIMUM)
-    for sent in cluster.find_messages(kind=AppendEntries):
+    assert index == 4
+    for sent in cluster.find_messages(kind=EntryPiece):
         assert len(encode_message(sent.message)) <= BODY_BYTES_MINIMUM
     cluster.settle()
     committed = cluster.machines["a"].committed

@@ -17,10 +17,10 @@ ANSWERS = st.builds(
     term=st.sampled_from([1, 2, 3, 3, 3, 3]),
     round=st.integers(0, 40),
     success=st.booleans(),
-    match_index_or_level=st.integers(0, 30),
-    machine_or_rejected_index=st.integers(0, 30),
+    match_index=st.integers(0, 30),
+    rejected_index=st.integers(0, 30),
     hint_index=st.integers(0, 30),
-    level_or_hint_term=st.integers(0, 4),
+    hint_term=st.integers(0, 4),
 )
 HAPPENINGS = st.lists(
     st.one_of(

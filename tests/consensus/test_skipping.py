@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftudp.compat.levels import MACHINES, SKIPS
+from raftudp.compat.levels import SKIPS
 from raftudp.consensus.inputs import EntriesApplied, SkipRequested
 from raftudp.consensus.messages import AppendEntries
 from raftudp.consensus.outputs import Proposal, Refusal
@@ -31,22 +31,19 @@ def test_a_truncated_skip_does_not_count() -> None:
     assert one.server.applicable(1) == Applicable([command(2), command(3)])
 
 
-def test_the_leader_waits_until_all_members_are_updated() -> None:
-    """Meanwhile it refuses writes, and no follower learns that the command is committed."""
+def test_the_leader_skips_without_waiting_for_all_members() -> None:
+    """Until the skip is committed, no follower learns that the command is."""
     one = Leading(level=SKIPS, machine=1)
     one.propose(b"huge")
     one.persist()
     index = one.state.log.last_index
     one.acknowledge("b", level=SKIPS)
-    one.acknowledge("c", level=MACHINES)
     one.give(EntriesApplied(index - 1, has_failed=True), SkipRequested("token", index))
-    assert one.last.proposals == [Proposal("token", Refusal.NOT_SUPPORTED, member="c")]
-    assert one.propose(b"next").proposals[0].refusal is Refusal.NOT_READY
+    assert one.last.proposals == [Proposal("token", Refusal.NOT_READY)]
+    assert [entry.data for entry in one.last.entries] == [Skip(index)]
     one.wait(one.state.configuration.heartbeat_ms)
     assert one.state.commit_index == index
     assert {message.leader_commit for message in one.sent(AppendEntries)} == {index - 1}
-    one.acknowledge("c", level=SKIPS)
-    assert [entry.data for entry in one.last.entries] == [SKIPS, Skip(index)]
     assert one.server.applicable(index - 1) == Applicable()
 
 

@@ -9,20 +9,18 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftudp.compat.limits import SNAPSHOT_PIECES_AHEAD_OLD
 from raftudp.congestion.flight import OVERTAKEN_BY, single
 from raftudp.congestion.path import FIRST_WINDOW_DATAGRAMS, Path
-from raftudp.consensus.messages import InstallSnapshotResponse, PiecesReceived
+from raftudp.consensus.messages import PiecesReceived
 from raftudp.consensus.snapshot_transfer import (
     IncomingSnapshot,
     SnapshotTransfer,
-    as_runs,
     pieces_ahead,
 )
 from raftudp.limits import (
     REORDER_BYTES_MAXIMUM,
-    SNAPSHOT_MISSING_MAXIMUM,
     SNAPSHOT_PIECES_AHEAD_MAXIMUM,
+    SNAPSHOT_PIECES_AHEAD_MINIMUM,
     SNAPSHOT_RUNS_MAXIMUM,
 )
 from tests.consensus.one_server import identity
@@ -36,10 +34,8 @@ ROUND_US = 50_000
 class Ends:
     """The leader's and the follower's end of a transfer."""
 
-    def __init__(self, *, is_old: bool = False) -> None:
-        """`is_old`: whether the follower reports as before version 0.5.0."""
-        self.is_old = is_old
-        self.ahead = SNAPSHOT_PIECES_AHEAD_OLD if is_old else pieces_ahead(PIECE_BYTES)
+    def __init__(self) -> None:
+        self.ahead = pieces_ahead(PIECE_BYTES)
         self.path = Path(PIECE_BYTES)
         self.transfer = SnapshotTransfer(SNAPSHOT, INDEX, self.path)
         self.now_us = 0
@@ -63,9 +59,6 @@ class Ends:
         """What the follower answers now."""
         incoming = self.incoming
         fields = 2, incoming.round, incoming.snapshot, incoming.received_below
-        if self.is_old:
-            gaps = incoming.missing()
-            return as_runs(InstallSnapshotResponse(*fields, incoming.seen_below, gaps))
         return PiecesReceived(*fields, incoming.runs())
 
     def answer(self, round_: int | None = None) -> None:
@@ -99,8 +92,8 @@ class Ends:
 class Channel(Ends):
     """In each turn some messages arrive. Every fifth one has a heartbeat."""
 
-    def __init__(self, seed: int, pieces: int, loss: float, is_old: bool) -> None:
-        super().__init__(is_old=is_old)
+    def __init__(self, seed: int, pieces: int, loss: float) -> None:
+        super().__init__()
         self.random = Random(seed)
         self.pieces, self.loss = pieces, loss
         self.under_way: list[list[int] | PiecesReceived] = []
@@ -151,13 +144,10 @@ class Channel(Ends):
     seed=st.integers(0, 2**32),
     pieces=st.integers(1, 400),
     loss=st.sampled_from([0.0, 0.05, 0.3, 0.6]),
-    is_old=st.booleans(),
 )
-def test_each_piece_arrives_once_within_bounded_work(
-    seed: int, pieces: int, loss: float, is_old: bool
-) -> None:
+def test_each_piece_arrives_once_within_bounded_work(seed: int, pieces: int, loss: float) -> None:
     """Whatever is lost, doubled or reordered; and no more is sent than the losses ask for."""
-    channel = Channel(seed, pieces, loss, is_old)
+    channel = Channel(seed, pieces, loss)
     channel.run(turns_maximum=40_000 + 1_000 * pieces)
     assert sorted(channel.arrived) == list(range(pieces))
     if not loss:
@@ -170,13 +160,12 @@ def test_each_piece_arrives_once_within_bounded_work(
     pieces=st.integers(1, 60),
     loss=st.sampled_from([0.0, 0.05, 0.3]),
     drops=st.integers(1, 3),
-    is_old=st.booleans(),
 )
 def test_all_pieces_arrive_although_the_follower_drops_them(
-    seed: int, pieces: int, loss: float, drops: int, is_old: bool
+    seed: int, pieces: int, loss: float, drops: int
 ) -> None:
     """Damaged pieces are dropped silently, and the answers around that may be lost."""
-    channel = Channel(seed, pieces, loss, is_old)
+    channel = Channel(seed, pieces, loss)
     channel.drops = drops
     channel.run(turns_maximum=20_000)
 
@@ -202,10 +191,9 @@ def test_only_pieces_that_exist_and_fit_the_window_are_sent() -> None:
     assert ends.send(1_000, 2) == list(range(2, FIRST_WINDOW_DATAGRAMS))
 
 
-@pytest.mark.parametrize("is_old", [False, True])
-def test_only_the_lost_piece_is_sent_again_and_only_once(is_old: bool) -> None:
+def test_only_the_lost_piece_is_sent_again_and_only_once() -> None:
     """Later reports that still lack it say nothing about its repetition."""
-    ends = Ends(is_old=is_old)
+    ends = Ends()
     ends.send(20, 1)
     ends.deliver(range(1, OVERTAKEN_BY + 1), 1)
     assert ends.send(20, 1) == [0]
@@ -217,12 +205,13 @@ def test_only_the_lost_piece_is_sent_again_and_only_once(is_old: bool) -> None:
 
 def test_no_piece_is_sent_that_the_follower_would_not_keep() -> None:
     """The first piece is lost again and again."""
-    ends, highest = Ends(is_old=True), 0
+    ends, highest = Ends(), 0
+    ends.ahead = SNAPSHOT_PIECES_AHEAD_MINIMUM
     for round_ in range(1, 200):
         numbers = ends.send(5_000, round_)
         highest = max([highest, *numbers])
         ends.deliver([number for number in numbers if number], round_)
-    assert highest == SNAPSHOT_PIECES_AHEAD_OLD - 1
+    assert highest == SNAPSHOT_PIECES_AHEAD_MINIMUM - 1
 
 
 def test_the_last_pieces_are_sent_again_after_a_timeout() -> None:
@@ -235,11 +224,10 @@ def test_the_last_pieces_are_sent_again_after_a_timeout() -> None:
     assert ends.send(3, 10) == [0, 1]
 
 
-@pytest.mark.parametrize("is_old", [False, True])
-def test_a_transfer_continues_after_a_whole_large_window_was_lost(is_old: bool) -> None:
-    """An old follower reports only the first gaps, so it never reports the probe after them."""
-    ends = Ends(is_old=is_old)
-    pieces = 2 * SNAPSHOT_MISSING_MAXIMUM
+def test_a_transfer_continues_after_a_whole_large_window_was_lost() -> None:
+    """The answer to the probe shows all gaps."""
+    ends = Ends()
+    pieces = 2 * SNAPSHOT_RUNS_MAXIMUM
     ends.path.window_bytes = pieces * PIECE_BYTES
     assert len(ends.send(pieces, 1)) == pieces
     assert ends.heartbeats(pieces, range(2, 200)) == set(range(pieces))
@@ -345,10 +333,10 @@ def test_only_the_new_pieces_of_a_run_are_taken() -> None:
 
 
 def test_the_pieces_that_a_follower_keeps_are_limited_in_number_and_size() -> None:
-    """It keeps no fewer than older versions."""
+    """The leader sends no more."""
     assert pieces_ahead(0) == pieces_ahead(1) == SNAPSHOT_PIECES_AHEAD_MAXIMUM
     assert pieces_ahead(8_192) * 8_192 == REORDER_BYTES_MAXIMUM
-    assert pieces_ahead(32_768) == SNAPSHOT_PIECES_AHEAD_OLD
+    assert pieces_ahead(32_768) == SNAPSHOT_PIECES_AHEAD_MINIMUM
 
 
 def test_the_latest_runs_are_reported() -> None:
@@ -361,17 +349,3 @@ def test_the_latest_runs_are_reported() -> None:
         incoming.receive(single(number), 1, 1_000)
     assert len(incoming.runs()) == 2 * SNAPSHOT_RUNS_MAXIMUM
     assert incoming.runs()[-2:] == (498, 499)
-
-
-def test_older_leaders_are_told_the_gaps_in_order_up_to_the_bound() -> None:
-    """Beyond a full list nothing is said."""
-    ends = Ends(is_old=True)
-    ends.deliver([0], 1)
-    assert ends.incoming.missing() == ()
-    ends.deliver([3, 5], 1)
-    assert ends.incoming.missing() == (1, 2, 4)
-    assert ends.response().runs == (3, 4, 5, 6)
-    ends.deliver([200], 1)
-    expected = [n for n in range(1, 200) if n not in (3, 5)][:SNAPSHOT_MISSING_MAXIMUM]
-    assert list(ends.incoming.missing()) == expected
-    assert ends.response().runs == (3, 4, 5, 6)

@@ -16,7 +16,7 @@ from raftudp.consensus.messages import (
     AppendEntries,
     AppendEntriesResponse,
     InstallSnapshot,
-    InstallSnapshotResponse,
+    PiecesReceived,
 )
 from raftudp.consensus.outputs import PieceReceived
 from raftudp.consensus.progress import Mode
@@ -70,7 +70,7 @@ def test_each_piece_is_handed_on_once_and_answered_together() -> None:
         PieceReceived(identity("b"), piece(0, round_=3)),
         PieceReceived(identity("b"), piece(2, round_=5)),
     ]
-    assert one.sent(InstallSnapshotResponse) == [InstallSnapshotResponse(2, 5, 1, 1, 3, (1,))]
+    assert one.sent(PiecesReceived) == [PiecesReceived(2, 5, 1, 1, (2, 3, 2, 3))]
     assert one.state.role is Role.LEARNER, "a piece binds as AppendEntries do"
     assert one.state.leader == identity("b")
 
@@ -110,7 +110,7 @@ def test_a_transfer_ends_if_entries_overtake_it() -> None:
     one.receive("b", AppendEntries(2, 7, 1, 1, 7, (*COMMITTED[1:], command(2))))
     one.receive("b", piece(1))
     assert one.sent(AppendEntriesResponse) == [AppendEntriesResponse(2, 7, True, 6, 0, 0, 0)]
-    assert one.last.pieces_received == one.sent(InstallSnapshotResponse) == []
+    assert one.last.pieces_received == one.sent(PiecesReceived) == []
     assert one.give(arrived()).installed is None
     assert one.state.commit_index == 7
 
@@ -210,7 +210,7 @@ def test_a_newer_snapshot_of_the_leader_replaces_the_one_that_was_coming() -> No
     one = receiving()
     one.receive("b", piece(1, snapshot=2), piece(1))
     assert [received.message.snapshot for received in one.last.pieces_received] == [2]
-    assert one.sent(InstallSnapshotResponse)[0].snapshot == 2
+    assert one.sent(PiecesReceived)[0].snapshot == 2
     assert one.give(arrived()).installed is None
 
 
@@ -232,7 +232,7 @@ def test_a_damaged_snapshot_is_requested_again_from_the_first_piece() -> None:
     one.give(SnapshotDamaged(identity("b"), 1))
     one.receive("b", piece(2, round_=9))
     assert one.last.pieces_received == [PieceReceived(identity("b"), piece(2, round_=9))]
-    assert one.sent(InstallSnapshotResponse) == [InstallSnapshotResponse(2, 9, 1, 0, 3, (0, 1))]
+    assert one.sent(PiecesReceived) == [PiecesReceived(2, 9, 1, 0, (2, 3))]
 
 
 def test_a_snapshot_without_a_slot_for_the_server_makes_it_a_learner() -> None:
@@ -320,7 +320,7 @@ def test_a_transfer_that_has_come_far_keeps_its_smaller_pieces() -> None:
     one.give(SnapshotProduced(1, base, 100_000, 32_000, True))
     (first,) = one.last.pieces
     one.give(PathMeasured("b", 9_000))
-    one.receive("b", InstallSnapshotResponse(2, one.state.round, 1, first.pieces, 0, ()))
+    one.receive("b", PiecesReceived(2, one.state.round, 1, first.pieces, ()))
     run = one.last.pieces[0]
     assert (run.message.number, run.piece_bytes) == (first.pieces, first.piece_bytes)
 
@@ -330,7 +330,7 @@ def test_answers_to_pieces_show_that_a_follower_is_alive_and_not_that_it_is_caug
     one, base = leading()
     one.give(SnapshotProduced(1, base, 2_000, 800, True))
     before = one.state.progress[identity("b")].caught_up_us
-    one.receive("b", InstallSnapshotResponse(2, one.state.round, 1, 2, 2, ()))
+    one.receive("b", PiecesReceived(2, one.state.round, 1, 2, ()))
     progress = one.state.progress[identity("b")]
     assert progress.acknowledged_round == one.state.round
     assert progress.caught_up_us == before

@@ -93,7 +93,14 @@ class FalseMessages:
         term, last, round_ = state.current_term, state.log.last_index, state.round
         yes = random.random() < 0.6
         response = m.AppendEntriesResponse(
-            near(term), near(round_), yes, near(last), near(last), near(last), near(term)
+            near(term),
+            near(round_),
+            yes,
+            near(last),
+            near(last),
+            near(last),
+            near(term),
+            near(state.log.level),
         )
         return random.choice(
             [
@@ -141,9 +148,7 @@ class FalseMessages:
         missing = tuple(sorted(random.randint(0, 9) for _ in range(random.randint(0, 3))))
         term, round_ = near(state.current_term), near(state.round)
         if yes:
-            if random.random() < 0.5:
-                return m.PiecesReceived(term, round_, near(1), near(1), missing)
-            return m.InstallSnapshotResponse(term, round_, near(1), near(1), near(4), missing)
+            return m.PiecesReceived(term, round_, near(1), near(1), missing)
         return m.InstallSnapshot(
             term, round_, near(state.commit_index), near(1), random.randint(0, 9), 0, b"x"
         )

@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 
 from raftudp.administration import backup_file
+from raftudp.compat.peers import packed
 from raftudp.consensus.vocabulary import EntryKind, Membership
 from raftudp.disk.data_directory import DataDirectory
 from raftudp.disk.recovery import recover
@@ -74,6 +75,8 @@ def test_messages() -> None:
     """
     decryptor = DatagramDecryptor(released_keys())
     for message in MESSAGES:
+        if message["type"] == "InstallSnapshotResponse":
+            continue  # only between replicas below the floor
         decrypted = decryptor.decrypt(bytes.fromhex(message["datagram"]))
         encode, decode = CODECS[decrypted.kind]
         decoded = decode(decrypted.body)
@@ -81,8 +84,8 @@ def test_messages() -> None:
             message["kind"],
             message["type"],
         )
-        assert plain(decoded) == message["content"]
-        assert encode(decoded) == decrypted.body
+        assert plain(packed(decoded)) == message["content"]
+        assert encode(packed(decoded)) == decrypted.body
 
 
 def test_marker_and_backup() -> None:

@@ -97,6 +97,8 @@ class Place:
         self.transport = DatagramTransport(self.process, keys, udp_socket, book)
         self.transport.take_identity(identity)
         self.transport.cluster = CLUSTER
+        for known in (ME, PEER, STRANGER):  # the meeting has tests of its own
+            self.transport.versions.accepted[known.instance_id[:15] + b"!"] = None
 
     def send(self, receiver: ServerId) -> Datagram:
         """Send any message, and take its datagram from the socket."""

@@ -33,7 +33,6 @@ from raftudp.limits import (
     NAME_BYTES_MAXIMUM,
     PARTS_MAXIMUM,
     PARTS_MISSING_MAXIMUM,
-    SNAPSHOT_MISSING_MAXIMUM,
     SNAPSHOT_PIECES_MAXIMUM,
     SNAPSHOT_RUNS_MAXIMUM,
     TOKEN_MINIMUM_MAXIMUM,
@@ -160,6 +159,8 @@ messages = st.one_of(
         integers,
         integers,
         integers,
+        integers,
+        integers,
     ),
     st.builds(m.RequestVote, integers, integers, integers),
     st.builds(m.RequestVoteResponse, integers, st.booleans()),
@@ -182,15 +183,6 @@ messages = st.one_of(
         m.EntryPiecesReceived, integers, integers, integers, st.integers(1, 65_000), entry_runs
     ),
     pieces(),
-    st.builds(
-        m.InstallSnapshotResponse,
-        integers,
-        integers,
-        integers,
-        st.integers(0, SNAPSHOT_PIECES_MAXIMUM),
-        st.integers(0, SNAPSHOT_PIECES_MAXIMUM),
-        tuples_of(piece_numbers, SNAPSHOT_MISSING_MAXIMUM),
-    ),
     st.builds(
         m.PiecesReceived,
         integers,

@@ -12,6 +12,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from raftudp.compat.peers import PackedResponse
 from raftudp.consensus import messages as m
 from raftudp.consensus.vocabulary import Entry, EntryKind, Member, Membership, MembershipPosition
 from raftudp.disk.log_records import entry_records
@@ -29,9 +30,9 @@ from raftudp.limits import (
     MESSAGE_BYTES_MAXIMUM,
     PARTS_MAXIMUM,
     PARTS_MISSING_MAXIMUM,
-    SNAPSHOT_MISSING_MAXIMUM,
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
     SNAPSHOT_PIECES_MAXIMUM,
+    SNAPSHOT_RUNS_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.store.commands import Outcome
@@ -63,7 +64,7 @@ HINT = w.LeaderHint("ss-0", "host:1")
 NOOP = Entry(1, EntryKind.NOOP, b"")
 FIRST_MEMBER = Member("ss-0", "host:1", ID)
 PIECE = m.InstallSnapshot(1, 1, 1, 1, 0, 0, b"x")
-PIECES_RECEIVED = m.InstallSnapshotResponse(1, 1, 1, 0, 0, ())
+PIECES_RECEIVED = m.PiecesReceived(1, 1, 1, 0, ())
 
 
 hints_of = functools.cache(get_type_hints)
@@ -100,7 +101,7 @@ def decode_or_refuse(decode: Callable, encode: Callable, data: bytes) -> None:
 def test_every_kind_is_generated(encode: Callable, decode: Callable, valid: st.SearchStrategy):
     """The strategy generates every class of the union, and each class has a type code."""
     union, table = {
-        encode_message: (m.Message, MESSAGES),
+        encode_message: (m.Message | PackedResponse, MESSAGES),
         encode_request: (w.Request, REQUESTS),
         encode_answer: (w.Answer, ANSWERS),
     }[encode]
@@ -299,18 +300,11 @@ LIMITS = {
         lambda n: PIECES_RECEIVED._replace(received_below=n),
         SNAPSHOT_PIECES_MAXIMUM,
     ),
-    "seen pieces": (
-        lambda n: PIECES_RECEIVED._replace(seen_below=n),
-        SNAPSHOT_PIECES_MAXIMUM,
+    "runs of pieces": (
+        lambda n: PIECES_RECEIVED._replace(runs=(1,) * n),
+        2 * SNAPSHOT_RUNS_MAXIMUM,
     ),
-    "missing pieces": (
-        lambda n: PIECES_RECEIVED._replace(missing=(1,) * n),
-        SNAPSHOT_MISSING_MAXIMUM,
-    ),
-    "missing piece": (
-        lambda n: PIECES_RECEIVED._replace(missing=(n,)),
-        SNAPSHOT_PIECES_MAXIMUM - 1,
-    ),
+    "end of a run": (lambda n: PIECES_RECEIVED._replace(runs=(0, n)), SNAPSHOT_PIECES_MAXIMUM),
     "request": (w.Hello, INTEGER_MAXIMUM),
     "commands": (
         lambda n: w.Write(ID, 1, (b"",) * n),

@@ -18,7 +18,6 @@ from raftudp.consensus.messages import (
     EntryPiecesReceived,
     FirstMembership,
     InstallSnapshot,
-    InstallSnapshotResponse,
     Message,
     PiecesReceived,
 )
@@ -57,7 +56,6 @@ from raftudp.limits import (
     NAME_BYTES_MAXIMUM,
     PART_BYTES_OVERHEAD,
     PARTS_MAXIMUM,
-    SNAPSHOT_MISSING_MAXIMUM,
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
     SNAPSHOT_PIECE_OVERHEAD_BYTES,
     SNAPSHOT_PIECES_MAXIMUM,
@@ -117,21 +115,13 @@ def test_the_overhead_of_a_piece_of_an_entry():
     "message",
     [
         AppendEntries(*[GREATEST] * 5, (largest_entry(b"x" * ENTRY_DATA_BYTES_MAXIMUM),)),
-        AppendEntriesResponse(GREATEST, GREATEST, False, *[GREATEST] * 4),
+        AppendEntriesResponse(GREATEST, GREATEST, False, *[GREATEST] * 6),
         EntryPiecesReceived(*[GREATEST] * 4, (ENTRY_PIECES_MAXIMUM,) * 2 * ENTRY_RUNS_MAXIMUM),
         DiscoveryMessage(ADDRESS, MembershipPosition(True, GREATEST, GREATEST), GREATEST),
         DiscoveryResponse(
             SERVER, ADDRESS, True, True, GREATEST, ObservedState(GREATEST, SERVER, GREATEST)
         ),
         ChallengeResponse(GREATEST, ADDRESS, MembershipPosition(True, GREATEST, GREATEST), True),
-        InstallSnapshotResponse(
-            GREATEST,
-            GREATEST,
-            GREATEST,
-            SNAPSHOT_PIECES_MAXIMUM,
-            SNAPSHOT_PIECES_MAXIMUM,
-            (SNAPSHOT_PIECES_MAXIMUM - 1,) * SNAPSHOT_MISSING_MAXIMUM,
-        ),
         PiecesReceived(
             GREATEST,
             GREATEST,

@@ -26,7 +26,6 @@ _WORDS: Final[dict[type, str]] = {
     messages.DiscoveryResponse: "the cluster exists",
     messages.Challenge: "are you running?",
     messages.ChallengeResponse: "I am",
-    messages.InstallSnapshotResponse: "got it",
     messages.PiecesReceived: "got it",
 }
 

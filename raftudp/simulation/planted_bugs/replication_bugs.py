@@ -48,7 +48,7 @@ def _advance_by_count(state: State) -> bool:
 def _follow_with_whole_log(state: State, message: AppendEntries) -> AppendEntriesResponse:
     """A follower acknowledges its whole log, not only what the message verified."""
     answer = _follow(state, message)
-    return answer._replace(match_index_or_level=state.log.last_index) if answer.success else answer
+    return answer._replace(match_index=state.log.last_index) if answer.success else answer
 
 
 @bug("match-index-moves-back", ["monotonic"])

@@ -94,7 +94,7 @@ def render_other(message: Message) -> str:
         case messages.InstallSnapshot():
             piece = f"piece {message.number} of {message.count or '?'}"
             return f"InstallSnapshot term {message.term} up to {message.index}, {piece}"
-        case messages.PiecesReceived() | messages.InstallSnapshotResponse():
+        case messages.PiecesReceived():
             return f"has all pieces below {message.received_below} (term {message.term})"
         case _:
             return type(message).__name__

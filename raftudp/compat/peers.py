@@ -1,0 +1,75 @@
+"""Replicas of earlier releases: which ones this version runs beside, and the messages of 0.6.0."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final, NamedTuple, TypeVar
+
+from raftudp.consensus.messages import AppendEntriesResponse, acceptance, rejection
+from raftudp.limits import SNAPSHOT_NUMBER_FIRST
+
+T = TypeVar("T")
+
+PREVIOUS_RELEASE: Final = "0.6.0"
+
+assert SNAPSHOT_NUMBER_FIRST == 1 << 23, "without this bit, 0.6.0 reports pieces as 0.4.0 did"
+
+
+def _release(version: str) -> tuple[int, ...]:
+    return tuple(map(int, re.findall(r"[0-9]+", version)[:2]))
+
+
+def is_too_old(version: str) -> bool:
+    """Whether a replica that reports this version is older than the previous release."""
+    return _release(version) < _release(PREVIOUS_RELEASE)
+
+
+def is_previous(version: str) -> bool:
+    """Whether a replica that reports this version needs `packed` messages."""
+    return _release(version) == _release(PREVIOUS_RELEASE)
+
+
+def refusal_text(names: Sequence[str]) -> str:
+    """Why a replica does not run beside these members, and what to do."""
+    return (
+        f"The version of {', '.join(names)} is older than {PREVIOUS_RELEASE}, and an upgrade of a"
+        f" running cluster can't skip a release. Install version {PREVIOUS_RELEASE} on all replicas"
+        " first, and begin with this one. Don't stop another replica before this one is ready. See"
+        " raftudp/docs/upgrading.md#from-an-older-release"
+    )
+
+
+class PackedResponse(NamedTuple):
+    """The AppendEntriesResponse of 0.6.0. Three fields have the first meaning in an acceptance, and
+    the second one in a rejection.
+    """
+
+    term: int
+    round: int
+    success: bool
+    match_index_or_level: int
+    machine_or_rejected_index: int
+    hint_index: int
+    level_or_hint_term: int
+
+
+def packed(message: T) -> T | PackedResponse:
+    """A message in the form that 0.6.0 reads."""
+    if not isinstance(message, AppendEntriesResponse):
+        return message
+    if message.success:
+        fields = message.match_index, message.machine, 0, message.level
+    else:
+        fields = message.level, message.rejected_index, message.hint_index, message.hint_term
+    return PackedResponse(message.term, message.round, message.success, *fields)
+
+
+def unpacked(message: T | PackedResponse) -> T | AppendEntriesResponse:
+    """A message of 0.6.0 in today's form."""
+    if not isinstance(message, PackedResponse):
+        return message
+    term, round_, success, match_or_level, machine_or_index, hint_index, level_or_term = message
+    if success:
+        return acceptance(term, round_, match_or_level, machine_or_index, level_or_term)
+    return rejection(term, round_, machine_or_index, (hint_index, level_or_term), match_or_level)

@@ -1,0 +1,134 @@
+"""Learns the version of each other replica's process, before the core gets any of its messages.
+
+The question is a client's `Status` request, because every release answers it. The answer holds for
+one process, so a replica may restart with another version.
+See raftudp/consensus/README.md#versions-of-peers.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import count
+from typing import Any, Final
+
+from raftudp.compat import peers
+from raftudp.congestion.runs import message_of
+from raftudp.consensus.messages import AddressedMessage
+from raftudp.diagnosis.finding import Finding
+from raftudp.errors import DecodeError
+from raftudp.network.udp import SocketAddress
+from raftudp.wire.client_messages import PROBE, Part, Request, Status, StatusAnswer
+from raftudp.wire.codec import decode_answer
+from raftudp.wire.parts import PartReceiver
+from raftudp.wire.replica_states import PEERS_TOO_OLD
+
+ASK_INTERVAL_US: Final = 40_000
+"""The shortest time between two questions. The next heartbeat repeats a lost one."""
+WATCH_INTERVAL_US: Final = 500_000
+"""How often a process that is too old is asked whether it still runs."""
+RUNNING_US: Final = 3_000_000
+"""For so long after it was heard, it counts as running."""
+PROCESSES_MAXIMUM: Final = 128
+"""A process that was forgotten is asked again."""
+HELD_MAXIMUM: Final = 8
+"""The messages of a process that wait for its version. Earlier ones are lost."""
+
+
+@dataclass(slots=True)
+class _Process:
+    name: str
+    address: SocketAddress
+    heard_us: int
+    asked_us: int
+    is_too_old: bool = False
+    held: deque[AddressedMessage] = field(default_factory=lambda: deque(maxlen=HELD_MAXIMUM))
+
+
+class PeerVersions:
+    """The versions of the processes that have sent messages to this replica."""
+
+    def __init__(self, send: Callable[[str, SocketAddress, Request], None]) -> None:
+        """`send` sends a request to the replica with this name and address."""
+        self._send = send
+        self._processes: dict[bytes, _Process] = {}
+        self._parts = PartReceiver()
+        self._numbers = count(1)
+        self.accepted: Final[dict[bytes, Callable[[Any], Any] | None]] = {}
+        """The processes whose messages count, with the translation of messages for each. None if it
+        needs none.
+        """
+        self.too_old: frozenset[str] = frozenset()
+        """The names of the running replicas whose messages are ignored."""
+
+    def hold(
+        self, process: bytes, addressed: AddressedMessage, address: SocketAddress, now_us: int
+    ) -> None:
+        """Take a message of a process that is not `accepted`."""
+        known = self._processes.get(process)
+        if known is None:
+            if len(self._processes) == PROCESSES_MAXIMUM:
+                oldest = next(iter(self._processes))
+                del self._processes[oldest]
+                self.accepted.pop(oldest, None)
+            known = _Process(addressed.sender.name, address, now_us, now_us - ASK_INTERVAL_US)
+            self._processes[process] = known
+        known.address, known.heard_us = address, now_us
+        if known.is_too_old:
+            self.watch(now_us)
+        else:
+            known.held.append(addressed)
+            self._ask(known, ASK_INTERVAL_US, now_us)
+
+    def handle_answer(self, process: bytes, answer: Any, now_us: int) -> list[AddressedMessage]:
+        """Take a peer's answer. Returns its messages that have waited, if it is `accepted` now."""
+        known = self._processes.get(process)
+        if known is None:
+            return []
+        part = message_of(answer)
+        if type(part) is Part and part.transfer < PROBE:  # the status of a large cluster
+            with suppress(DecodeError):
+                body = self._parts.receive(process, answer, now_us)
+                for acknowledgement in self._parts.acknowledgements(process, [part.transfer]):
+                    self._send(known.name, known.address, acknowledgement)
+                answer = body and decode_answer(body)
+        if not isinstance(answer, StatusAnswer):
+            return []
+        held = list(known.held)
+        known.held.clear()
+        known.heard_us, known.is_too_old = now_us, peers.is_too_old(answer.version)
+        if known.is_too_old:
+            self.watch(now_us)
+            return []
+        self.accepted[process] = peers.packed if peers.is_previous(answer.version) else None
+        # Only one process has an address, so the one that was there before has ended.
+        for other in self._processes.values():
+            if other.is_too_old and other.address == known.address:
+                other.heard_us = now_us - RUNNING_US
+        self.watch(now_us)
+        return held
+
+    def watch(self, now_us: int) -> None:
+        """Update `too_old`. Call this several times a second. A follower is silent unless it is
+        asked.
+        """
+        running = [
+            known
+            for known in self._processes.values()
+            if known.is_too_old and now_us - known.heard_us < RUNNING_US
+        ]
+        self.too_old = frozenset(known.name for known in running)
+        for known in running:
+            self._ask(known, WATCH_INTERVAL_US, now_us)
+
+    def _ask(self, known: _Process, interval_us: int, now_us: int) -> None:
+        if now_us - known.asked_us >= interval_us:
+            known.asked_us = now_us
+            self._send(known.name, known.address, Status(next(self._numbers)))
+
+
+def too_old_finding(names: Sequence[str]) -> Finding:
+    """What a replica in the state `PEERS_TOO_OLD` reports."""
+    return Finding(PEERS_TOO_OLD, peers.refusal_text(names), servers=tuple(names))

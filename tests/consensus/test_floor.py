@@ -1,0 +1,100 @@
+"""A leader raises its log to the floor, but no server leads beside members that are too old."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftudp.consensus.inputs import OpenRequested, ReadRequested, TooOldPeersChanged
+from raftudp.consensus.messages import (
+    AppendEntries,
+    DiscoveryResponse,
+    RequestVoteResponse,
+    TimeoutNow,
+)
+from raftudp.consensus.outputs import ReadGrant
+from raftudp.consensus.trace import Action
+from raftudp.consensus.vocabulary import Entry, EntryKind, Role
+from raftudp.feature_level import FLOOR
+from tests.consensus.one_server import OneServer, command, identity
+
+
+@pytest.fixture
+def one() -> OneServer:
+    return OneServer(level=FLOOR, floor=FLOOR)
+
+
+def too_old(names: str) -> TooOldPeersChanged:
+    return TooOldPeersChanged(frozenset(names))
+
+
+def test_a_new_cluster_has_the_floor_before_it_opens(one: OneServer) -> None:
+    """A majority is enough, and the next leader adds no second entry."""
+    assert [entry.kind for entry in one.win().entries] == [EntryKind.NOOP, EntryKind.LEVEL]
+    one.replicate("b", level=FLOOR)
+    assert one.state.log.level_at(one.state.commit_index) == FLOOR
+    assert one.give(OpenRequested("open")).proposals[0].refusal is None
+    one.follow(term=one.state.current_term + 1)
+    assert [entry.kind for entry in one.win().entries] == [EntryKind.NOOP]
+
+
+def test_no_read_comes_before_the_floor(one: OneServer) -> None:
+    """Also if a follower acknowledges the NOOP alone."""
+    one.state.is_open = True
+    one.win()
+    one.persist()
+    one.give(ReadRequested("read"))
+    for _ in range(2):
+        one.acknowledge("b", level=FLOOR, match_index=2)
+        assert not one.last.reads
+    for _ in range(2):
+        one.acknowledge("b", level=FLOOR)
+    assert one.last.reads == [ReadGrant("read", None, 3)]
+
+
+def test_parts_of_an_earlier_leader_are_forwarded_as_they_are(one: OneServer) -> None:
+    """The NOOP ends the incomplete command, so no later command is joined with it."""
+    part = Entry(2, EntryKind.COMMAND_PART, b"part")
+    one.receive("b", AppendEntries(2, 1, 1, 1, 1, (part, command(2), part)))
+    first = one.win().entries
+    one.acknowledge("c", level=FLOOR, match_index=1)
+    assert one.sent(AppendEntries, to="c")[0].entries == (part, command(2), part, *first)
+
+
+def test_no_election_begins_while_a_member_is_too_old(one: OneServer) -> None:
+    """Nor does a transfer begin one. It does when that member has stopped."""
+    one.follow()
+    one.give(too_old("cx"))
+    one.receive("b", TimeoutNow(2))
+    for _ in range(20):
+        assert one.state.role is Role.FOLLOWER
+        one.time_out()
+    assert one.status().too_old_members == ("c",)
+    one.give(too_old("x"))
+    one.win()
+
+
+def test_an_election_that_has_begun_is_given_up(one: OneServer) -> None:
+    """So the log stays readable for the version of the others."""
+    one.campaign()
+    one.give(too_old("c"))
+    one.receive("b", RequestVoteResponse(one.state.current_term, True))
+    assert one.state.role is Role.FOLLOWER and not one.state.log.level
+
+
+def test_at_the_floor_such_a_member_is_only_reported(one: OneServer) -> None:
+    """The leader does so once."""
+    one.receive("b", AppendEntries(2, 1, 1, 1, 2, (Entry(2, EntryKind.LEVEL, FLOOR),)))
+    one.give(too_old("c"))
+    assert not one.status().too_old_members
+    assert Action.OUTDATED in [event.action for event in one.win().trace]
+    assert not one.time_out().trace
+
+
+@pytest.mark.parametrize(("leader", "expected"), [("b", ()), ("c", ("c",))])
+def test_an_empty_server_judges_by_the_leader(leader: str, expected: tuple[str, ...]) -> None:
+    """It does not know the members or their level."""
+    one = OneServer(has_cluster=False, level=FLOOR, floor=FLOOR)
+    one.give(too_old("c"))
+    assert one.status().too_old_members == ("c",)
+    one.receive("b", DiscoveryResponse(identity(leader), f"{leader}:6000", False, False))
+    assert one.status().too_old_members == expected
