@@ -9,7 +9,7 @@ enum {
     HEAD_BYTES = CLIENT_BYTES + 3 * 8 + 1 + 2, /* of a command; see encoding/records.py */
     PUT_CODE = 1,
     PLAIN_ASSIGN_CODE = 12,
-    KEY_BYTES = 1024,         /* such a key is valid at every feature level */
+    FAST_KEY_BYTES = 1024,         /* such a key is valid at every feature level */
     RECORD_BYTES = 8192,      /* for larger values, copying takes most of the time */
     REVISION_BYTES = 8,
     MODIFIED_AT = 8, CREATED_AT = 16, VERSION_AT = 24, LEASE_AT = 32, /* in a long record */
@@ -113,7 +113,7 @@ static int read_put(PyObject *data, Put *put)
     return (put->code == PUT_CODE || put->code == PLAIN_ASSIGN_CODE)
         && put->opened_at <= INT64_MAX && put->sequence <= INT64_MAX
         && put->sequence > 0 && put->first_incomplete <= put->sequence
-        && put->key_bytes <= KEY_BYTES
+        && put->key_bytes <= FAST_KEY_BYTES
         && put->value_bytes >= 0 && put->value_bytes <= RECORD_BYTES - REVISION_BYTES;
 }
 
