@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple, TypeVar
 
-from raftudp.consensus.messages import AppendEntriesResponse, acceptance, rejection
+from raftudp.consensus.messages import AppendEntriesResponse, rejection
 from raftudp.limits import SNAPSHOT_NUMBER_FIRST
 
 T = TypeVar("T")
@@ -59,7 +59,7 @@ def packed(message: T) -> T | PackedResponse:
     if not isinstance(message, AppendEntriesResponse):
         return message
     if message.success:
-        fields = message.match_index, message.machine, 0, message.level
+        fields = message.match_index, message.machine, message.hint_index, message.level
     else:
         fields = message.level, message.rejected_index, message.hint_index, message.hint_term
     return PackedResponse(message.term, message.round, message.success, *fields)
@@ -71,5 +71,6 @@ def unpacked(message: T | PackedResponse) -> T | AppendEntriesResponse:
         return message
     term, round_, success, match_or_level, machine_or_index, hint_index, level_or_term = message
     if success:
-        return acceptance(term, round_, match_or_level, machine_or_index, level_or_term)
+        fields = match_or_level, 0, hint_index, 0, level_or_term, machine_or_index
+        return AppendEntriesResponse(term, round_, True, *fields)
     return rejection(term, round_, machine_or_index, (hint_index, level_or_term), match_or_level)

@@ -9,7 +9,7 @@ enum {
     HEAD_BYTES = CLIENT_BYTES + 3 * 8 + 1 + 2, /* of a command; see encoding/records.py */
     PUT_CODE = 1,
     PLAIN_ASSIGN_CODE = 12,
-    FAST_KEY_BYTES = 1024,         /* such a key is valid at every feature level */
+    FAST_KEY_BYTES = 1024,    /* such a key is valid at every feature level */
     RECORD_BYTES = 8192,      /* for larger values, copying takes most of the time */
     REVISION_BYTES = 8,
     MODIFIED_AT = 8, CREATED_AT = 16, VERSION_AT = 24, LEASE_AT = 32, /* in a long record */

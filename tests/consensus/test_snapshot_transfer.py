@@ -327,7 +327,7 @@ def test_only_the_new_pieces_of_a_run_are_taken() -> None:
     incoming = IncomingSnapshot(identity("a"), SNAPSHOT, INDEX)
     assert incoming.receive(range(5, 9), 1, 20) == [range(5, 9)]
     assert incoming.receive(range(3, 30), 1, 20) == [range(3, 5), range(9, 20)]
-    assert (incoming.missing(), incoming.seen_below) == ((0, 1, 2), 20)
+    assert (incoming.received_below, incoming.runs()) == (0, (5, 9, 3, 20))
     assert incoming.receive(range(10), 1, 20) == [range(3)]
     assert (incoming.received_below, incoming.runs()) == (20, ())
 
