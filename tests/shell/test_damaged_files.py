@@ -79,3 +79,24 @@ def test_lines_after_a_large_object_are_not_taken_for_its_keys(
     limit_entries(monkeypatch, 80)
     error = outcome(text_in("json", KEYS) + text_in("jsonl", KEYS))
     assert str(error).startswith("line 103: more JSON follows")
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"key": "a", "value": "b"},
+        {"header": {}, "kvs": [{"key": "YQ==", "value": "Yg=="}]},
+        {"key": "eA==", "header": {}, "kvs": [{"key": "YQ==", "value": "Yg=="}]},
+    ],
+)
+def test_other_fields_do_not_change_the_format(fields: dict[str, object]) -> None:
+    """However many there are, and wherever they stand."""
+    others = {f"k{number}": "" for number in range(1_001)}
+    for document in (fields, fields | others, others | fields):
+        assert outcome([json.dumps(document)]) == {b"a": b"b"}
+
+
+def test_an_object_of_keys_may_follow_a_large_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    """0.6.0 reads such joined files."""
+    limit_entries(monkeypatch, 80)
+    assert outcome(text_in("json", KEYS) + '{"z": "1"}') == {**KEYS, b"z": b"1"}

@@ -32,8 +32,11 @@ _KNOWN_FIELDS: Final = frozenset(
 ) | {"header", "kvs", "more"}
 """The fields of an outer object that can have a meaning."""
 _ENTRY_FIELDS: Final = ("key", "value")
-_ETCD_ENTRY = re.compile(r'\{\s*"(?:key|create_revision)"')
-"""How an entry usually begins. Unlike a whole answer of etcd, it can be read at once."""
+_ETCD_ENTRY = re.compile(r'\{\s*"(?:key|create_revision)"[^{}\[]*+\}')
+"""A usual entry. Unlike a whole answer of etcd, it has no list and can be read at once."""
+_ENTRY_START = re.compile(r'\{\s*"(?:key|value)"')
+_FORMAT_FIELD = re.compile(r'"(?:[kK]ey|header)"')
+"""Each format except json has one of these fields."""
 _MEMBERS_READ_AHEAD: Final = 1_000
 _INCOMPLETE: Final = (
     'etcd left out keys when it wrote this file ("more": true). To get all keys, run'
@@ -91,7 +94,7 @@ def _first_document(text: str) -> tuple[object, bool]:
         if is_list:
             return next(([read_value(window)] for _ in elements(window)), []), False
         for number, field in enumerate(field_names(window)):
-            if number == _MEMBERS_READ_AHEAD:  # no entry and no answer of etcd has so many
+            if number == _MEMBERS_READ_AHEAD and not _FORMAT_FIELD.search(text):
                 return {}, False
             if field == "kvs" and next_character(window) == "[":
                 fields[field] = []
@@ -155,7 +158,7 @@ def _entries(
     """The line and the JSON of each key in the file."""
     for number, first in enumerate(documents(window)):
         if name == "json":
-            if number and is_guessed:
+            if number and is_guessed and _ENTRY_START.match(window.text, window.position):
                 raise ValueError(
                     f"line {window.line()}: more JSON follows after the end of the object. Remove"
                     " it, or add --format json to import the fields of all objects"
