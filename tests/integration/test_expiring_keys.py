@@ -162,3 +162,10 @@ def test_keep_alive_says_that_it_has_outlived_its_script(
         client.revoke_lease(lease)
         errors = script.stderr.read()
     assert b"raftudp lease run" in errors and b"there is no lease" in errors
+
+
+def test_an_export_asks_for_few_times_to_live(client: Client, shell: Shell) -> None:
+    """Each takes a request, which costs much more than the export of its key."""
+    client.transact(put={f"a{number}": "" for number in range(100)})
+    shell("put b 1 --ttl 600", "export")
+    assert "Not all keys were checked" in shell.errors and "'b'" not in shell.errors
