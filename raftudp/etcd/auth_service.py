@@ -18,9 +18,10 @@ async def authenticate(caller: EtcdCaller, request: Proto) -> Proto:
     name, password = request.name, request.password
     is_user = authenticator.users.has_password(name)
     if caller.default_name and not (is_user or name == ADMINISTRATOR or name_in(password)):
-        # After NOT_ENABLED, the program of a removed user would go on with the default rights.
-        is_removed = await authenticator.is_removed_user(name)
-        raise EtcdError(*(failures.WRONG_PASSWORD if is_removed else failures.NOT_ENABLED))
+        # After NOT_ENABLED, a program goes on without its password, and may get more rights.
+        keeps_name = name == (origin.certificate_name or caller.default_name)
+        is_wrong = not keeps_name and await authenticator.has_lost_password(name)
+        raise EtcdError(*(failures.WRONG_PASSWORD if is_wrong else failures.NOT_ENABLED))
     source = origin.connection.source(origin.address)
     try:
         identity = await authenticator.log_in(name, password, source)

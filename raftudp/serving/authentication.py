@@ -215,10 +215,12 @@ class Authenticator:
             )
         return ValidToken(names.common_name or name, found.rights, b"", names)
 
-    async def is_removed_user(self, name: str) -> bool:
-        """Whether a users file had this name, and this server's has not. Raises HttpError."""
+    async def has_lost_password(self, name: str) -> bool:
+        """For a name without one: whether it or its user was removed. Raises HttpError."""
+        if name in self.users.by_name:
+            return await self.users.had_password(name)
         await self._load_marks(name)
-        return name not in self.users.by_name and self.limited.was_user(name)
+        return self.limited.was_user(name)
 
     async def _load_marks(self, name: str | None) -> None:
         if name != ADMINISTRATOR and name not in self.users.by_name:  # these need no quorum

@@ -116,6 +116,12 @@ class Users:
         """Whether there is a user with this name who can log in."""
         return self._password_of(name) is not None
 
+    async def had_password(self, name: str) -> bool:
+        """Whether a password of this user was used, or has left the file."""
+        await self._records.refresh(name, REFRESH_S)
+        files = (file for _, file in self._records[name].counters)
+        return name in self._retired or self._file_id in files
+
     async def fingerprint(self, name: str) -> tuple[User, bytes] | None:
         """The user as it is now, with a secret that changes when its logins end."""
         while (user := self.by_name.get(name)) is not None and user.password is not None:

@@ -136,6 +136,24 @@ def test_the_password_of_a_removed_user_is_wrong(world: World, users: Path) -> N
     assert log_in(server) == WRONG
 
 
+def test_a_password_that_a_user_has_lost_is_wrong(world: World, users: Path) -> None:
+    """Its program may go on without it only if it never counted, or the rights stay the same."""
+
+    def start(anonymous: str) -> Served:
+        return world.gateway(api=etcd_api(EtcdSettings(anonymous)), users_file=users)
+
+    without = '[users.app]\nread = ["a"]'
+    users.write_text(without)
+    server = start(ADMINISTRATOR)
+    assert "not enabled" in log_in(server)
+    rewrite(users, APP, server)
+    rewrite(users, without, server)
+    assert log_in(server) == WRONG
+    settle(world)
+    assert log_in(start(ADMINISTRATOR)) == WRONG
+    assert "not enabled" in log_in(start("app"))
+
+
 def test_a_server_warns_if_certificates_get_all_rights(world: World, users: Path) -> None:
     """With a users file, they don't."""
     with_certificates(world, users_file=users)
