@@ -450,7 +450,7 @@ HTTP_IDLE_TIMEOUT_S = 75
 TOKEN_RECORD_PREFIX = SYSTEM_PREFIX + b"tokens/"
 """The keys of the records of tokens begin with this."""
 ACCESS_PREFIX = SYSTEM_PREFIX + b"access/"
-"""These keys say which rights and logins have ended. A restore never changes or deletes them."""
+"""These keys say which rights and logins have ended. A restore only adds to them."""
 TOKEN_MARK_PREFIX = ACCESS_PREFIX + b"tokens/"
 USER_MARK_PREFIX = ACCESS_PREFIX + b"users/"
 LOGIN_RECORD_PREFIX = ACCESS_PREFIX + b"logins/"

@@ -17,9 +17,10 @@ from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.backup_file import BackupFacts, SavedKey
 from raftudp.client.requests import ConditionalChange
 from raftudp.client.results import Administered, Found
+from raftudp.common.login_record import decode_logins, encode_logins
 from raftudp.errors import BackupError, ClientError, NotDone
 from raftudp.feature_level import KEYSPACE, ONE_REVISION
-from raftudp.limits import ACCESS_PREFIX
+from raftudp.limits import ACCESS_PREFIX, LOGIN_RECORD_PREFIX
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.records import KeyValue, checksum_with
 from raftudp.store.keys.revisions import STEP
@@ -76,6 +77,13 @@ def change_of(present: SavedKey | None, wanted: SavedKey | None) -> ConditionalC
         assert present is not None, "one of the two has the key"
         return ConditionalChange(present.item.key, before, None)
     return ConditionalChange(wanted.item.key, before, wanted.item.value, *wanted)
+
+
+def merged_access(key: bytes, present: bytes, saved: bytes) -> bytes:
+    """A record of ended access with the endings of both. Either alone could give rights back."""
+    if not key.startswith(LOGIN_RECORD_PREFIX):
+        return present
+    return encode_logins(decode_logins(present).merged(decode_logins(saved)))
 
 
 class Loader:
@@ -171,11 +179,16 @@ class Loader:
             self._target.raise_token(self.facts.latest_token, timeout=self._settings.timeout_s)
         may_expire: set[bytes] = set()
         expired: list[ConditionalChange] = []
+        access: list[tuple[ConditionalChange, Found]] = []
         for change, instead in self._make(self._changes(pairs, may_expire)):
             if instead.item is None and change.key in may_expire:
                 expired.append(change._replace(before=None))
-            elif not change.key.startswith(ACCESS_PREFIX):  # running servers write these back
+            elif change.key.startswith(ACCESS_PREFIX):  # running servers write these too
+                access.append((change, instead))
+            else:
                 yield change.key
+        while merges := [*_merges(access)]:
+            access = [*self._make(merges)]
         yield from (change.key for change, _ in self._make(expired))
         if (facts := self.facts).etcd is not None:
             self._target.finish_restore(
@@ -229,6 +242,15 @@ class Loader:
         change = change_of(present, wanted)._replace(keeps_revision=self.facts.etcd is not None)
         level = ONE_REVISION if change.ttl_ms else KEYSPACE
         return change if (self._level or 0) >= level else change._replace(restored=None)
+
+
+def _merges(conflicts: Iterable[tuple[ConditionalChange, Found]]) -> Iterator[ConditionalChange]:
+    """The changes that add a backup's endings to the records that the cluster has instead."""
+    for change, instead in conflicts:
+        if instead.item is not None and change.after is not None:
+            present = instead.item.value
+            if (merged := merged_access(change.key, present, change.after)) != present:
+                yield ConditionalChange(change.key, present, merged)
 
 
 def _too_old(what: str, why: ClientError) -> BackupError:

@@ -24,7 +24,7 @@ from raftudp.administration.administrative_command import CommandSettings, Confi
 from raftudp.administration.backup import BlockSource, back_up
 from raftudp.administration.backup_file import Backup, BackupFacts, SavedKey, shown_key
 from raftudp.administration.backup_places import BackupSource, InMemory, StandardOutput
-from raftudp.administration.loading import Loader, Pair, change_of, differs
+from raftudp.administration.loading import Loader, Pair, change_of, differs, merged_access
 from raftudp.client.requests import ConditionalChange
 from raftudp.diagnosis.advice import SAVED_OTHER_CLUSTER
 from raftudp.errors import BackupError, ClientError, NotDone
@@ -105,7 +105,7 @@ def replace(
     def all_pairs() -> Iterator[Pair]:
         present = backup_file.restored_keys(saved, saved_facts)
         replaced = (one for one in present if facts.is_replaced(one.item.key))
-        return filter(_may_change, pairs(replaced, backup.restored_keys()))
+        return _keeping_endings(pairs(replaced, backup.restored_keys()))
 
     is_wanted = False
     try:
@@ -158,9 +158,15 @@ def replace(
         )
 
 
-def _may_change(pair: Pair) -> bool:
-    """The records of ended access stay: an older state of them would give rights back."""
-    return pair[0] is None or not pair[0].item.key.startswith(ACCESS_PREFIX)
+def _keeping_endings(all_pairs: Iterator[Pair]) -> Iterator[Pair]:
+    """The records of ended access only grow: an older state of them would give rights back."""
+    for present, wanted in all_pairs:
+        if present is None or not present.item.key.startswith(ACCESS_PREFIX):
+            yield present, wanted
+        elif wanted is not None:
+            value = merged_access(present.item.key, present.item.value, wanted.item.value)
+            if value != present.item.value:
+                yield present, wanted._replace(item=wanted.item._replace(value=value))
 
 
 def _replace_machine(

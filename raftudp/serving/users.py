@@ -12,7 +12,7 @@ from urllib.parse import quote, unquote
 
 from raftudp.client.connection.key_file import ClientKeys
 from raftudp.common.clock import boot_us
-from raftudp.serving.access.login_record import LoginRecord
+from raftudp.common.login_record import LoginRecord
 from raftudp.serving.access.passwords import Password
 from raftudp.serving.access.tokens import hash_of
 from raftudp.serving.access.users_file import User, read_users_file

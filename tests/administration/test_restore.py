@@ -19,6 +19,7 @@ from raftudp.administration.replacement import Replacement
 from raftudp.administration.restore import Restored, restore
 from raftudp.client.requests import ConditionalChange
 from raftudp.client.results import Administered, Fetched, Found, Reported
+from raftudp.common.login_record import LoginRecord, encode_logins
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, SnapshotHead
 from raftudp.encoding.snapshots import SnapshotEncoder
 from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NoAnswer, NotDone
@@ -28,6 +29,7 @@ from raftudp.limits import (
     CODE_PREFIX,
     KEY_BYTES_OLD,
     LOCK_PREFIX,
+    LOGIN_RECORD_PREFIX,
     REQUEST_RECORD_PREFIX,
     TOKEN_RECORD_PREFIX,
     VALUE_BYTES_OLD,
@@ -565,3 +567,17 @@ def test_the_records_of_ended_access_stay(place: Path, data: list[Item]) -> None
     target = Target([*data, *(Item(ACCESS_PREFIX + name, b"new", 9) for name in (b"b", b"c"))])
     run_restore(place, target, Asked(agrees=bool(data)), file="older")
     assert [target.held[key].value for key in sorted(target.held)] == [b"old", b"new", b"new"]
+
+
+@pytest.mark.parametrize("data", [[], [Item(b"other", b"", 9)]], ids=["empty", "in use"])
+def test_logins_that_had_ended_before_the_backup_stay_ended(place: Path, data: list[Item]) -> None:
+    """After a total loss, programs log in again before the restore, which creates the record."""
+
+    def record(counter: int, *signed_out: int) -> bytes:
+        return encode_logins(LoginRecord({("password", "file"): counter}, signed_out))
+
+    key = LOGIN_RECORD_PREFIX + b"app"
+    backed_up(Source(stream(held=[Item(key, record(3, 10), 1)])), place / "older")
+    target = Target([*data, Item(key, record(1, 20), 9)])
+    run_restore(place, target, Asked(agrees=bool(data)), file="older")
+    assert target.held[key].value == record(3, 10, 20)
