@@ -12,7 +12,7 @@ from urllib.parse import quote, unquote
 
 from raftudp.client.connection.key_file import ClientKeys
 from raftudp.common.clock import boot_us
-from raftudp.serving.access.login_record import LoginRecord
+from raftudp.common.login_record import LoginRecord
 from raftudp.serving.access.passwords import Password
 from raftudp.serving.access.tokens import hash_of
 from raftudp.serving.access.users_file import User, read_users_file
@@ -115,6 +115,12 @@ class Users:
     def has_password(self, name: str) -> bool:
         """Whether there is a user with this name who can log in."""
         return self._password_of(name) is not None
+
+    async def had_password(self, name: str) -> bool:
+        """Whether a password of this user was used, or has left the file."""
+        await self._records.refresh(name, REFRESH_S)
+        files = (file for _, file in self._records[name].counters)
+        return name in self._retired or self._file_id in files
 
     async def fingerprint(self, name: str) -> tuple[User, bytes] | None:
         """The user as it is now, with a secret that changes when its logins end."""
