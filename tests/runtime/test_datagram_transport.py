@@ -88,11 +88,12 @@ class Place:
         identity: ServerId,
         peer: ServerId,
         keys: KeyRing | None = KEYS,
+        process: bytes = b"",
     ) -> None:
         self.identity, self.wire = identity, Wire()
         book = AddressBook(identity.name, lambda host, port: [(host, port)])
         book.learn([(peer.name, "10.0.0.1:6000")], 0)
-        self.process = identity.instance_id[::-1][:15] + b"!"
+        self.process = process or identity.instance_id[::-1][:15] + b"!"
         udp_socket = cast("UdpSocket", self.wire)
         self.transport = DatagramTransport(self.process, keys, udp_socket, book)
         self.transport.take_identity(identity)

@@ -9,6 +9,7 @@ from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Member, Membership, Role
 from raftudp.runtime.graceful_shutdown import TRANSFER_INTERVAL_US, GracefulShutdown
 from tests.replica.in_memory_cluster import ELECTION_US, InMemoryCluster
+from tests.runtime import server_statuses
 
 TIMEOUT_US = 5_000_000
 LAST_COPY_TIMEOUT_US = 10 * TIMEOUT_US
@@ -219,3 +220,18 @@ def test_a_pod_waits_long_if_the_cluster_needs_it_because_members_have_no_pods(
     assert end_us(five._replace(may_stop=True), pods) == 0
     assert end_us(five._replace(leader=None), pods) == TIMEOUT_US
     assert end_us(five, [*pods, "ss-3"]) == end_us(following, pods) == TIMEOUT_US
+
+
+@pytest.mark.parametrize("last_copy_timeout_us", [0, 9])
+def test_beside_members_that_are_too_old_a_replica_ends_at_once(last_copy_timeout_us: int) -> None:
+    """Unless it has data that is only in its memory."""
+    me = server_statuses.LEADER.identity
+    status = server_statuses.LEADER._replace(
+        role=Role.FOLLOWER,
+        membership=Membership((Member(me.name, "host:1", me.instance_id),)),
+        too_old_members=("ss-1",),
+    )
+    shutdown = GracefulShutdown(
+        0, 5, leaves=False, peers=["ss-1"], last_copy_timeout_us=last_copy_timeout_us
+    )
+    assert shutdown.may_end(status, 0) == (not last_copy_timeout_us)

@@ -1,0 +1,125 @@
+"""A replica learns the version of a peer's process before it takes its messages."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftudp.compat.peers import PREVIOUS_RELEASE, packed
+from raftudp.consensus.messages import AddressedMessage, Message, TimeoutNow, acceptance, rejection
+from raftudp.encoding import cbor
+from raftudp.replica.received import AnswerTo, Origin
+from raftudp.runtime.peer_versions import ASK_INTERVAL_US, HELD_MAXIMUM, RUNNING_US
+from raftudp.version import reported_version
+from raftudp.wire.client_messages import PACED, Answer, Part, Status
+from raftudp.wire.codec import decode_message, decode_request, encode_answer, encode_message
+from raftudp.wire.envelope import DatagramDecryptor
+from tests.replica.in_memory_cluster import CLUSTER
+from tests.runtime.test_datagram_transport import HOME, KEYS, ME, OTHER_CLUSTER, PEER, Place
+from tests.wire.test_sizes import largest_status
+
+ACCEPTANCE = acceptance(1, 2, 3, 4, 6)
+
+
+class Meeting:
+    """This replica, and a peer that it has not met."""
+
+    def __init__(self) -> None:
+        self.me, self.now_us = Place(ME, PEER), 0
+        self.versions = self.me.transport.versions
+        self.restart_peer(b"1")
+
+    def restart_peer(self, process: bytes) -> None:
+        self.peer = Place(PEER, ME, process=process * 16)
+
+    def hear(self) -> list[Message]:
+        """The peer sends a message. Returns what the core gets."""
+        return self._open(self.peer.send(ME)[0])
+
+    def answer(self, answer: Answer) -> list[Message]:
+        self.peer.transport.send_answers([AnswerTo(Origin(HOME, self.me.process), answer)])
+        return self._open(self.peer.wire.sent.pop()[0])
+
+    def tell(self, version: str) -> list[Message]:
+        return self.answer(largest_status()._replace(version=version))
+
+    def take_sent(self) -> list[bytes]:
+        sent, self.me.wire.sent = self.me.wire.sent, []
+        return [DatagramDecryptor(KEYS).decrypt(data).body for data, _ in sent]
+
+    def _open(self, data: bytes) -> list[Message]:
+        arrivals = self.me.transport.open_batch([(data, HOME)], self.now_us)
+        return [addressed.message for addressed in arrivals.addressed_messages]
+
+
+@pytest.mark.parametrize("version", [f"{PREVIOUS_RELEASE}+native", reported_version(), "0.10.0"])
+def test_messages_wait_for_the_version(version: str) -> None:
+    """A lost question is repeated, but not for each message, and not after the answer."""
+    meeting = Meeting()
+    for now_us in (*[0] * HELD_MAXIMUM, ASK_INTERVAL_US):
+        meeting.now_us = now_us
+        assert not meeting.hear()
+    assert list(map(decode_request, meeting.take_sent())) == [Status(1), Status(2)]
+    assert meeting.tell(version) == [TimeoutNow(1)] * HELD_MAXIMUM
+    meeting.now_us += RUNNING_US
+    assert meeting.hear() and not meeting.take_sent()
+
+
+@pytest.mark.parametrize("transfer", [1, PACED])
+def test_the_status_of_a_large_cluster_comes_in_parts(transfer: int) -> None:
+    """They are acknowledged."""
+    meeting = Meeting()
+    meeting.hear()
+    body = encode_answer(largest_status()._replace(version=PREVIOUS_RELEASE))
+    half = len(body) // 2 + 1
+    assert not meeting.answer(Part(transfer, 0, 2, len(body), body[:half]))
+    assert meeting.answer(Part(transfer, 1, 2, len(body), body[half:]))
+    assert len(meeting.take_sent()) == 3
+
+
+@pytest.mark.parametrize("version", ["0.1.0", "0.5.0+native"])
+def test_a_peer_that_is_too_old_is_ignored_and_watched(version: str) -> None:
+    """It counts as running until it is silent, or another process has its address."""
+    meeting = Meeting()
+    assert not (meeting.hear() or meeting.tell(version) or meeting.hear())
+    meeting.versions.watch(RUNNING_US - 1)
+    assert meeting.versions.too_old == {"peer"} and len(meeting.take_sent()) == 2
+    meeting.versions.watch(RUNNING_US)
+    assert not meeting.versions.too_old
+    meeting.now_us = RUNNING_US
+    assert not meeting.hear() and meeting.versions.too_old
+    meeting.restart_peer(b"2")
+    meeting.hear()
+    assert meeting.tell(PREVIOUS_RELEASE) and not meeting.versions.too_old
+
+
+def test_a_server_of_another_cluster_is_not_asked() -> None:
+    """It may have the name of a member."""
+    meeting = Meeting()
+    meeting.peer.transport.cluster = OTHER_CLUSTER
+    assert not meeting.hear() and not meeting.take_sent()
+    assert meeting.me.transport.refused == {"misaddressed": 1}
+
+
+def test_a_peer_that_goes_back_gets_the_packed_form_again() -> None:
+    """It is the same instance. The metrics have one label for both forms."""
+    meeting = Meeting()
+    for number, version in enumerate([PREVIOUS_RELEASE, reported_version()] * 2):
+        meeting.restart_peer(b"%d" % number)
+        assert not meeting.hear() and meeting.tell(version)
+        meeting.me.transport.send_messages([AddressedMessage(ME, PEER, CLUSTER, ACCEPTANCE)])
+        is_todays = meeting.take_sent()[-1] == encode_message(ACCEPTANCE)
+        assert is_todays == (version != PREVIOUS_RELEASE)
+    assert meeting.me.transport.sent == {type(ACCEPTANCE): 4}
+
+
+@pytest.mark.parametrize(
+    ("message", "fields"),
+    [
+        (ACCEPTANCE, (1, 2, True, 3, 4, 0, 6)),
+        (rejection(1, 2, 3, (4, 5), 6), (1, 2, False, 6, 3, 4, 5)),
+    ],
+)
+def test_the_packed_form(message: Message, fields: tuple[int, ...]) -> None:
+    """It is what 0.6.0 sends and reads."""
+    assert packed(message) == fields
+    assert decode_message(cbor.encode((2, *fields))) == message
