@@ -101,7 +101,10 @@ def decode_or_refuse(decode: Callable, encode: Callable, data: bytes) -> None:
 def test_every_kind_is_generated(encode: Callable, decode: Callable, valid: st.SearchStrategy):
     """The strategy generates every class of the union, and each class has a type code."""
     union, table = {
-        encode_message: (m.Message | PackedResponse, MESSAGES),
+        encode_message: (
+            m.Message,
+            {code: row for code, row in MESSAGES.items() if row[0] is not PackedResponse},
+        ),
         encode_request: (w.Request, REQUESTS),
         encode_answer: (w.Answer, ANSWERS),
     }[encode]
