@@ -4,19 +4,16 @@ so the changes are encoded only once.
 A `WatchPage` has a CBOR array of six arrays of equal length: the keys, the values (null for a
 deletion), the revisions, the create revisions, the versions and the leases. Such columns can be
 checked without a step of Python for each change.
-
-A `WatchAnswer` has one array for each revision: the revision, then each key and its value.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import groupby, repeat
+from itertools import repeat
 from types import NoneType
 
 from raftudp.common.quick import new_tuple
 from raftudp.encoding import cbor
-from raftudp.encoding.fields import integer, key, stored_value
 from raftudp.errors import DecodeError
 from raftudp.limits import INTEGER_MAXIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 from raftudp.store.keys.changes import KeyChange
@@ -50,33 +47,3 @@ def decode_page(data: bytes, after: int, up_to: int) -> tuple[KeyChange, ...]:
     ):
         raise DecodeError("not a page of changes")
     return tuple(map(new_tuple, repeat(KeyChange), zip(*columns, repeat(None))))
-
-
-def encode_changes(changes: Sequence[KeyChange]) -> bytes:
-    """Encode changes in the order of their revisions, for a `WatchAnswer`."""
-    return cbor.encode(
-        tuple(
-            (revision, *(part for change in together for part in change[:2]))
-            for revision, together in groupby(changes, lambda change: change.revision)
-        )
-    )
-
-
-def decode_changes(data: bytes, after: int, up_to: int) -> tuple[KeyChange, ...]:
-    """Decode changes, or raise `DecodeError`.
-
-    All revisions must be above `after` and at most `up_to`, each higher than the one before.
-    """
-    decoded = cbor.decode(data)
-    if type(decoded) is not tuple:
-        raise DecodeError("not a list of changes")
-    changes: list[KeyChange] = []
-    for together in decoded:
-        if type(together) is not tuple or len(together) < 3 or len(together) % 2 == 0:
-            raise DecodeError("not the changes of a revision")
-        after = integer(together[0], up_to, minimum=after + 1)
-        changes += [
-            KeyChange(key(changed), None if value is None else stored_value(value), after)
-            for changed, value in zip(together[1::2], together[2::2], strict=True)
-        ]
-    return tuple(changes)

@@ -198,7 +198,9 @@ class Administration:
         command = b"" if machine is None else encode_command(Command(NO_CLIENT, 0, 0, 0, machine))
         return [MachineRequested(token if used is None else None, command)]
 
-    def handle_core_answer(self, proposal: Proposal, member: LeaderHint | None = None) -> None:
+    def handle_core_answer(
+        self, proposal: Proposal, leader: LeaderHint, member: LeaderHint | None
+    ) -> None:
         """The core accepted or refused a request. `member`: the member that is the reason, if there
         is one.
         """
@@ -209,7 +211,7 @@ class Administration:
             return
         if proposal.refusal is not None and member is not None:
             reason = RefusalReason(proposal.refusal)
-            known.answer = RequestRefused((known.used_for.request,), reason, member)
+            known.answer = RequestRefused((known.used_for.request,), reason, leader, member)
             self._send(known)
         elif proposal.refusal is not None:
             self._end(known, RefusalReason(proposal.refusal))

@@ -22,6 +22,7 @@ from raftudp.wire import client_messages as messages
 from raftudp.wire.client_messages import RefusalReason, Request, StatusAnswer
 
 _is_visible: Final = APPLICATION_KEYS.shows
+_LOGGED_KINDS: Final[dict[type, str]] = {messages.Watch: "WatchRequest"}
 
 
 class ApplicationRights:
@@ -40,11 +41,12 @@ class ApplicationRights:
                 return self._permitted_gets(origin, request)
             case messages.Part() | Run() | messages.PartsArrived() | messages.PartsReceived():
                 return request  # the whole message is checked when it is complete
-            case _ if _may_ask(request):
+            case _ if _may_ask(request) or type(request) is messages.UnknownRequest:
                 return request
             case _:
                 named = request.action if isinstance(request, messages.Admin) else request
-                self._refuse(origin, type(named).__name__, request.request)
+                kind = _LOGGED_KINDS.get(type(named), type(named).__name__)
+                self._refuse(origin, kind, request.request)
                 return None
 
     def _permitted_gets(self, origin: Origin, read: messages.Read) -> messages.Read | None:
@@ -66,10 +68,8 @@ class ApplicationRights:
 def _may_ask(request: Request | Run) -> bool:
     match request:
         case (
-            messages.List(prefix=key)
-            | messages.ListPages(prefix=key)
-            | messages.WatchRequest(prefix=key)
-            | messages.ContinueWatch(prefix=key)
+            messages.Watch(key=key, for_etcd=False)
+            | messages.LockWait(key=key)
             | messages.LifetimeRequest(key=key)
         ):
             return _is_visible(key)
@@ -81,7 +81,8 @@ def _may_ask(request: Request | Run) -> bool:
         case messages.Hello() | messages.Status() | messages.Ask() | messages.ChallengeRequest():
             return True
         case _ if isinstance(
-            request, messages.RangeRead | messages.KeyspaceRead | messages.EventsRequest
+            request,
+            messages.RangePages | messages.KeyspaceRead | messages.RenewLeases | messages.Watch,
         ):
             return True  # the store hides the keys of raftudp from these
         case messages.Admin(action=messages.RaiseLevel() | messages.StartMachine()):

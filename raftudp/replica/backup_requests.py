@@ -15,7 +15,7 @@ from raftudp.consensus.vocabulary import SnapshotHead
 from raftudp.limits import BACKUP_BLOCK_BYTES, BACKUP_BLOCKS_AHEAD, BACKUP_TIMEOUT_US
 from raftudp.replica.snapshot_steps import SnapshotSource
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import Backup, BackupBlock
+from raftudp.wire.client_messages import Backup, BackupBlock, BackupSaved
 
 
 class Backups:
@@ -42,7 +42,7 @@ class Backups:
 
     # ---- requests of the client
 
-    def is_known(self, request: Backup) -> bool:
+    def is_known(self, request: Backup | BackupSaved) -> bool:
         """Whether the request belongs to the current backup."""
         return self._token == request.token
 

@@ -16,9 +16,9 @@ from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, Steps, work_of
 from raftudp.wire.client_messages import (
     Backup,
     HistoryRequest,
-    LeaseRequest,
     Part,
     Read,
+    RenewLeases,
     Request,
     Status,
     Write,
@@ -138,6 +138,6 @@ def intake_work(request: Request | Run) -> int:
         return CHANGE_WORK + len(request.gets)
     if type(request) is Part or type(request) is Run:
         return parts_work(request)
-    if type(request) is LeaseRequest and request.is_renewal:
-        return COMMAND_WORK + len(request.first_key or b"") // LEASE_ID_BYTES
+    if type(request) is RenewLeases:
+        return COMMAND_WORK + len(request.names) // LEASE_ID_BYTES
     return 4 * COMMAND_WORK if isinstance(request, Status | HistoryRequest) else COMMAND_WORK // 2

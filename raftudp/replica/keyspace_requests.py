@@ -1,7 +1,7 @@
 """Answers the reads and commands of etcd's API from the store.
 
-After a recovery they must wait until the revisions have advanced, and from the level `ONE_REVISION`
-on all other requests too. The leader proposes that when the first request arrives.
+After a recovery, all requests must wait until the revisions have advanced. The leader proposes that
+when the first request arrives.
 """
 
 from __future__ import annotations
@@ -12,18 +12,17 @@ from contextlib import suppress
 from itertools import accumulate
 from typing import Final, TypeAlias, assert_never
 
-from raftudp.compat.levels import ONE_REVISION
 from raftudp.consensus.inputs import CommandsProposed
 from raftudp.consensus.outputs import ServerStatus
 from raftudp.consensus.vocabulary import FIRST_EPOCH, Role
 from raftudp.encoding.keyspace import decode_reading, encode_result
+from raftudp.feature_level import FLOOR
 from raftudp.limits import (
     CALL_RESULT_BYTES_MAXIMUM,
     LIST_BYTES_MAXIMUM,
     LIST_ITEMS_MAXIMUM,
     SMALL_WORK,
 )
-from raftudp.replica import old_clients
 from raftudp.replica.lease_expiry import SHARED_MARGIN_US, SharedLeaseExpiry, leader_command
 from raftudp.replica.log_work import LogWork
 from raftudp.store.commands import decoding_work
@@ -45,10 +44,10 @@ from raftudp.store.keys.shared_leases import lease_id, lease_name
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps, work_of
 from raftudp.wire.client_messages import (
-    NEW_CLIENT,
     Answer,
     KeyspaceRead,
     LeaseAnswer,
+    LeaseCheck,
     LeaseRequest,
     LeasesAnswer,
     LeasesRequest,
@@ -77,43 +76,36 @@ class KeyspaceRequests:
         self.expiry: Final = SharedLeaseExpiry(state_machine, log_work)
         self.epoch = FIRST_EPOCH
         """The recovery epoch of this replica."""
-        self._log_level = 0
+        self._may_lead = False
         self._is_leader = False
         self.is_advance_wanted = False
         self._advance_us = 0
         """When an advance may be proposed again."""
         self._confirmed: dict[int, int] = {}
-        """`AdvanceEpoch.confirmed` by epoch, if this replica is the survivor. It is needed if the
-        recovery must raise the level first.
-        """
+        """`AdvanceEpoch.confirmed` by epoch, if this replica is the survivor."""
 
     def note_status(self, status: ServerStatus) -> None:
         """The server's status has changed."""
         self.epoch = self.epoch if status.cluster is None else status.cluster.epoch
-        self._log_level, self._is_leader = status.level, status.role is Role.LEADER
+        self._is_leader = status.role is Role.LEADER
+        self._may_lead = status.cluster is not None and not status.is_quorum_lost
         if status.is_open:
-            if status.level < ONE_REVISION:
-                self._confirmed.pop(self.epoch, None)  # clients see the present revisions now
-            self.refusal_of_all()  # the advance need not wait for the first write
+            self.must_wait()  # the advance need not wait for the first write
 
     def refusal_of_all(self) -> RefusalReason | None:
-        """Why all writes and linearizable reads are refused. From the level `ONE_REVISION` on, each
-        of them names a revision. The log's level counts: the store may not have applied it yet.
+        """Why all writes and linearizable reads are refused. If this replica can't become the
+        leader, the core refuses them and has the better reason.
         """
-        if max(self._log_level, self._state_machine.level) < ONE_REVISION or not self.must_wait():
-            return None
-        return RefusalReason.NOT_READY if self._is_leader else RefusalReason.NOT_LEADER
+        if self.must_wait() or (self._state_machine.level < FLOOR and self._may_lead):
+            return RefusalReason.NOT_READY if self._is_leader else RefusalReason.NOT_LEADER
+        return None
 
     def must_wait(self) -> bool:
-        """Whether a request of etcd's API must be refused, because revisions may have fallen."""
-        store = self._state_machine.store
-        is_behind = store.revisions.epoch < self.epoch
-        self.is_advance_wanted = is_behind and store.counts_versions
+        """Whether revisions may have fallen in a recovery, and have not advanced yet."""
+        machine = self._state_machine
+        is_behind = machine.store.revisions.epoch < self.epoch
+        self.is_advance_wanted = is_behind and machine.level >= FLOOR
         return is_behind
-
-    def must_wait_to_read(self) -> bool:
-        """The same for reads. Without the feature level they get an answer that says so."""
-        return self._state_machine.store.counts_versions and self.must_wait()
 
     def core_inputs(self, now_us: int) -> list[CommandsProposed]:
         """The input for the core, if `is_advance_wanted`. Only a leader's core accepts it."""
@@ -121,7 +113,7 @@ class KeyspaceRequests:
         if now_us < self._advance_us:
             return []
         self._advance_us = now_us + RETRY_US
-        confirmed = self._confirmed.get(self.epoch) if self._log_level >= ONE_REVISION else None
+        confirmed = self._confirmed.get(self.epoch)
         advance = AdvanceEpoch(self._first_revision(self.epoch), self.epoch, confirmed)
         return [CommandsProposed(PROPOSAL, [leader_command(advance)])]
 
@@ -181,13 +173,12 @@ class KeyspaceRequests:
         that state before the last step.
         """
         store = self._state_machine.store
-        failure = Failure.NONE if store.counts_versions else Failure.NOT_ENABLED
         match request:
             case TxnRequest():
-                return (yield from self._transaction(request, failure))
-            case LeaseRequest():
+                return (yield from self._transaction(request))
+            case LeaseRequest() | LeaseCheck():
                 yield 1 if request.first_key is None else _lease_page_keys(request)
-                return (yield from self._lease(request, failure, now_us))
+                return (yield from self._lease(request, now_us))
             case LeasesRequest(number, after):
                 yield LIST_ITEMS_MAXIMUM
                 names, more = store.shared_leases.times.page(
@@ -195,25 +186,23 @@ class KeyspaceRequests:
                 )
                 revision, leases = store.revision, tuple(map(lease_id, names))
                 yield SEEK_WORK + len(leases)
-                return LeasesAnswer(number, failure, revision, leases, more)
+                return LeasesAnswer(number, Failure.NONE, revision, leases, more)
             case _:
                 assert_never(request)
 
-    def is_short_check(self, request: LeaseRequest) -> bool:
+    def is_short_check(self, request: LeaseCheck) -> bool:
         """Whether the answer to a check of rights takes `CHECK_WORK` at most. It takes more if the
         index still has many deleted keys.
         """
         keys, following = self._state_machine.store.shared_leases.keys_of(
-            request.lease, request.first_key or b"", SHORT_LEASE_PAGE_KEYS
+            request.lease, request.first_key, SHORT_LEASE_PAGE_KEYS
         )
         return bool(keys) or following is None
 
-    def _transaction(self, request: TxnRequest, failure: Failure) -> Steps[TxnAnswer | None]:
+    def _transaction(self, request: TxnRequest) -> Steps[TxnAnswer | None]:
         keyspace, size_bytes = self._state_machine.keyspace, len(request.transaction)
         branches = None if size_bytes > 4 * SMALL_WORK else decode_reading(request.transaction)
         yield size_bytes if branches is None else keyspace.work_of(branches)
-        if failure:
-            return TxnAnswer(request.request, encode_result(Receipt(failure, 0, 0), ()))
         branches = branches or decode_reading(request.transaction)
         yield work_of(decoding_work(branches), size_bytes)
         try:
@@ -223,13 +212,12 @@ class KeyspaceRequests:
         result = yield from self._with_pages(_fetches(branches, receipt), receipt)
         return TxnAnswer(request.request, result)
 
-    def _lease(self, request: LeaseRequest, failure: Failure, now_us: int) -> Steps[Answer]:
+    def _lease(self, request: LeaseRequest | LeaseCheck, now_us: int) -> Steps[Answer]:
         store = self._state_machine.store
         number, lease, first_key = request
         found = store.shared_leases.get(lease)
         if found is None:
-            failure = failure or Failure.LEASE_NOT_FOUND
-            return LeaseAnswer(number, failure, store.revision, 0, 0, (), False)
+            return LeaseAnswer(number, Failure.LEASE_NOT_FOUND, store.revision, 0, 0, (), False)
         left_us = max(0, (self.expiry.left_us(lease_name(lease), now_us) or 0) - SHARED_MARGIN_US)
         keys: list[bytes] = []
         revision = store.revision
@@ -240,10 +228,8 @@ class KeyspaceRequests:
             count = LIST_ITEMS_MAXIMUM
             yield work_of(SEEK_WORK + 2 * visited, sum(map(len, keys)))
         count = bisect_right([*accumulate(map(len, keys))], LIST_BYTES_MAXIMUM)
-        if number < NEW_CLIENT and not all(map(old_clients.can_read, keys[:count])):
-            return old_clients.refusal(number)
         more, keys = first_key is not None or count < len(keys), keys[:count]
-        return LeaseAnswer(number, failure, revision, found.ttl_ms, left_us, tuple(keys), more)
+        return LeaseAnswer(number, Failure.NONE, revision, found.ttl_ms, left_us, tuple(keys), more)
 
     def left_us(self, key: bytes, now_us: int) -> int | None:
         """How long a key with a shared lease lives at most. None for all other keys."""
@@ -251,11 +237,11 @@ class KeyspaceRequests:
         return None if record is None else self.expiry.left_us(lease_name(lease_of(record)), now_us)
 
 
-def _lease_page_keys(request: LeaseRequest) -> int:
+def _lease_page_keys(request: LeaseRequest | LeaseCheck) -> int:
     """A check of rights needs only one key of each prefix. So a page is long only if it continues
     a listing.
     """
-    is_long = request.first_key and not request.is_check
+    is_long = request.first_key and type(request) is LeaseRequest
     return LIST_ITEMS_MAXIMUM if is_long else SHORT_LEASE_PAGE_KEYS
 
 

@@ -22,7 +22,7 @@ from raftudp.limits import (
 )
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.range_requests import Series
-from raftudp.replica.received import AnswerTo, Origin
+from raftudp.replica.received import AdaptedOrigin, AnswerTo, Origin
 from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
 from raftudp.store.work import BYTES_PER_KEY, work_of
 from raftudp.wire.client_messages import PACED, Part, PartsArrived, PartsReceived, RequestRefused
@@ -46,6 +46,15 @@ def parts_work(parts: Part | Run) -> int:
     """The work to send or receive a part or a run."""
     part, _, numbers = piece_of(parts)
     return work_of(RUN_WORK + DATAGRAM_WORK * len(numbers), len(part.data))
+
+
+def _adapted(origin: AdaptedOrigin, pages: Series) -> Series:
+    for step in pages:
+        if isinstance(step, int):
+            yield step
+        elif page := origin.adapt(step):
+            yield 2 * encoding_work(step)
+            yield page
 
 
 class _Client:
@@ -159,7 +168,9 @@ class LargeMessages:
         """Send the pages of a list. Each is taken from `pages` when the link has room for it."""
         client = None if self.is_answered(origin, request, now_us) else self._client_for(origin)
         if client is not None and len(client.lists) < LISTS_PER_CLIENT_MAXIMUM:
-            client.lists[request] = pages
+            client.lists[request] = (
+                _adapted(origin, pages) if type(origin) is AdaptedOrigin else pages
+            )
             self._wake(client, now_us)
 
     def drop_pages(self) -> None:

@@ -33,7 +33,7 @@ from raftudp.store.keys.range_reads import SEEK_WORK
 from raftudp.store.keys.shared_leases import lease_id
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import COMMAND_WORK, PASSED_PER_KEY, STEP_WORK
-from raftudp.wire.client_messages import LeaseRequest, RenewalAnswer
+from raftudp.wire.client_messages import RenewalAnswer, RenewLeases
 
 PROPOSAL: Final = "expiries"
 """The token of the proposal. Its outcome does not matter: what did not expire is proposed again."""
@@ -221,9 +221,9 @@ class SharedLeaseExpiry(LeaseExpiry):
 
     _takeover_us = TAKEOVER_US
 
-    def begin_renewal(self, request: LeaseRequest, now_us: int) -> Renewal:
+    def begin_renewal(self, request: RenewLeases, now_us: int) -> Renewal:
         """Move the ends already now, so that no lease expires while its renewal waits."""
-        joined, size = request.first_key or b"", LEASE_ID_BYTES
+        joined, size = request.names, LEASE_ID_BYTES
         names = [joined[at : at + size] for at in range(0, len(joined), size)]
         if self._is_leading:
             for name in names:

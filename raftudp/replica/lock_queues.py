@@ -7,11 +7,6 @@ release leads to few attempts, however many clients wait.
 This is only advice. What decides who gets a lock is the write of its key, which is made only if the
 key is absent. So nothing here is stored, and a new leader needs nothing from the old one: clients
 ask again, and name the place that they have in the queue.
-
-Clients of version 0.3.0 watch the key of a lock, and try a moment after its release. They would
-never find it free if it always went to the next client in the queue. So while they try to get a
-lock, it has no queue, and all clients compete in the same way. A leader may not know of an old
-client that waits for long. So now and then it leaves each lock free for a moment.
 """
 
 from __future__ import annotations
@@ -27,18 +22,13 @@ from raftudp.replica.budget import WorkBudget
 from raftudp.replica.received import Origin
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.replica.watch_requests import NEVER_US, TICK_US
+from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY, REFUSAL_WORK, STEP_WORK, Steps
-from raftudp.wire.client_messages import LockTurn, RefusalReason, WatchAnswer, WatchRequest
+from raftudp.wire.client_messages import LockTurn, LockWait, RefusalReason, WatchPage
 
 ATTEMPT_US: Final = 50_000
 """How long a client has for its attempt before the next one is told."""
-OLD_CLIENT_US: Final = 10_000_000
-"""For how long a lock has no queue after an old client tried to get it."""
-PAUSE_US: Final = 150_000
-"""For how long after a release nobody is told, so that old clients find the lock free."""
-PAUSE_INTERVAL_US: Final = 5_000_000
-"""From the beginning of such a pause to the next one."""
 KEPT_US: Final = 1_000_000
 """How long an empty queue is kept after a client was told."""
 
@@ -48,7 +38,7 @@ class _Waiting:
     """A client's request that was not answered yet."""
 
     origin: Origin
-    request: WatchRequest
+    request: LockWait
     until_us: int
 
 
@@ -56,8 +46,6 @@ class _Waiting:
 class _Queue:
     """The clients that wait for one lock."""
 
-    pause_us: int
-    """When the next pause is due."""
     waiting: dict[tuple[bytes, int], _Waiting] = field(default_factory=dict)
     """By the client's process and the number of the request."""
     next_us: int = 0
@@ -86,8 +74,6 @@ class LockQueues:
         """The revision up to which changes were compared with the keys."""
         self._ticks: dict[int, dict[bytes, None]] = {}
         """By time: the keys of queues that must be looked at then."""
-        self._old_clients: dict[bytes, int] = {}
-        """When an old client last tried to get a lock, by its key, the latest one last."""
         self.next_deadline_us = NEVER_US
         """When `answer` must be called at the latest."""
 
@@ -96,19 +82,7 @@ class LockQueues:
         """Whether there is any queue."""
         return bool(self._queues or self._due)
 
-    def note_old_client(self, key: bytes, now_us: int) -> None:
-        """A client that does not know queues tries to get a lock."""
-        self._old_clients.pop(key, None)
-        self._old_clients[key] = now_us
-        while self._old_clients[first := next(iter(self._old_clients))] + OLD_CLIENT_US <= now_us:
-            del self._old_clients[first]
-
-    def has_queue(self, key: bytes, now_us: int) -> bool:
-        """Whether clients can wait here for this lock. Otherwise they watch its key."""
-        tried_us = self._old_clients.get(key)
-        return tried_us is None or tried_us + OLD_CLIENT_US <= now_us
-
-    def receive(self, origin: Origin, request: WatchRequest, now_us: int) -> None:
+    def receive(self, origin: Origin, request: LockWait, now_us: int) -> None:
         """A client waits for its turn. It is told in this iteration if the lock is free."""
         if self._count >= WATCHES_MAXIMUM:
             self._budget.dropped += 1
@@ -116,15 +90,15 @@ class LockQueues:
             return
         if not self._queues:
             self._searched = self._state_machine.last_applied
-        queue = self._queues.get(request.prefix)
+        queue = self._queues.get(request.key)
         if queue is None:
-            queue = self._queues[request.prefix] = _Queue(now_us + PAUSE_INTERVAL_US)
+            queue = self._queues[request.key] = _Queue()
         until_us = now_us + request.wait_ms * 1_000
         place = (origin.process, request.request)
         self._count += place not in queue.waiting
         queue.waiting[place] = _Waiting(origin, request, until_us)
-        self._due.setdefault(request.prefix, False)
-        self._look_at(request.prefix, until_us if request.wait_ms else 0)
+        self._due.setdefault(request.key, False)
+        self._look_at(request.key, until_us if request.wait_ms else 0)
 
     def expect_releases(self, keys: Sequence[bytes], now_us: int) -> None:
         """These keys are about to be deleted. If one is a lock, tell the next client already: its
@@ -193,17 +167,13 @@ class LockQueues:
             self._tell_first(key, queue, now_us)
 
     def _tell_first(self, key: bytes, queue: _Queue, now_us: int) -> None:
-        """Tell the client that has waited for longest, unless a pause is due."""
-        if now_us >= queue.pause_us:
-            queue.pause_us = now_us + PAUSE_INTERVAL_US
-            queue.next_us = now_us + PAUSE_US
-        else:
-            first = min(queue.waiting.values(), key=attrgetter("request.after"))
-            place = (first.origin.process, first.request.request)
-            self._budget.answers -= len(queue.waiting) // PASSED_PER_KEY
-            self._responses.add(queue.waiting.pop(place).origin, LockTurn(place[1]))
-            self._count -= 1
-            queue.next_us = now_us + ATTEMPT_US
+        """Tell the client that has waited for longest."""
+        first = min(queue.waiting.values(), key=attrgetter("request.after"))
+        place = (first.origin.process, first.request.request)
+        self._budget.answers -= len(queue.waiting) // PASSED_PER_KEY
+        self._responses.add(queue.waiting.pop(place).origin, LockTurn(place[1]))
+        self._count -= 1
+        queue.next_us = now_us + ATTEMPT_US
         self._look_at(key, queue.next_us)
 
     def _end_waiting(self, key: bytes, now_us: int) -> None:
@@ -221,7 +191,8 @@ class LockQueues:
             del queue.waiting[place]
             self._count -= 1
             self._budget.answers -= CHANGE_WORK
-            self._responses.add(origin, WatchAnswer(place[1], 0, request.after, False, b""))
+            empty = WatchPage(place[1], Loss.NONE, request.after, Place(request.after), b"")
+            self._responses.add(origin, empty)
         self._tell_next(key, now_us)
         if not queue.waiting:
             # An empty queue is kept for a moment. A new one would tell the next client at once,

@@ -25,6 +25,7 @@ from raftudp.consensus.reading import ROUND_WAIT_US
 from raftudp.consensus.state import NEVER
 from raftudp.consensus.vocabulary import FIRST_EPOCH
 from raftudp.errors import DecodeError
+from raftudp.feature_level import FLOOR
 from raftudp.limits import (
     KIB,
     PENDING_READS_MAXIMUM,
@@ -32,7 +33,7 @@ from raftudp.limits import (
     RIGHTS_PREFIXES,
     SMALL_WORK,
 )
-from raftudp.replica import old_clients, range_requests
+from raftudp.replica import range_requests
 from raftudp.replica.backup_requests import Backups
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.history_release import HistoryRelease
@@ -57,38 +58,42 @@ from raftudp.store.work import (
     work_of,
 )
 from raftudp.wire.client_messages import (
-    BACKUP_SAVED_NUMBER,
-    NEW_CLIENT,
     Answer,
     Ask,
     AskAnswer,
     Backup,
     BackupBlock,
+    BackupNoted,
+    BackupSaved,
     GetRequest,
     GetResult,
     KeyspaceRead,
+    LeaseCheck,
     LeaseRequest,
     LeasesRequest,
     LifetimeAnswer,
     LifetimeRequest,
     LongGetResult,
     RangePages,
-    RangeRead,
-    RangeRequest,
     Read,
     RefusalReason,
+    RenewLeases,
     TxnRequest,
 )
 
 ReadItem: TypeAlias = (
-    GetRequest | RangeRead | Ask | LifetimeRequest | Backup | KeyspaceRead | Renewal
+    GetRequest | RangePages | Ask | LifetimeRequest | Backup | KeyspaceRead | Renewal
 )
 """What is answered from the store at a read index. Of a backup, this is its start."""
 GET_WORK: Final = 2
 """To answer a read of one key, without its bytes."""
 SMALL_VALUE_BYTES: Final = 32 * KIB
 """A read of a larger value takes turns."""
-_KINDS: Final[dict[type, str]] = {GetRequest: "read", RangePages: "list"}
+_KINDS: Final[dict[type, str]] = {
+    GetRequest: "read",
+    RangePages: "list",
+    LeaseCheck: "leaserequest",
+}
 """For log lines. All other requests have the name of their class."""
 
 
@@ -159,7 +164,7 @@ class Reads:
     def receive(
         self,
         origin: Origin,
-        request: Read | RangeRead | Ask | TxnRequest,
+        request: Read | RangePages | Ask | TxnRequest,
         is_empty: bool,
         now_us: int,
     ) -> None:
@@ -175,17 +180,19 @@ class Reads:
                 self._gather(origin, one, now_us, is_urgent=is_token)
 
     def receive_lifetime(
-        self, origin: Origin, request: LifetimeRequest | LeaseRequest | LeasesRequest, now_us: int
+        self,
+        origin: Origin,
+        request: LifetimeRequest | LeaseRequest | LeaseCheck | LeasesRequest | RenewLeases,
+        now_us: int,
     ) -> None:
         """A client asks how long a key or a lease lives, or renews leases. Only the leader has
         these times.
         """
-        if isinstance(request, LeaseRequest) and request.is_renewal:
+        if isinstance(request, RenewLeases):
             renewal = self._keyspace.expiry.begin_renewal(request, now_us)
             self._gather(origin, renewal, now_us, is_urgent=True)
         else:
-            is_check = isinstance(request, LeaseRequest) and request.is_check
-            self._gather(origin, request, now_us, is_urgent=is_check)
+            self._gather(origin, request, now_us, is_urgent=type(request) is LeaseCheck)
 
     def receive_backup(self, origin: Origin, request: Backup, now_us: int) -> None:
         """A client asks for a block of the current backup, or for a new backup."""
@@ -195,14 +202,20 @@ class Reads:
             else:
                 self._refuse(origin, request, RefusalReason.NO_BACKUP, 0)
             return
-        if request.number == BACKUP_SAVED_NUMBER:
-            self._has_saved_backup = True
         block = self._backups.answer(request, now_us)
         if block is None:
             self._refuse(origin, request, RefusalReason.NO_BACKUP, 0)
         else:
             self._responses.add(origin, block)
             self._budget.requests -= work_of(0, len(block.data))
+
+    def receive_saved_backup(self, origin: Origin, request: BackupSaved) -> None:
+        """A client reports that it has saved its backup."""
+        if self._backups.is_known(request):
+            self._has_saved_backup = True
+            self._responses.add(origin, BackupNoted(request.request))
+        else:
+            self._responses.add_refused(origin, RefusalReason.NO_BACKUP, request.request)
 
     def take_saved_backup(self) -> bool:
         """Whether a client has reported since the last call that it saved its backup."""
@@ -227,7 +240,7 @@ class Reads:
     def refuse_all(
         self,
         origin: Origin,
-        request: Read | RangeRead | Ask | LifetimeRequest | Backup | KeyspaceRead,
+        request: Read | RangePages | Ask | LifetimeRequest | Backup | KeyspaceRead | RenewLeases,
         reason: RefusalReason,
     ) -> None:
         """Refuse a request as a whole."""
@@ -352,7 +365,8 @@ class Reads:
         index is not applied yet.
         """
         machine, keyspace, unapplied = self._state_machine, self._keyspace, self._unapplied
-        if keyspace.epoch > FIRST_EPOCH and (reason := keyspace.refusal_of_all()):
+        is_unusual = keyspace.epoch > FIRST_EPOCH or machine.level < FLOOR
+        if is_unusual and (reason := keyspace.refusal_of_all()):
             self._refuse(origin, one, reason, 0)
             return REFUSAL_WORK
         if isinstance(one, GetRequest):
@@ -362,12 +376,9 @@ class Reads:
             if is_early and unapplied.may_change_token(one.key):
                 return None
             return self._answer_get(origin, one.request, record, machine.revision)
-        if keyspace.must_wait_to_read():
-            self._responses.add_refused(origin, RefusalReason.NOT_READY, one.request)
-            return REFUSAL_WORK
         if isinstance(one, Renewal):
             return self._renew(origin, one, unapplied if is_early else None, now_us)
-        assert isinstance(one, LeaseRequest), "no other read is urgent"
+        assert isinstance(one, LeaseCheck), "no other read is urgent"
         return self._check(origin, one, now_us)
 
     def _renew(
@@ -380,7 +391,7 @@ class Reads:
             self._responses.add_refused(origin, RefusalReason.NOT_LEADER, one.request)
         return COMMAND_WORK + len(one.names)
 
-    def _check(self, origin: Origin, one: LeaseRequest, now_us: int) -> int | None:
+    def _check(self, origin: Origin, one: LeaseCheck, now_us: int) -> int | None:
         if self._unapplied.may_grant(lease_name(one.lease)):
             return None
         if not self._keyspace.is_short_check(one):
@@ -401,11 +412,9 @@ class Reads:
         result: GetResult | LongGetResult
         if not record[0] & LONG_FLAG:
             result = new_tuple(GetResult, (request, record[REVISION_BYTES:], modified))
-        elif request >= NEW_CLIENT:
+        else:
             value, numbers = record[LONG_HEAD_BYTES:], record[NUMBERS_AT:LONG_HEAD_BYTES]
             result = new_tuple(LongGetResult, (request, value, modified, numbers))
-        else:
-            result = new_tuple(GetResult, (request, record[LONG_HEAD_BYTES:], modified))
         self._responses.add_value(origin, revision, result)
         return GET_WORK + len(record) // BYTES_PER_KEY
 
@@ -414,13 +423,13 @@ class Reads:
         assert not isinstance(one, GetRequest | Renewal)
         if isinstance(one, Backup):
             self._begin_backup(origin, one, now_us)
-        elif _is_for_etcd(one) and self._keyspace.must_wait_to_read():
+        elif _is_for_etcd(one) and self._keyspace.must_wait():
             self._responses.add_refused(origin, RefusalReason.NOT_READY, one.request)
-        elif isinstance(one, RangeRead) and range_requests.is_series(one):
+        elif isinstance(one, RangePages) and one.size_bytes:
             self.served += 1
             pages = range_requests.series(self._state_machine, origin, one, self._release)
             self._large_messages.send_pages(origin, one.request, pages, now_us)
-        elif isinstance(one, RangeRead | KeyspaceRead | Ask):
+        elif isinstance(one, RangePages | KeyspaceRead | Ask):
             return self._add_turn(origin, one, self._read(origin, one, now_us), now_us)
         elif isinstance(one, LifetimeRequest):
             self.served += 1
@@ -444,15 +453,15 @@ class Reads:
         machine = self._state_machine
         yield work_of(1, len(machine.store.records.get(one.key) or b""))
         record = machine.store.records.get(one.key)
-        if one.request < NEW_CLIENT and not old_clients.can_read(one.key, record or b""):
-            self._refuse(origin, one, RefusalReason.TOO_LARGE, 0)
-        elif self._large_messages.accepts(origin, one.request, self._turns.now_us):
+        if self._large_messages.accepts(origin, one.request, self._turns.now_us):
             return self._answer_get(origin, one.request, record, machine.revision)
         return 0
 
-    def _read(self, origin: Origin, one: RangeRead | KeyspaceRead | Ask, now_us: int) -> Steps[int]:
+    def _read(
+        self, origin: Origin, one: RangePages | KeyspaceRead | Ask, now_us: int
+    ) -> Steps[int]:
         steps: Steps[Answer | None]
-        if isinstance(one, RangeRead):
+        if isinstance(one, RangePages):
             steps = range_requests.one_page(self._state_machine, origin, one, self._release)
         elif isinstance(one, KeyspaceRead):
             steps = self._keyspace.answer(one, now_us)
@@ -495,13 +504,15 @@ class Reads:
             self._refuse(origin, one, RefusalReason.OVERLOADED, 0)
 
     def _refuse(
-        self, origin: Origin, one: ReadItem, reason: RefusalReason, duration_us: int
+        self, origin: Origin, one: ReadItem | RenewLeases, reason: RefusalReason, duration_us: int
     ) -> None:
         self._responses.add_refused(origin, reason, one.request)
         if reason is not RefusalReason.NOT_LEADER:
             self._report(origin, one, reason.label, duration_us)
 
-    def _report(self, origin: Origin, one: ReadItem, outcome: str, duration_us: int) -> None:
+    def _report(
+        self, origin: Origin, one: ReadItem | RenewLeases, outcome: str, duration_us: int
+    ) -> None:
         kind = _KINDS.get(type(one)) or type(one).__name__.lower()
         self._reports.append(RequestReport(kind, origin, b"", one.request, outcome, duration_us))
 
@@ -509,4 +520,4 @@ class Reads:
 def _is_for_etcd(one: ReadItem) -> bool:
     if isinstance(one, RangePages):
         return one.for_etcd
-    return isinstance(one, RangeRequest | KeyspaceRead)
+    return isinstance(one, KeyspaceRead)

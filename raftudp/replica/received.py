@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple, Protocol
+from collections.abc import Callable
+from typing import Any, NamedTuple, Protocol
 
 from raftudp.consensus.trace import TraceEvent
 from raftudp.consensus.vocabulary import Cluster, ServerId
@@ -25,6 +26,23 @@ class Origin(NamedTuple):
     def is_application(self) -> bool:
         """Whether the client has only an application key."""
         return len(self.process) > IDENTIFIER_BYTES
+
+
+class UnversionedOrigin(Origin):
+    """A client whose envelope does not say the version of its protocol."""
+
+    __slots__ = ()
+
+
+class AdaptedOrigin(Origin):
+    """The origin of a translated request. It stays with the request until the answer, so a replica
+    needs no table of its clients.
+    """
+
+    adapt: Callable[[Any], Any]
+    """Returns an answer in the form that the client expects. None if it must ask again."""
+    wants_whole_revisions = False
+    """Whether its watch can't continue within a revision."""
 
 
 class ReceivedRequest(NamedTuple):

@@ -20,16 +20,12 @@ from raftudp.wire.client_messages import (
     GetResult,
     LeaderHint,
     LeaseAnswer,
-    ListAnswer,
-    ListPage,
     LongGetResult,
-    RangeAnswer,
     RangePage,
     ReadAnswer,
     RefusalReason,
     RequestRefused,
     TxnAnswer,
-    WatchAnswer,
     WatchPage,
     WriteAnswer,
     WriteRefused,
@@ -148,7 +144,7 @@ class ResponseBatcher:
                 taken.append(AnswerTo(origin, ReadAnswer(applied_index, found)))
         for (origin, client_id, attempt, reason), numbers in self._write_refused.items():
             room = self._body_bytes(origin) - REFUSAL_OVERHEAD_BYTES
-            # One less than the maximum, because STORE_FULL is sent as one more number.
+            # One less than the maximum, because a translation may add a number.
             for group in _cut(
                 numbers, [NUMBER_BYTES] * len(numbers), room, COMMANDS_PER_REQUEST_MAXIMUM - 1
             ):
@@ -172,20 +168,17 @@ def encoding_work(answer: Answer) -> int:
     """The work to encode the answer of a read. It counts in the iteration that adds the answer,
     because many reads may end in the same one.
     """
-    if type(answer) is RangePage or type(answer) is RangeAnswer:
+    if type(answer) is RangePage:
         _, keys, records = answer.page
         return work_of(len(keys) // 2, sum(map(len, keys + records)))
     match answer:
         case (
-            WatchAnswer(changes=data)
-            | WatchPage(changes=data)
+            WatchPage(changes=data)
             | TxnAnswer(result=data)
             | AskAnswer(data=data)
             | Called(data=data)
         ):
             return work_of(0, len(data))
-        case ListAnswer(items=items) | ListPage(items=items):
-            return work_of(len(items) // 2, sum([len(key) + len(value) for key, value, _ in items]))
         case EventsAnswer(events=events):
             return work_of(len(events) // 2, sum([sum(map(len, event[1:])) for event in events]))
         case LeaseAnswer(keys=keys):

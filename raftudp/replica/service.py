@@ -8,11 +8,13 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final, TypeAlias, assert_never
 
+from raftudp.compat.clients.door import TRANSLATED, Door, translate_answers, with_plain_number
 from raftudp.congestion.runs import Run
 from raftudp.consensus.inputs import Input
 from raftudp.consensus.outputs import Proposal, ReadGrant, ServerStatus
 from raftudp.consensus.vocabulary import Cluster, Role
 from raftudp.errors import DecodeError
+from raftudp.feature_level import FLOOR
 from raftudp.limits import (
     MESSAGE_BYTES_MAXIMUM,
     PENDING_READS_MAXIMUM,
@@ -38,18 +40,16 @@ from raftudp.replica.turns import Turns
 from raftudp.replica.unapplied import LatestEntries, UnappliedCommands
 from raftudp.replica.watch_requests import Watches
 from raftudp.replica.write_requests import PROPOSAL, WriteRequests
+from raftudp.store.keys.changes import Place
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import CHANGE_WORK, work_of
 from raftudp.wire import client_messages as wire
 from raftudp.wire.client_messages import (
-    WAITS_FOR_LOCK,
     AddressRequest,
     Admin,
     Answer,
     Ask,
-    AskAnswer,
     Backup,
-    BackupBlock,
     Called,
     ChallengeRequest,
     DiagnosisRequest,
@@ -60,7 +60,6 @@ from raftudp.wire.client_messages import (
     HistoryRequest,
     LeaderHint,
     LifetimeRequest,
-    ListAnswer,
     Part,
     PartsArrived,
     PartsReceived,
@@ -70,36 +69,35 @@ from raftudp.wire.client_messages import (
     Request,
     Status,
     StatusAnswer,
-    WatchAnswer,
-    WatchRequest,
     Write,
 )
 from raftudp.wire.codec import decode_request, encode_answer
 
 NOBODY: Final = LeaderHint("", "")
-LARGE: Final = (
-    ListAnswer,
-    StatusAnswer,
-    BackupBlock,
-    HistoryAnswer,
-    Called,
-    AskAnswer,
-    wire.RangeAnswer,
-    wire.RangePage,
-    wire.TxnAnswer,
-    wire.LeaseAnswer,
-    wire.LeasesAnswer,
-    wire.EventsAnswer,
+SMALL: Final = frozenset(
+    {
+        wire.WriteAnswer,
+        wire.WriteRefused,
+        wire.RequestRefused,
+        wire.SessionOpened,
+        wire.LockTurn,
+        wire.RenewalAnswer,
+        HelloAnswer,
+        PartsArrived,
+    }
 )
+"""Frequent answers that always fit into a datagram."""
 _OnStore: TypeAlias = (
     Write
     | Read
-    | wire.RangeRead
+    | wire.RangePages
     | Ask
     | LifetimeRequest
     | Backup
     | wire.KeyspaceRead
     | wire.ChangesRequest
+    | wire.RenewLeases
+    | wire.BackupSaved
 )
 """Requests that must name the replica's cluster and recovery epoch."""
 
@@ -169,6 +167,7 @@ class ClientService:
     ) -> None:
         """Create the parts that handle the requests for the store."""
         state_machine, budget = self._state_machine, self._budget
+        self.door = Door(state_machine, self._responses)
         self.lock_queues = LockQueues(state_machine, self._responses, budget)
         self._keyspace = KeyspaceRequests(state_machine, self.log_work, time_of_day_us)
         self._keyspace.note_status(self._status)
@@ -184,6 +183,7 @@ class ClientService:
             turns=self._reading,
             budget=budget,
             time_of_day_us=time_of_day_us,
+            note_unversioned=self.door.note_command,
         )
         self.lease_expiry = LeaseExpiry(state_machine, self.log_work)
         self.shared_expiry = self._keyspace.expiry
@@ -281,6 +281,8 @@ class ClientService:
         """See `intake.Handler`."""
         is_served = cluster is not None and cluster == self._status.cluster
         try:
+            if type(origin) is not Origin or type(request) in TRANSLATED:
+                origin, request = self.door.translate(origin, request, now_us)
             # Writes and reads are the most frequent requests, so they are checked first.
             if type(request) is Write:
                 refusal = None if is_served else self._refusal_of(request, cluster)
@@ -294,6 +296,7 @@ class ClientService:
             part = (
                 self._rights.permitted_part(origin, request) if origin.is_application else request
             )
+            is_served = is_served and self._state_machine.level >= FLOOR
             if is_served and (type(part) is Read or type(part) is wire.RangePages):
                 self.reads.receive(origin, part, False, now_us)
             elif part is not None:
@@ -312,14 +315,24 @@ class ClientService:
                 reason := self._refusal_of(request, cluster)
             ):
                 self._refuse(origin, request, reason)
-            case WatchRequest() | wire.ContinueWatch() | wire.EventsRequest():
+            case wire.Watch() | wire.LockWait():
                 self._watch(origin, request, now_us)
-            case _ if isinstance(request, Read | wire.RangeRead | Ask | wire.TxnRequest):
+            case _ if isinstance(request, Read | wire.RangePages | Ask | wire.TxnRequest):
                 self.reads.receive(origin, request, self._status.role is Role.EMPTY, now_us)
-            case LifetimeRequest() | wire.LeaseRequest() | wire.LeasesRequest():
+            case (
+                LifetimeRequest()
+                | wire.LeaseRequest()
+                | wire.LeaseCheck()
+                | wire.LeasesRequest()
+                | wire.RenewLeases()
+            ):
                 self.reads.receive_lifetime(origin, request, now_us)
             case Backup():
                 self.reads.receive_backup(origin, request, now_us)
+            case wire.BackupSaved():
+                self.reads.receive_saved_backup(origin, request)
+            case wire.UnknownRequest(number):
+                self._responses.add_refused(origin, RefusalReason.UNKNOWN_REQUEST, number)
             case Part() | Run():
                 body = self.large_messages.receive_part(origin, request, now_us)
                 if body is not None:
@@ -330,7 +343,7 @@ class ClientService:
                 self._responses.add_refused(origin, self._loss, number)
             case Hello(number):
                 is_open = self._status.is_open
-                answer = HelloAnswer(number, self._process, self._leader, is_open)
+                answer = HelloAnswer(number, self._process, self._leader, is_open, wire.PROTOCOL)
                 self._responses.add(origin, answer)
             case Status() | HistoryRequest() | DigestRequest():
                 self._responses.add(origin, self._tell(origin, request, now_us))
@@ -346,15 +359,13 @@ class ClientService:
 
     def _watch(self, origin: Origin, request: wire.ChangesRequest, now_us: int) -> None:
         """Let a client wait for changes, or for its turn to get a lock."""
-        waits_for_lock = request.request >= WAITS_FOR_LOCK and self._status.role is Role.LEADER
-        if (
-            waits_for_lock
-            and isinstance(request, WatchRequest)
-            and self.lock_queues.has_queue(request.prefix, now_us)
-        ):
+        if isinstance(request, wire.Watch):
+            self.watches.receive(origin, request, now_us)
+        elif self._status.role is Role.LEADER and self.door.locks.has_queue(request.key, now_us):
             self.lock_queues.receive(origin, request, now_us)
         else:
-            self.watches.receive(origin, request, now_us)
+            number, key, after, wait_ms = request
+            self.watches.receive(origin, wire.watch_of(number, key, Place(after), wait_ms), now_us)
 
     def _tell(
         self, origin: Origin, request: Status | HistoryRequest | DigestRequest, now_us: int
@@ -397,11 +408,15 @@ class ClientService:
             return RefusalReason.OTHER_EPOCH
         if self._loss is RefusalReason.TOTAL_LOSS:
             return RefusalReason.TOTAL_LOSS
-        if isinstance(request, wire.EventsRequest) and self._keyspace.must_wait_to_read():
+        is_watch = isinstance(request, wire.ChangesRequest)
+        if self._status.cluster is None:
+            return RefusalReason.EMPTY if is_watch else None
+        # Other reads wait for a read index, which is never below the floor.
+        if self._state_machine.level < FLOOR and (is_watch or getattr(request, "stale", False)):
             return self._loss or RefusalReason.NOT_READY
-        if isinstance(request, wire.ChangesRequest):
-            return RefusalReason.EMPTY if self._status.cluster is None else self._loss
-        return None
+        if type(request) is wire.Watch and request.for_etcd and self._keyspace.must_wait():
+            return self._loss or RefusalReason.NOT_READY
+        return self._loss if is_watch else None
 
     def _refuse(
         self,
@@ -411,7 +426,7 @@ class ClientService:
     ) -> None:
         """Refuse a read or a watch as a whole."""
         assert not isinstance(request, Write)
-        if isinstance(request, wire.ChangesRequest):
+        if isinstance(request, wire.ChangesRequest | wire.BackupSaved):
             self._responses.add_refused(origin, reason, request.request)
         else:
             self.reads.refuse_all(origin, request, reason)
@@ -435,7 +450,7 @@ class ClientService:
             elif isinstance(proposal.token, bytes):
                 member = self._status.membership.member(proposal.member)
                 hint = None if member is None else LeaderHint(member.name, member.address)
-                self.administration.handle_core_answer(proposal, hint)
+                self.administration.handle_core_answer(proposal, self._leader, hint)
         for grant in grants:
             self.reads.handle_grant(grant, now_us)
         self.reads.note_applied(now_us)
@@ -494,6 +509,10 @@ class ClientService:
         if self._responses.later:
             self._budget.answers -= self._responses.add_some(max(self._budget.share // 2, 1))
         taken = self._responses.take_answers(self._leader)
+        if self.door.is_used:
+            taken = translate_answers(taken)
+        if self.reports:
+            self.reports[:] = map(with_plain_number, self.reports)
         if self._responses.has_large:
             self._responses.has_large = False
             taken = [one for one in taken if not self._send_in_parts(*one, now_us)]
@@ -534,7 +553,7 @@ def _may_be_large(answer: Answer, body_bytes: int) -> bool:
 
     A large value shares its answer only with other large ones.
     """
-    if isinstance(answer, WatchAnswer | wire.WatchPage):
+    if isinstance(answer, wire.WatchPage):
         return len(answer.changes) > body_bytes // 2
     if isinstance(answer, ReadAnswer):
         value = answer.results[0].value
@@ -542,7 +561,7 @@ def _may_be_large(answer: Answer, body_bytes: int) -> bool:
     if isinstance(answer, wire.RangePage) and len(answer.page.keys) <= 1:
         _, keys, records = answer.page
         return len(answer.start) + sum(map(len, keys + records)) > body_bytes // 2
-    return isinstance(answer, LARGE)
+    return type(answer) not in SMALL
 
 
 def _request_of(answer: Answer) -> int:

@@ -1,20 +1,13 @@
-"""Makes the answer to a watch from the history. All kinds of requests become one search.
-
-The kinds differ in the keys that they see, in their numbers below the feature level `ONE_REVISION`,
-and in the form of the answer.
-"""
+"""Makes the answer to a watch from the history."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from typing import NamedTuple, TypeAlias
 
-from raftudp.compat.limits import MESSAGE_BYTES_OLD
-from raftudp.encoding.changes import encode_changes, encode_page
+from raftudp.encoding.changes import encode_page
 from raftudp.limits import WATCH_ANSWER_BYTES
-from raftudp.replica.old_clients import can_read
-from raftudp.replica.received import Origin
-from raftudp.replica.response_batcher import ANSWER_OVERHEAD_BYTES
+from raftudp.replica.received import AdaptedOrigin, Origin
 from raftudp.store.keys.change_log import ChangesMissing
 from raftudp.store.keys.changes import Loss, Place, change_of
 from raftudp.store.keys.commands import Failure, StoredEvent
@@ -25,16 +18,12 @@ from raftudp.store.keys.visibility import USER_KEYS, view_of
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps, work_of
 from raftudp.wire.client_messages import (
-    NEW_CLIENT,
-    ChangesRequest,
     EventsAnswer,
-    EventsRequest,
-    WatchAnswer,
+    Watch,
     WatchPage,
-    WatchRequest,
 )
 
-ChangesAnswer: TypeAlias = WatchPage | WatchAnswer | EventsAnswer
+ChangesAnswer: TypeAlias = WatchPage | EventsAnswer
 
 
 class Search(NamedTuple):
@@ -46,7 +35,7 @@ class Search(NamedTuple):
     with_previous: bool
     form: type[ChangesAnswer]
     revisions: Revisions
-    is_for_old_client: bool
+    wants_whole_revisions: bool
 
 
 class Found(NamedTuple):
@@ -60,42 +49,33 @@ class Found(NamedTuple):
     """Whether further changes did not fit into it."""
 
 
-def place_of(request: ChangesRequest) -> Place:
-    """The client has all changes up to here."""
-    return Place(request.after) if isinstance(request, WatchRequest) else request.place
+def index_after(request: Watch, revisions: Revisions) -> int:
+    """The log index of the request's place. If this replica is behind, it may still change."""
+    after = request.place.after
+    if request.for_etcd:
+        return revisions.continued(after) - revisions.offset
+    return revisions.index_of(after)
 
 
-def index_after(request: ChangesRequest, revisions: Revisions) -> int:
-    """The log index of that place. If this replica is behind, it may still change."""
-    after = place_of(request).after
-    is_etcd = isinstance(request, EventsRequest)
-    return revisions.continued(after) - revisions.offset if is_etcd else revisions.index_of(after)
-
-
-def search_of(
-    request: ChangesRequest, origin: Origin, revisions: Revisions, searched: int
-) -> Search:
+def search_of(request: Watch, origin: Origin, revisions: Revisions, searched: int) -> Search:
     """The search for a request that has no changes up to the log index `searched`."""
-    after, (_, entries, key) = index_after(request, revisions), place_of(request)
+    after, (_, entries, key) = index_after(request, revisions), request.place
     place = Place(searched) if searched > after else Place(after, entries, key)
-    is_old = isinstance(request, WatchRequest | EventsRequest) and not request.request & NEW_CLIENT
-    if isinstance(request, EventsRequest):
+    if request.for_etcd:
         intervals = USER_KEYS.of_range(request.key, request.end)
         return Search(
-            tuple(intervals), place, request.with_previous, EventsAnswer, revisions, is_old
+            tuple(intervals), place, request.with_previous, EventsAnswer, revisions, False
         )
-    intervals = view_of(is_application=origin.is_application).of_prefix(request.prefix)
-    form = WatchAnswer if is_old else WatchPage
-    return Search(tuple(intervals), place, False, form, revisions, is_old)
+    intervals = view_of(is_application=origin.is_application).of_range(request.key, request.end)
+    is_whole = type(origin) is AdaptedOrigin and origin.wants_whole_revisions
+    return Search(tuple(intervals), place, False, WatchPage, revisions, is_whole)
 
 
-def failure_of(machine: ReplicatedState, request: ChangesRequest, search: Search) -> Found | None:
+def failure_of(machine: ReplicatedState, request: Watch, search: Search) -> Found | None:
     """The answer to a watch of etcd's API that can't start at its place."""
-    if not isinstance(request, EventsRequest):
+    if not request.for_etcd:
         return None
     place, revisions = request.place, machine.store.revisions
-    if not machine.store.counts_versions:
-        return Found(EventsAnswer(0, Failure.NOT_ENABLED, 0, place, ()))
     is_new = request.is_new and search.place.after == index_after(request, revisions)
     after = revisions.continued(place.after)
     if (is_new and after + 1 < revisions.compacted) or after < revisions.floor:
@@ -107,7 +87,7 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[Found]
     """The next changes. `asked` is the place in the request. Only an answer without news depends
     on it.
     """
-    store, (intervals, place, with_previous, form, revisions, is_old) = machine.store, search
+    store, (intervals, place, with_previous, form, revisions, is_whole) = machine.store, search
     changed_at, current = store.changed_at, machine.revision
     revision_of: Callable[[int], int] = revisions.of_index
     if form is EventsAnswer:
@@ -115,7 +95,7 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[Found]
     if place.after < (known := revisions.first_known):
         return Found(_lacking(form, Loss.DROPPED, revision_of(known)))
     try:
-        if form is WatchAnswer:
+        if is_whole:
             events, reached = yield from read_revisions(store, intervals, place, WATCH_ANSWER_BYTES)
         else:
             events, reached = yield from read_events(
@@ -134,29 +114,15 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[Found]
         end = Place(current) if events or current > asked.after else asked
     if revisions.offset:
         events = [StoredEvent(revision_of(event[0]), *event[1:]) for event in events]
-    if is_old and (large := _last_too_large(events)):  # it would ask again after a refusal
-        return Found(_lacking(form, Loss.DROPPED, large))
     quiet_until = None if events else changed_at
     if form is EventsAnswer:
         return Found(
             EventsAnswer(0, Failure.NONE, current, end, tuple(events)), quiet_until, has_more
         )
     changes = list(map(change_of, events))
-    data = (encode_page if form is WatchPage else encode_changes)(changes) if changes else b""
-    yield work_of(len(changes), len(data))
-    if form is WatchPage:
-        return Found(WatchPage(0, Loss.NONE, current, end, data), quiet_until, has_more)
-    if len(data) > MESSAGE_BYTES_OLD - ANSWER_OVERHEAD_BYTES:  # one deletion of long keys
-        return Found(_lacking(form, Loss.DELETED_RANGE, changes[0].revision))
-    return Found(WatchAnswer(0, 0, end.after, end.after < current, data), quiet_until, has_more)
-
-
-def _last_too_large(events: list[StoredEvent]) -> int:
-    """The revision of the last event that an old client can't decode; 0 if there is none."""
-    for revision, key, record, previous in reversed(events):
-        if not (can_read(key, record) and can_read(key, previous)):
-            return revision
-    return 0
+    data = encode_page(changes)
+    yield work_of(len(changes), len(data)) * (3 if is_whole else 1)  # it is translated too
+    return Found(WatchPage(0, Loss.NONE, current, end, data), quiet_until, has_more)
 
 
 def _loss_of(machine: ReplicatedState, missing: ChangesMissing) -> Loss:
@@ -170,6 +136,4 @@ def _lacking(form: type[ChangesAnswer], loss: Loss, begins_after: int) -> Change
     """The answer of a replica that has only the changes after a revision."""
     if form is EventsAnswer:
         return EventsAnswer(0, Failure.FORGOTTEN, begins_after + 1, Place(0), ())
-    if form is WatchPage:
-        return WatchPage(0, loss, begins_after, Place(0), b"")
-    return WatchAnswer(0, begins_after, 0, True, b"")
+    return WatchPage(0, loss, begins_after, Place(0), b"")

@@ -28,13 +28,12 @@ from raftudp.replica.watch_answers import (
     failure_of,
     find,
     index_after,
-    place_of,
     search_of,
 )
 from raftudp.store.keys.intervals import common_prefix
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY, Steps
-from raftudp.wire.client_messages import ChangesRequest, EventsRequest, RefusalReason
+from raftudp.wire.client_messages import RefusalReason, Watch
 
 NEVER_US: Final = 2**62
 TICK_US: Final = 50_000
@@ -47,9 +46,9 @@ class _Watch:
     """One watch that was not answered yet."""
 
     origin: Origin
-    request: ChangesRequest
+    request: Watch
     prefix: bytes
-    """For a watch of etcd's API, one that its whole range has."""
+    """One that its whole range has."""
     after: int = 0
     """The client lacks no changes up to this log index, as far as was searched."""
     until_us: int = 0
@@ -103,7 +102,7 @@ class Watches:
         """Whether `find_due` must be called."""
         return bool(self._watches) or self.next_deadline_us < NEVER_US
 
-    def receive(self, origin: Origin, request: ChangesRequest, now_us: int) -> None:
+    def receive(self, origin: Origin, request: Watch, now_us: int) -> None:
         """Handle a request. If there are changes, it is answered when it has its turn."""
         watch = self._watches.get((origin.process, request.request))
         if watch is not None and watch.request[:-1] == request[:-1]:
@@ -119,10 +118,7 @@ class Watches:
                 self._budget.dropped += 1
                 self._responses.add_refused(origin, RefusalReason.OVERLOADED, request.request)
                 return
-            if isinstance(request, EventsRequest):
-                watch = _Watch(origin, request, common_prefix(request.key, request.end))
-            else:
-                watch = _Watch(origin, request, request.prefix)
+            watch = _Watch(origin, request, common_prefix(request.key, request.end))
             self._watches[origin.process, request.request] = watch
             self._add_turn(watch, now_us)
         watch.until_us = now_us + request.wait_ms * 1_000
@@ -265,7 +261,7 @@ class Watches:
         search = search_of(request, watch.origin, machine.store.revisions, watch.after)
         found = failure_of(machine, request, search) or self._shared.get(search)
         if found is None:
-            found = yield from find(machine, search, place_of(request))
+            found = yield from find(machine, search, request.place)
             if found.quiet_until is None:
                 if len(self._shared) >= SHARED_RESULTS_MAXIMUM:
                     self._shared.clear()
@@ -274,10 +270,10 @@ class Watches:
             self._release.note_watch(search.place.after)
         return found
 
-    def _refusal_of_quiet(self, request: ChangesRequest) -> RefusalReason | None:
+    def _refusal_of_quiet(self, request: Watch) -> RefusalReason | None:
         """Why this replica must not say that there are no changes."""
         machine = self._state_machine
-        if self._refusal is not None or isinstance(request, EventsRequest):
+        if self._refusal is not None or request.for_etcd:
             return self._refusal  # a watch of etcd's API may start in the future
         is_behind = index_after(request, machine.store.revisions) > machine.last_applied
         return RefusalReason.NOT_READY if is_behind else None

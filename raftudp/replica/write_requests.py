@@ -10,12 +10,12 @@ from unicodedata import ucd_3_2_0
 
 from raftudp.common.histogram import Durations
 from raftudp.common.quick import new_tuple
-from raftudp.compat.levels import ONE_REVISION
 from raftudp.consensus.inputs import CommandsProposed
 from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.vocabulary import FIRST_EPOCH
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import DecodeError
+from raftudp.feature_level import FLOOR
 from raftudp.limits import (
     PENDING_WRITES_MAXIMUM,
     SMALL_WORK,
@@ -47,14 +47,12 @@ from raftudp.store.commands import (
     Result,
     Transaction,
     decoding_work,
-    exceeds_old_limits,
 )
 from raftudp.store.keys.commands import (
     AdvanceRevision,
     DeletePrefix,
     KeepLease,
     PlainPut,
-    RevokeLease,
     Txn,
     is_keyspace_operation,
 )
@@ -62,10 +60,9 @@ from raftudp.store.keys.revisions import revision_by_clock
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, REFUSAL_WORK, STEP_WORK, Steps, work_of
 from raftudp.wire.client_messages import (
-    LEVEL_SEQUENCE,
-    MACHINE_SEQUENCE,
     Called,
     RefusalReason,
+    SessionOpened,
     Write,
     WriteResult,
 )
@@ -100,8 +97,6 @@ class ProposedWrite(NamedTuple):
     received_us: int
     proposal: int
     """The number of the proposal that has it."""
-    wants_revision: bool
-    """Whether it is a PlainPut."""
 
 
 class _Proposed(NamedTuple):
@@ -132,7 +127,10 @@ class WriteRequests:
         turns: Turns,
         budget: WorkBudget,
         time_of_day_us: Callable[[], int],
+        note_unversioned: Callable[[Origin, CommandKey, Operation, int], None],
     ) -> None:
+        """`note_unversioned` gets the new commands of each `UnversionedOrigin`."""
+        self._note_unversioned = note_unversioned
         self._process = process
         self._state_machine = state_machine
         self._responses = responses
@@ -183,9 +181,11 @@ class WriteRequests:
         """
         state_machine, all_pending = self._state_machine, self._pending
         commands, work = self._read_commands(origin, write)
-        pending = new_tuple(ProposedWrite, (origin, now_us, self._proposal, False))
+        pending = new_tuple(ProposedWrite, (origin, now_us, self._proposal))
         keys, is_checked = [], refusal is not None or origin.is_application
-        held = self._keyspace.refusal_of_all() if self._keyspace.epoch > FIRST_EPOCH else None
+        is_below_floor, held = state_machine.level < FLOOR, None
+        if is_below_floor or self._keyspace.epoch > FIRST_EPOCH:
+            held = self._keyspace.refusal_of_all()
         for (key, operation), data in zip(commands, write.commands, strict=False):
             if is_checked and (reason := _forbidden(origin, data, operation) or refusal):
                 self._refuse(origin, key, write.attempt, reason, 0)
@@ -197,7 +197,9 @@ class WriteRequests:
                 if all_pending[key].proposal == self._proposal:
                     keys.append(key)
             elif (result := state_machine.result_of(*key)) is not None:
-                work += self._answer(origin, key, result, now_us, operation)
+                # Below the floor, its revision is not known yet. The client asks again.
+                if not is_below_floor or type(operation) is OpenSession:
+                    work += self._answer(origin, key, result, now_us, operation)
             elif write.process != self._process:
                 # The earlier process may have refused this write, so that its client reported "not
                 # done". A late copy of the datagram must not execute it now.
@@ -211,8 +213,7 @@ class WriteRequests:
                 elif reason := self._refusal_of(key, operation, data):
                     self._refuse(origin, key, write.attempt, reason, 0)
                 else:
-                    is_plain = type(operation) is PlainPut
-                    all_pending[key] = ProposedWrite(*pending[:3], True) if is_plain else pending
+                    all_pending[key] = pending
                     keys.append(key)
                     work += self._gather(origin, key, data, operation, applying, now_us=now_us)
         if keys:
@@ -253,6 +254,8 @@ class WriteRequests:
         # Searching is cheaper than decoding each command.
         if data.find(TOKEN_RECORD_PREFIX) >= 0 or type(operation) is DeletePrefix:
             self._audit.begin(origin, key, operation or decode_command(data)[4])
+        if operation is not None and type(origin) is not Origin:
+            self._note_unversioned(origin, key, operation, now_us)
         self._gathered.append(data if operation is None else self._prepare(data, operation, now_us))
         if applying <= SMALL_WORK:
             return applying
@@ -269,9 +272,6 @@ class WriteRequests:
             return RefusalReason.OVERLOADED
         if operation is not None and (reason := self._refusal_of_kind(operation)):
             return reason
-        if self._state_machine.level < ONE_REVISION:
-            if operation is not None and exceeds_old_limits(operation, len(data)):
-                return RefusalReason.NOT_READY  # the level may be committed, and not applied yet
         data_limit = self.data_limit
         if (data_limit.is_near or type(operation) in _OF_MANY_KEYS) and not data_limit.admits(
             key, operation or decode_command(data)[4]
@@ -285,15 +285,14 @@ class WriteRequests:
             type(operation) is RestoreMachine and not self._is_portable(operation.name)
         ):
             return RefusalReason.INVALID
-        tells_revision = is_keyspace_operation(operation) and kind is not DeletePrefix
-        return RefusalReason.NOT_READY if tells_revision and self._keyspace.must_wait() else None
+        return None
 
     def _prepare(self, data: bytes, operation: Operation, now_us: int) -> bytes:
         """The command as it is proposed."""
         if type(operation) is Transaction and self._lock_queues.is_active:
             self._lock_queues.expect_releases(operation.deletes, now_us)
         elif type(operation) is PutLeased:
-            return self._with_time(data, operation, now_us)
+            return self._with_time(data, operation)
         elif type(operation) is AdvanceRevision:
             timed = AdvanceRevision(
                 max(operation.minimum, revision_by_clock(self._time_of_day_us()))
@@ -311,14 +310,12 @@ class WriteRequests:
         is_own = own is not None and own.name == name
         return is_own or all(ucd_3_2_0.category(character) != "Cn" for character in name)
 
-    def _with_time(self, data: bytes, operation: Operation | None, now_us: int) -> bytes:
+    def _with_time(self, data: bytes, operation: Operation | None) -> bytes:
         """If a write wants a fencing token, raise its minimum to the time of day. So tokens rise
         even if data was lost, or if there is a new cluster.
         """
         if not isinstance(operation, PutLeased) or operation.token_minimum is None:
             return data
-        if operation.token_minimum == 0:
-            self._lock_queues.note_old_client(operation.key, now_us)
         minimum = max(operation.token_minimum, self._time_of_day_us())
         minimum = min(minimum, TOKEN_MINIMUM_MAXIMUM)
         operation = operation._replace(token_minimum=minimum)
@@ -376,16 +373,14 @@ class WriteRequests:
             for key in keys:
                 self._audit.end(key, "done")
         take_pending, add = self._pending.pop, self._responses.add_written
-        served, revisions = self.served, self._state_machine.store.revisions
-        offset, is_for_all = revisions.offset, revisions.since > 0
-        for position, key in enumerate(keys, index):
+        served, offset = self.served, self._state_machine.store.revisions.offset
+        for revision, key in enumerate(keys, index + offset):
             pending = take_pending(key, None)
             if pending is None:
                 continue
-            origin, received_us, _, wants_revision = pending
+            origin, received_us, _ = pending
             client_id, _, sequence = key
             served += 1
-            revision = position + offset if is_for_all or wants_revision else position
             add(origin, client_id, new_tuple(WriteResult, (sequence, Outcome.DONE, revision)))
             duration_us = now_us - received_us
             self.durations.note(duration_us)
@@ -421,46 +416,25 @@ class WriteRequests:
         outcome, index = result
         if outcome is Outcome.ANSWERED:
             return self._answer_call(origin, key, index)
-        # The result of an OpenSession is the session's `opened_at`, and no revision.
-        revision = self._state_machine.revision_at(index) if sequence else index
-        if outcome is Outcome.DONE and is_keyspace_operation(operation):
-            revisions = self._state_machine.store.revisions
-            if type(operation) is PlainPut and index + revisions.offset > revisions.floor:
-                revision = index + revisions.offset  # also below the level ONE_REVISION
-            elif type(operation) is not PlainPut or not revisions.since:
-                self._tell_level_for_leases(origin, client_id, operation)
-                data = self._keyspace.result_of(operation, index)
-                # Only a DeletePrefix shows this number. It must be unique for large answers.
-                number = revision if type(operation) is DeletePrefix else index
-                called = Called(client_id, sequence, number, CallStatus.DONE, b"")
-                if isinstance(data, bytes):
-                    self._responses.add(origin, called._replace(data=data))
-                else:  # if there is no room for it, the client repeats the command
-                    steps = self._answer_later(origin, called, data)
-                    self._turns.add((origin.process, Called), (origin, key), steps, now_us)
-                return 0
-        written = new_tuple(WriteResult, (sequence, outcome, revision))
-        self._responses.add_written(origin, client_id, written)
-        if sequence == 0 and (level := self._state_machine.level):  # a session was opened
-            # With the level, the client need not ask before its first transaction or lock.
-            told = WriteResult(LEVEL_SEQUENCE, Outcome.DONE, level)
-            self._responses.add_written(origin, client_id, told)
-            own = self._state_machine.own_machine
-            if own.in_use is not None and own.in_use == own.latest:
-                told = WriteResult(MACHINE_SEQUENCE, Outcome.DONE, own.in_use.version)
-                self._responses.add_written(origin, client_id, told)
+        machine, is_done = self._state_machine, outcome is Outcome.DONE
+        if is_done and not sequence:
+            used = machine.own_machine.in_use
+            version = used.version if used and used == machine.own_machine.latest else None
+            self._responses.add(origin, SessionOpened(client_id, index, machine.level, version))
+            return 0
+        revision = machine.revision_at(index)
+        if is_done and type(operation) is not PlainPut and is_keyspace_operation(operation):
+            data = self._keyspace.result_of(operation, index)
+            called = Called(client_id, sequence, revision, CallStatus.DONE, b"")
+            if isinstance(data, bytes):
+                self._responses.add(origin, called._replace(data=data))
+            else:  # if there is no room for it, the client repeats the command
+                steps = self._answer_later(origin, called, data)
+                self._turns.add((origin.process, Called), (origin, key), steps, now_us)
+        else:
+            written = new_tuple(WriteResult, (sequence, outcome, revision))
+            self._responses.add_written(origin, client_id, written)
         return 0
-
-    def _tell_level_for_leases(
-        self, origin: Origin, client_id: bytes, operation: Operation
-    ) -> None:
-        """A client that uses leases without prefixes does not know that commands can check them.
-        Its session may be older than the level.
-        """
-        if (type(operation) is Txn or type(operation) is RevokeLease) and operation.within is None:
-            if (level := self._state_machine.level) >= ONE_REVISION and operation.leases:
-                told = WriteResult(LEVEL_SEQUENCE, Outcome.DONE, level)
-                self._responses.add_written(origin, client_id, told)
 
     def _answer_later(self, origin: Origin, called: Called, steps: Steps[bytes]) -> Steps[int]:
         called = called._replace(data=(yield from steps))

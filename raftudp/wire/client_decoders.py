@@ -19,7 +19,7 @@ from raftudp.encoding.fields import (
     integer,
     key,
     name,
-    stored_value,
+    octets,
     text,
 )
 from raftudp.encoding.keyspace import (
@@ -64,7 +64,6 @@ from raftudp.limits import (
 from raftudp.store.commands import CallStatus, Outcome
 from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.commands import StoredEvent
-from raftudp.store.keys.items import Item
 from raftudp.store.keys.records import NUMBERS
 from raftudp.wire import client_messages as wire
 from raftudp.wire.client_messages import (
@@ -89,7 +88,6 @@ from raftudp.wire.field_checks import (
     record,
     row,
 )
-from raftudp.wire.store_full import without_mark
 
 _OUTCOMES = tuple(Outcome)
 assert all(outcome == place for place, outcome in enumerate(_OUTCOMES))
@@ -148,6 +146,17 @@ def _action(value: object) -> wire.Action:
             return decode(tuple(fields))
         case _:
             raise DecodeError("not an action")
+
+
+_known_admin = record(wire.Admin, challenge=identifier, action=_action)
+
+
+def _admin(fields: tuple[object, ...]) -> wire.Admin | wire.UnknownRequest:
+    match fields:
+        case (request, _, tuple((code, *_)), *_) if integer(code) not in ACTIONS:
+            return wire.UnknownRequest(integer(request))
+        case _:
+            return _known_admin(fields)
 
 
 def _part(part: wire.Part) -> wire.Part:
@@ -212,10 +221,7 @@ def _is_write_result(result: Any) -> bool:
 
 
 def _reason(value: object) -> RefusalReason:
-    reason = _REASONS.get(value) if type(value) is int else None
-    if reason is None:
-        raise DecodeError("not a reason")
-    return reason
+    return _REASONS.get(integer(value), RefusalReason.UNKNOWN)
 
 
 def _read_answer(fields: tuple[object, ...]) -> ReadAnswer:
@@ -250,11 +256,6 @@ def _read_answer(fields: tuple[object, ...]) -> ReadAnswer:
     return new_tuple(ReadAnswer, (applied_index, tuple(taken)))
 
 
-def _item(value: object) -> Item:
-    item_key, item_value, revision = array(value, 3)
-    return Item(key(item_key), stored_value(item_value), integer(revision))
-
-
 def _word(value: object) -> str:
     return text(value, STATUS_TEXT_BYTES_MAXIMUM)
 
@@ -263,12 +264,12 @@ def _call_status(value: object) -> CallStatus:
     return CallStatus(integer(value, len(CallStatus) - 1))
 
 
-def _whole_names(request: wire.LeaseRequest) -> wire.LeaseRequest:
-    if request.is_renewal:
-        count, rest = divmod(len(request.first_key or b""), LEASE_ID_BYTES)
-        if rest or count > wire.RENEWALS_MAXIMUM:
-            raise DecodeError("not the names of a renewal")
-    return request
+def lease_names(value: object) -> bytes:
+    """The names of the leases in one renewal."""
+    names = octets(value, wire.RENEWALS_MAXIMUM * LEASE_ID_BYTES)
+    if len(names) % LEASE_ID_BYTES:
+        raise DecodeError("not the names of a renewal")
+    return names
 
 
 def _record_or_empty(value: object) -> bytes:
@@ -277,6 +278,7 @@ def _record_or_empty(value: object) -> bytes:
 
 _place = record(Place, key=or_none(key))
 _event = record(StoredEvent, key=key, record=_record_or_empty, previous=_record_or_empty)
+_wait_ms = in_range(0, WATCH_WAIT_MS_MAXIMUM)
 _numbers = array_of(integer, COMMANDS_PER_REQUEST_MAXIMUM)
 _part_number = in_range(0, PARTS_MAXIMUM - 1)
 _follower = record(
@@ -330,34 +332,17 @@ REQUESTS: dict[int, Row[wire.Request]] = {
     20: row(wire.Hello),
     21: (Write, _write),
     22: (Read, _read),
-    23: row(
-        wire.List,
-        stale=boolean,
-        prefix=key,
-        after=or_none(key),
-        limit=in_range(1, LIST_ITEMS_MAXIMUM),
-    ),
-    61: row(
-        wire.ListPages,
-        stale=boolean,
-        prefix=key,
-        after=or_none(key),
-        limit=in_range(1),
-        size_bytes=in_range(1, LIST_PAGES_BYTES_MAXIMUM),
-    ),
     24: row(wire.Status),
     25: row(wire.ChallengeRequest),
-    26: row(wire.Admin, challenge=identifier, action=_action),
+    26: (wire.Admin, _admin),
     27: row(wire.Backup, token=identifier),
     28: row(wire.AddressRequest, server=address),
-    29: row(wire.WatchRequest, prefix=key, wait_ms=in_range(0, WATCH_WAIT_MS_MAXIMUM)),
     **_IN_BOTH_DIRECTIONS,
     32: row(wire.DiagnosisRequest),
     33: row(wire.DigestRequest),
     34: row(wire.Ask, stale=boolean, query=bytes_up_to(CALL_BYTES_MAXIMUM)),
     35: row(wire.HistoryRequest, entries_maximum=in_range(0, LOG_ENTRIES_MAXIMUM)),
     36: row(wire.LifetimeRequest, key=key),
-    70: row(wire.RangeRequest, stale=boolean, fetch=fetch_from, entries=or_none(integer)),
     75: row(
         wire.RangePages,
         stale=boolean,
@@ -367,20 +352,22 @@ REQUESTS: dict[int, Row[wire.Request]] = {
         size_bytes=in_range(0, LIST_PAGES_BYTES_MAXIMUM),
     ),
     71: row(wire.TxnRequest, stale=boolean, transaction=bytes_up_to(COMMAND_BYTES_MAXIMUM)),
-    72: row(wire.LeaseRequest, _whole_names, lease=signed, first_key=or_none(bound)),
+    72: row(wire.LeaseRequest, lease=signed, first_key=or_none(bound)),
     73: row(wire.LeasesRequest, after=or_none(signed)),
-    74: row(
-        wire.EventsRequest,
+    100: row(
+        wire.Watch,
         key=bound,
         end=bound,
         place=_place,
+        for_etcd=boolean,
         with_previous=boolean,
         is_new=boolean,
-        wait_ms=in_range(0, WATCH_WAIT_MS_MAXIMUM),
+        wait_ms=_wait_ms,
     ),
-    77: row(
-        wire.ContinueWatch, prefix=key, place=_place, wait_ms=in_range(0, WATCH_WAIT_MS_MAXIMUM)
-    ),
+    101: row(wire.LockWait, key=key, wait_ms=_wait_ms),
+    102: row(wire.RenewLeases, names=lease_names),
+    103: row(wire.LeaseCheck, lease=signed, first_key=bound),
+    104: row(wire.BackupSaved, token=identifier),
 }
 
 ANSWERS: dict[int, Row[wire.Answer]] = {
@@ -388,22 +375,19 @@ ANSWERS: dict[int, Row[wire.Answer]] = {
     41: (WriteAnswer, _written),
     42: row(
         wire.WriteRefused,
-        without_mark,
         client_id=identifier,
         reason=_reason,
         leader=_leader_hint,
         sequences=_numbers,
     ),
     43: (ReadAnswer, _read_answer),
-    44: row(wire.ListAnswer, items=array_of(_item, LIST_ITEMS_MAXIMUM), more=boolean),
-    62: row(
-        wire.ListPage,
-        items=array_of(_item, LIST_ITEMS_MAXIMUM),
-        more=boolean,
-        after=or_none(key),
-        is_last=boolean,
+    45: row(
+        wire.RequestRefused,
+        requests=_numbers,
+        reason=_reason,
+        leader=_leader_hint,
+        member=or_none(_leader_hint),
     ),
-    45: row(wire.RequestRefused, requests=_numbers, reason=_reason, leader=_leader_hint),
     46: row(
         wire.StatusAnswer,
         name=name,
@@ -423,7 +407,6 @@ ANSWERS: dict[int, Row[wire.Answer]] = {
     48: row(wire.AdminAnswer),
     49: row(wire.BackupBlock, data=bytes_up_to(BACKUP_BLOCK_BYTES)),
     50: row(wire.AddressAnswer, address=or_empty(address)),
-    51: row(wire.WatchAnswer, more=boolean, changes=bytes_up_to(MESSAGE_BYTES_MAXIMUM)),
     52: row(
         wire.DiagnosisAnswer,
         heard=array_of(record(wire.Heard, name=name), HEARD_MAXIMUM),
@@ -445,7 +428,6 @@ ANSWERS: dict[int, Row[wire.Answer]] = {
     ),
     57: row(wire.LifetimeAnswer, left_us=or_none(integer)),
     58: row(wire.LockTurn),
-    80: row(wire.RangeAnswer, failure=failure_from, page=page_from),
     86: row(
         wire.RangePage,
         failure=failure_from,
@@ -477,5 +459,7 @@ ANSWERS: dict[int, Row[wire.Answer]] = {
         place=_place,
         changes=bytes_up_to(MESSAGE_BYTES_MAXIMUM),
     ),
+    110: row(wire.SessionOpened, client_id=identifier, machine_version=or_none(integer)),
+    111: row(wire.BackupNoted),
     **_IN_BOTH_DIRECTIONS,
 }

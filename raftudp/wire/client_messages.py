@@ -15,7 +15,10 @@ from raftudp.consensus.vocabulary import Cluster, Membership
 from raftudp.store.commands import CallStatus, Outcome
 from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.commands import Failure, Page, Range, StoredEvent
-from raftudp.store.keys.items import Item
+from raftudp.store.keys.intervals import range_after
+
+PROTOCOL: Final = 1
+"""The version of these messages. It rises with each release that adds a request or an answer."""
 
 
 class RefusalReason(IntEnum):
@@ -24,6 +27,8 @@ class RefusalReason(IntEnum):
     The numbers 1 to 9, 13, 15 to 20 and 23 to 26 are those of `consensus.outputs.Refusal`.
     """
 
+    UNKNOWN = 0
+    """Never sent. It stands for a reason of a later version."""
     NOT_LEADER = 1
     NOT_OPEN = 2
     TRANSFERRING = 3
@@ -60,8 +65,8 @@ class RefusalReason(IntEnum):
     NO_BACKUP = 22
     """The replica does not have this backup (any more). Start a new one."""
     NOT_SUPPORTED = 23
-    """Only for RaiseLevel: a member runs a version that does not support the level. In place of the
-    leader, the refusal names this member.
+    """Only for RaiseLevel: a member runs a version that does not support the level. The refusal
+    names this member.
     """
     VERSION_UNKNOWN = 24
     """The same for a member that has not answered the leader yet."""
@@ -70,24 +75,18 @@ class RefusalReason(IntEnum):
     OTHER_MACHINE = 26
     """A member does not run the state machine of the leader. Names the member."""
     STORE_FULL = 27
-    """Only for writes: the write would add data, and the leader's data limit is reached. Older
-    clients read TOO_LARGE instead (`wire.store_full`).
-    """
+    """Only for writes: the write would add data, and the leader's data limit is reached."""
     FORBIDDEN = 32
     """The application key does not allow the request."""
     CHANGES_KEYS = 33
     """Only for SkipCommand: later writes of keys could get other results. See `ForceSkip`."""
+    UNKNOWN_REQUEST = 34
+    """The version of the replica does not have this request or administrative action."""
 
     @property
     def label(self) -> str:
         """The released text in log lines and metrics."""
         return "blank" if self is RefusalReason.EMPTY else self.name.lower()
-
-
-NEW_CLIENT: Final = 1 << 61
-"""Clients after version 0.5.0 add this to the number of each request. A replica then may send what
-older clients can't decode. Older replicas only repeat the number.
-"""
 
 
 class LeaderHint(NamedTuple):
@@ -119,6 +118,8 @@ class HelloAnswer(NamedTuple):
     process: bytes
     leader: LeaderHint
     is_open: bool
+    protocol: int = 0
+    """The replica's `PROTOCOL`. 0 if it does not say it."""
 
 
 class Write(NamedTuple):
@@ -141,14 +142,17 @@ class WriteResult(NamedTuple):
     revision: int
 
 
-LEVEL_SEQUENCE: Final = (1 << 62) - 1
-"""The result of an OpenSession is followed by one with this sequence number, whose revision is the
-feature level of the store. Sessions never get that far, so older clients ignore it.
-"""
-MACHINE_SEQUENCE: Final = LEVEL_SEQUENCE - 1
-"""A result with this number follows too, if the log uses the leader's version of a user's state
-machine. Then StartMachine would change nothing.
-"""
+class SessionOpened(NamedTuple):
+    """The result of an OpenSession. With it, a client need not ask what the log supports."""
+
+    client_id: bytes
+    opened_at: int
+    level: int
+    """The feature level of the store."""
+    machine_version: int | None
+    """The version of a user's state machine, if the log uses that of the leader. Then StartMachine
+    would change nothing.
+    """
 
 
 class WriteAnswer(NamedTuple):
@@ -185,9 +189,7 @@ class Called(NamedTuple):
 
 
 class Ask(NamedTuple):
-    """A query for a user's own state machine. Older versions do not know this message and do not
-    answer.
-    """
+    """A query for a user's own state machine."""
 
     request: int
     stale: bool
@@ -196,9 +198,7 @@ class Ask(NamedTuple):
 
 
 class LifetimeRequest(NamedTuple):
-    """Ask the leader how long a key lives at most. Older versions do not know this message and do
-    not answer.
-    """
+    """Ask the leader how long a key lives at most."""
 
     request: int
     key: bytes
@@ -248,7 +248,7 @@ class GetResult(NamedTuple):
 
 
 class LongGetResult(NamedTuple):
-    """In place of a `GetResult`, if the key has a long record and the client is a `NEW_CLIENT`."""
+    """In place of a `GetResult`, if the key has a long record."""
 
     request: int
     value: bytes
@@ -264,65 +264,6 @@ class ReadAnswer(NamedTuple):
     results: tuple[GetResult | LongGetResult, ...]
 
 
-class List(NamedTuple):
-    """Request one page of the keys that begin with `prefix`, in order.
-
-    The page begins after the key `after`, or with the first key if `after` is None.
-    """
-
-    request: int
-    stale: bool
-    prefix: bytes
-    after: bytes | None
-    limit: int
-
-
-class ListAnswer(NamedTuple):
-    """One page of keys."""
-
-    request: int
-    applied_index: int
-    items: tuple[Item, ...]
-    more: bool
-    """Whether more keys follow after `items`."""
-
-
-BACKUP_SAVED_NUMBER: Final = 2**31 - 1
-"""A `Backup` with this number tells the replica that the backup is saved, for its metrics. There is
-no such block, so replicas of all versions answer with a refusal.
-"""
-
-
-class ListPages(NamedTuple):
-    """Like `List`, but the replica sends one page after the other, each as a `ListPage` in parts.
-
-    Versions up to 0.4 don't know this message. A client sends it only to a replica whose parts were
-    `PACED`.
-    """
-
-    request: int
-    stale: bool
-    prefix: bytes
-    after: bytes | None
-    limit: int
-    """The most keys in all pages together."""
-    size_bytes: int
-    """The last page is the one with which keys and values reach this size."""
-
-
-class ListPage(NamedTuple):
-    """One of the answers to `ListPages`. They may arrive in any order."""
-
-    request: int
-    applied_index: int
-    items: tuple[Item, ...]
-    more: bool
-    after: bytes | None
-    """The last key of the previous page, or `after` of the request."""
-    is_last: bool
-    """Whether the client must ask again if it wants more keys."""
-
-
 class Backup(NamedTuple):
     """Request one block of a backup.
 
@@ -335,7 +276,7 @@ class Backup(NamedTuple):
     """16 random bytes that identify the backup."""
     number: int
     """The number of the block, from 0. The replica may drop the blocks that are more than
-    `BACKUP_BLOCKS_AHEAD` before it. Versions up to 0.4 drop all before it.
+    `BACKUP_BLOCKS_AHEAD` before it.
     """
 
 
@@ -352,43 +293,41 @@ class BackupBlock(NamedTuple):
     """Empty if the block is not ready yet: ask again."""
 
 
-WAITS_FOR_LOCK: Final = 1 << 62
-"""Added to the number of a WatchRequest by a client that waits for a lock, whose key is the prefix.
-The leader answers with LockTurn. Other replicas and older versions ignore this and answer like any
-WatchRequest.
-"""
-
-
-class WatchRequest(NamedTuple):
-    """Request the changes after a revision of all keys that begin with `prefix`.
-
-    Any replica answers, as soon as there are changes: with a `WatchPage` if the number has
-    `NEW_CLIENT`. Other clients get a `WatchAnswer`, and so do all from versions up to 0.5.0.
-    Version 0.1.0 does not answer.
-    """
+class BackupSaved(NamedTuple):
+    """Tell the replica that its backup is saved, for its metrics."""
 
     request: int
-    prefix: bytes
-    after: int
-    """The client has all changes up to this revision."""
+    token: bytes
+
+
+class BackupNoted(NamedTuple):
+    """The answer to `BackupSaved`."""
+
+    request: int
+
+
+class Watch(NamedTuple):
+    """Request the next changes of a range. Any replica answers, as soon as there are changes."""
+
+    request: int
+    key: bytes
+    end: bytes
+    place: Place
+    """The client has all changes up to here."""
+    for_etcd: bool
+    """True: it hides all of raftudp's own keys, may start in the future, and gets an
+    `EventsAnswer`. False: it gets a `WatchPage`, and the next two fields are ignored.
+    """
+    with_previous: bool
+    is_new: bool
+    """A compaction stops only new watches."""
     wait_ms: int
     """If there are no changes for this time, the replica answers without any."""
 
 
-class WatchAnswer(NamedTuple):
-    """All changes up to a revision."""
-
-    request: int
-    begins_after: int
-    """If this is higher than the requested revision, the replica has only the changes after it, and
-    there are none in this answer: ask another replica.
-    """
-    revision: int
-    """The next request must continue after this revision."""
-    more: bool
-    """Whether the replica has applied later revisions."""
-    changes: bytes
-    """Encoded by `encoding.changes`. Empty if there were none."""
+def watch_of(request: int, prefix: bytes, place: Place, wait_ms: int) -> Watch:
+    """The request for the changes of all keys that begin with `prefix`."""
+    return Watch(request, *range_after(prefix, None), place, False, False, False, wait_ms)
 
 
 class WatchPage(NamedTuple):
@@ -405,12 +344,15 @@ class WatchPage(NamedTuple):
     """Encoded by `encoding.changes`, with the numbers of the keys. Empty if there were none."""
 
 
-class ContinueWatch(NamedTuple):
-    """Request the `WatchPage` after one that ended within a revision, from the same replica."""
+class LockWait(NamedTuple):
+    """Wait for a lock. The leader answers with `LockTurn`, or with an empty `WatchPage` when the
+    time is over. Other replicas answer as to a watch of the key.
+    """
 
     request: int
-    prefix: bytes
-    place: Place
+    key: bytes
+    after: int
+    """The revision since which the client waits."""
     wait_ms: int
 
 
@@ -420,12 +362,8 @@ class LockTurn(NamedTuple):
     request: int
 
 
-class RangeRequest(NamedTuple):
-    """Request the first keys of one of etcd's ranges.
-
-    Revisions in this and the following messages are those of `store.keys.revisions`. Versions
-    before 0.5.0 don't know these messages and don't answer.
-    """
+class RangePages(NamedTuple):
+    """Request the keys of a range at one revision."""
 
     request: int
     stale: bool
@@ -436,30 +374,6 @@ class RangeRequest(NamedTuple):
     """None in a new read. Otherwise it continues a read that was made after so many changes of the
     next revision, and a compaction does not stop it.
     """
-
-
-class RangeAnswer(NamedTuple):
-    """The first keys of a range."""
-
-    request: int
-    failure: Failure
-    revision: int
-    """The current one."""
-    page: Page
-
-
-class RangePages(NamedTuple):
-    """Request the keys of a range at one revision. It replaces `List`, `ListPages` and
-    `RangeRequest`. Versions up to 0.5.0 don't know it. Later ones also answer those three with a
-    `RangePage`, if they come from a `NEW_CLIENT`.
-    """
-
-    request: int
-    stale: bool
-    fetch: Range
-    revision: int
-    entries: int | None
-    """These two are as in `RangeRequest`."""
     for_etcd: bool
     """True: it hides all of raftudp's own keys, and the first page counts the whole range."""
     size_bytes: int
@@ -479,8 +393,8 @@ class RangePage(NamedTuple):
     page: Page
     """If the range is not counted, `total` is one more than the page has if more keys follow."""
     has_indexes: bool
-    """Whether `revision` is a log index that differs from the revision, which happens below the
-    level `ONE_REVISION`. Then each key is shown with its log index too.
+    """Whether `revision` is a log index that differs from the revision, which happens in a list
+    that began below the floor. Then each key is shown with its log index too.
     """
     is_last: bool
     """Whether the client must ask again if it wants more keys."""
@@ -503,42 +417,39 @@ class TxnAnswer(NamedTuple):
 
 
 class LeaseRequest(NamedTuple):
-    """Ask the leader about a shared lease, or renew several: see `renewal_of`."""
+    """Ask the leader about a shared lease."""
 
     request: int
     lease: int
     first_key: bytes | None
     """Also list its keys from this one on. None: no keys."""
 
-    @property
-    def is_renewal(self) -> bool:
-        """Whether `renewal_of` has made this request."""
-        return self.lease == 0 and bool(self.first_key)
 
-    @property
-    def is_check(self) -> bool:
-        """Whether it is part of a check of rights. An urgent check begins at `LOWEST_KEY`. Checks
-        continue at the end of a prefix. A listing begins with no bytes, and continues after a key.
+class LeaseCheck(NamedTuple):
+    """Request a short page of the keys of a lease, to check a caller's rights. The leader answers
+    with the keys that it has, also in the middle of a long command.
+    """
 
-        The leader answers a check with the keys that it has, also in the middle of a long command.
-        """
-        first = self.first_key
-        return bool(self.lease and first and (first == LOWEST_KEY or not first.endswith(b"\0")))
+    request: int
+    lease: int
+    first_key: bytes
 
 
-LOWEST_KEY: Final = b"\0"
 RENEWALS_MAXIMUM: Final = 90
 """The leases of one renewal. The request and its answer each fit into the smallest datagram."""
 
 
-def renewal_of(names: bytes) -> LeaseRequest:
-    """Start the times to live of shared leases again, without a log entry. `names` has 8 bytes for
-    each of them.
+class RenewLeases(NamedTuple):
+    """Start the times to live of shared leases again, without a log entry."""
 
-    Version 0.5.0 takes this for a question about the lease 0, and sends a `LeaseAnswer`. It would
-    not answer a new kind of message, and a client can't tell such silence from overload.
-    """
-    return LeaseRequest(0, 0, names)
+    request: int
+    names: bytes
+    """8 bytes for each lease."""
+
+
+def renewal_of(names: bytes) -> RenewLeases:
+    """A renewal that has no number yet."""
+    return RenewLeases(0, names)
 
 
 class RenewalAnswer(NamedTuple):
@@ -581,20 +492,6 @@ class LeasesAnswer(NamedTuple):
     more: bool
 
 
-class EventsRequest(NamedTuple):
-    """Like `WatchRequest`, for one of etcd's ranges."""
-
-    request: int
-    key: bytes
-    end: bytes
-    place: Place
-    """The client has all changes up to here."""
-    with_previous: bool
-    is_new: bool
-    """A compaction stops only new watches."""
-    wait_ms: int
-
-
 class EventsAnswer(NamedTuple):
     """The next changes. They may end in the middle of a revision."""
 
@@ -614,6 +511,14 @@ class RequestRefused(NamedTuple):
     requests: tuple[int, ...]
     reason: RefusalReason
     leader: LeaderHint
+    member: LeaderHint | None = None
+    """The name and address of the member that is the reason, if there is one."""
+
+
+class UnknownRequest(NamedTuple):
+    """What the decoder makes of a request or an action of a later version. It is never sent."""
+
+    request: int
 
 
 class Status(NamedTuple):
@@ -675,10 +580,7 @@ class StatusAnswer(NamedTuple):
 
 
 class AddressRequest(NamedTuple):
-    """Ask for the IP address of a server, for a client that can't resolve its name.
-
-    Older versions don't know this message and don't answer.
-    """
+    """Ask for the IP address of a server, for a client that can't resolve its name."""
 
     request: int
     server: str
@@ -694,10 +596,7 @@ class AddressAnswer(NamedTuple):
 
 
 class DiagnosisRequest(NamedTuple):
-    """Ask what a server knows about its machine and its connections.
-
-    Older versions don't know this message and don't answer.
-    """
+    """Ask what a server knows about its machine and its connections."""
 
     request: int
 
@@ -744,8 +643,6 @@ class DiagnosisAnswer(NamedTuple):
 class DigestRequest(NamedTuple):
     """Ask for the digest of the replica's store at an index that it has applied last, or will reach
     soon.
-
-    Older versions don't know this message and don't answer.
     """
 
     request: int
@@ -767,10 +664,7 @@ class DigestAnswer(NamedTuple):
 
 
 class HistoryRequest(NamedTuple):
-    """Ask for the latest entries of a replica's log, and for its latest events.
-
-    Older versions don't know this message and don't answer.
-    """
+    """Ask for the latest entries of a replica's log, and for its latest events."""
 
     request: int
     last_index: int
@@ -876,7 +770,7 @@ class AddMember(NamedTuple):
 class RaiseLevel(NamedTuple):
     """Raise the feature level of the log, so that it may have newer commands.
 
-    Only the leader can do it. Older versions don't know this request and don't answer.
+    Only the leader can do it.
     """
 
     level: int
@@ -885,14 +779,14 @@ class RaiseLevel(NamedTuple):
 class StartMachine(NamedTuple):
     """Let the log use the user's own state machine that the replicas run.
 
-    Only the leader can do it. Older versions don't know this request and don't answer.
+    Only the leader can do it.
     """
 
 
 class SkipCommand(NamedTuple):
     """Skip the command for which the user's own state machine has not enough memory.
 
-    Only the leader can do it. Older versions don't know this request and don't answer.
+    Only the leader can do it.
     """
 
     skipped: int
@@ -983,12 +877,14 @@ class PartsArrived(NamedTuple):
     transfers: tuple[ArrivedParts, ...]
 
 
-RangeRead: TypeAlias = RangePages | RangeRequest | List | ListPages
-KeyspaceRead: TypeAlias = TxnRequest | LeaseRequest | LeasesRequest
-ChangesRequest: TypeAlias = WatchRequest | ContinueWatch | EventsRequest
+KeyspaceRead: TypeAlias = TxnRequest | LeaseRequest | LeaseCheck | LeasesRequest
+ChangesRequest: TypeAlias = Watch | LockWait
 Request: TypeAlias = (
     Hello
-    | RangeRead
+    | RangePages
+    | RenewLeases
+    | BackupSaved
+    | UnknownRequest
     | KeyspaceRead
     | ChangesRequest
     | Write
@@ -1012,15 +908,14 @@ Answer: TypeAlias = (
     | WriteAnswer
     | WriteRefused
     | ReadAnswer
-    | ListAnswer
+    | SessionOpened
     | Called
     | AskAnswer
     | LifetimeAnswer
     | BackupBlock
-    | WatchAnswer
+    | BackupNoted
     | WatchPage
     | LockTurn
-    | RangeAnswer
     | RangePage
     | TxnAnswer
     | LeaseAnswer
@@ -1038,5 +933,4 @@ Answer: TypeAlias = (
     | Part
     | PartsReceived
     | PartsArrived
-    | ListPage
 )

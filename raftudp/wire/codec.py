@@ -8,21 +8,25 @@ active, it encodes and decodes the common messages.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
+from raftudp.compat.clients import messages as earlier
 from raftudp.consensus.messages import Message
 from raftudp.encoding import cbor
+from raftudp.encoding.fields import integer
 from raftudp.errors import DecodeError
-from raftudp.wire.client_decoders import ACTIONS, ANSWERS, REQUESTS
-from raftudp.wire.client_messages import Admin, Answer, Request, WriteRefused
+from raftudp.wire import client_decoders
+from raftudp.wire.client_decoders import ACTIONS
+from raftudp.wire.client_messages import Admin, Answer, Request, UnknownRequest
 from raftudp.wire.envelope import Kind
 from raftudp.wire.field_checks import Row
-from raftudp.wire.native_codec import CODEC
+from raftudp.wire.native_codec import CODEC, GROWN
 from raftudp.wire.server_decoders import MESSAGES
-from raftudp.wire.store_full import with_mark
 
 T = TypeVar("T")
 
+REQUESTS: dict[int, Row[Request]] = {**client_decoders.REQUESTS, **earlier.REQUESTS}
+ANSWERS: dict[int, Row[Answer]] = {**client_decoders.ANSWERS, **earlier.ANSWERS}
 _MESSAGE_CODES = {kind: code for code, (kind, _) in MESSAGES.items()}
 _REQUEST_CODES = {kind: code for code, (kind, _) in REQUESTS.items()}
 _ANSWER_CODES = {kind: code for code, (kind, _) in ANSWERS.items()}
@@ -87,10 +91,12 @@ def decode_request(data: bytes) -> Request:
 
 def encode_answer(answer: Answer) -> bytes:
     """Encode a replica's answer."""
-    if type(answer) is WriteRefused:
-        answer = with_mark(answer)
     encoded = None if CODEC is None else CODEC.encode(answer)
-    return cbor.encode((_ANSWER_CODES[type(answer)], *answer)) if encoded is None else encoded
+    if encoded is not None:
+        return encoded
+    # Clients up to version 0.6.0 accept no further field. For them it is empty, and is left out.
+    fields = answer[:-1] if type(answer) in GROWN and not answer[-1] else answer
+    return cbor.encode((_ANSWER_CODES[type(answer)], *fields))
 
 
 def decode_answer(data: bytes) -> Answer:
@@ -119,6 +125,8 @@ def _decode(kind: Kind, data: bytes, table: Mapping[int, Row[T]]) -> T:
     if type(value) is not tuple or not value or type(value[0]) is not int:
         raise DecodeError("not an array with a message type")
     if value[0] not in table:
+        if kind is Kind.REQUEST and len(value) > 1 and value[0] not in _CODES.values():
+            return cast("T", UnknownRequest(integer(value[1])))
         raise DecodeError("unknown message type")
     _, decode = table[value[0]]
     return decode(value[1:])

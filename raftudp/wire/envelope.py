@@ -31,6 +31,7 @@ from raftudp.limits import (
     NAME_BYTES_MAXIMUM,
     SENDING_PROCESSES_MAXIMUM,
 )
+from raftudp.wire.client_messages import PROTOCOL
 from raftudp.wire.forks import fork_count
 from raftudp.wire.keys import PLAIN_KEY_ID, Checksum, Cipher, KeyRing
 from raftudp.wire.replay_window import new_replay_window
@@ -64,6 +65,8 @@ assert _PREFIX_BYTES_MAXIMUM + _COUNTER_BYTES + _TAG_BYTES <= ENVELOPE_BYTES_MAX
 KeyT = TypeVar("KeyT")
 ANY_SERVER: Final = ServerId("", ANY_INSTANCE)
 """The receiver of a client's request."""
+CLIENT_NAME: Final = f"p{PROTOCOL}"
+"""The sender's name in a client's request. So each request says the version of its protocol."""
 
 
 class Kind(IntEnum):
@@ -86,7 +89,7 @@ class DecryptedDatagram(NamedTuple):
 
     kind: Kind
     sender: ServerId
-    """A client has no name, and uses its process ID as instance ID."""
+    """A client is named `CLIENT_NAME`, and uses its process ID as instance ID."""
     receiver: ServerId
     cluster: Cluster | None
     process: bytes

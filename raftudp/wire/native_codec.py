@@ -24,15 +24,16 @@ from raftudp.wire.client_messages import (
     ArrivedParts,
     GetRequest,
     GetResult,
+    HelloAnswer,
     LongGetResult,
     Part,
     PartsArrived,
     RangePage,
     Read,
     ReadAnswer,
+    RequestRefused,
     Write,
     WriteAnswer,
-    WriteRefused,
     WriteResult,
 )
 from raftudp.wire.envelope import DecryptedDatagram
@@ -79,7 +80,9 @@ _LIMITS: Final = (
     "ENTRY_RUNS_MAXIMUM",
     "TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM",
 )
-_ENCODED_IN_PYTHON: Final = (Admin, WriteRefused)
+GROWN: Final = (HelloAnswer, RequestRefused)
+"""Their last field is sent only if it is set."""
+_ENCODED_IN_PYTHON: Final = (Admin, *GROWN)
 """`wire.codec` changes these before it encodes them."""
 
 

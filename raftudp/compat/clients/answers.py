@@ -1,0 +1,153 @@
+"""Translates today's answers for old clients.
+
+Clients up to version 0.5.0 drop an answer with a key or value beyond their limits, and would ask
+again until their time is over. So a page for them ends before such a key, and the next is refused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import lru_cache
+from typing import Any, Final
+
+from raftudp.common.quick import new_tuple
+from raftudp.compat.clients import messages as old
+from raftudp.compat.clients.changes import encode_changes
+from raftudp.compat.limits import KEY_BYTES_OLD, MESSAGE_BYTES_OLD, VALUE_BYTES_OLD
+from raftudp.encoding.changes import decode_page
+from raftudp.limits import INTEGER_MAXIMUM
+from raftudp.replica.response_batcher import ANSWER_OVERHEAD_BYTES
+from raftudp.store.commands import Outcome
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.commands import Failure, Page
+from raftudp.store.keys.intervals import range_after
+from raftudp.store.keys.items import Item
+from raftudp.store.keys.records import head_bytes, index_of, revision_of
+from raftudp.wire import client_messages as wire
+from raftudp.wire.client_messages import RefusalReason
+
+
+def can_read(key: bytes, record: bytes = b"") -> bool:
+    """Whether an old client can decode this key, and the value in this record."""
+    return len(key) <= KEY_BYTES_OLD and (
+        len(record) <= VALUE_BYTES_OLD or len(record) - head_bytes(record) <= VALUE_BYTES_OLD
+    )
+
+
+def readable_count(keys: Sequence[bytes], records: Sequence[bytes]) -> int:
+    """How many of the first keys an old client can decode."""
+    if can_read(max(keys, key=len, default=b"")) and sum(map(len, records)) <= VALUE_BYTES_OLD:
+        return len(keys)  # the usual case, in a fraction of the time
+    return [*map(can_read, keys, records), False].index(False)
+
+
+def _refusal(request: int, reason: RefusalReason = RefusalReason.TOO_LARGE) -> wire.RequestRefused:
+    """All versions end a read at once when they get TOO_LARGE."""
+    return wire.RequestRefused((request,), reason, wire.LeaderHint("", ""))
+
+
+# ---- answers to requests that exist no more
+
+
+def range_answer(
+    request: old.List | old.ListPages | old.RangeRequest, page: wire.RangePage
+) -> old.ListAnswer | old.ListPage | old.RangeAnswer | wire.RequestRefused | None:
+    """None if the client must ask again."""
+    total, keys, records = page.page
+    count = readable_count(keys, records)
+    if keys and not count:
+        return _refusal(page.request)
+    is_last, keys, records = page.is_last or count < len(keys), keys[:count], records[:count]
+    if isinstance(request, old.RangeRequest):
+        return old.RangeAnswer(page.request, page.failure, page.current, Page(total, keys, records))
+    if page.failure:
+        return None
+    number_of = index_of if page.has_indexes else revision_of
+    items = [
+        new_tuple(Item, (key, record[head_bytes(record) :], number_of(record)))
+        for key, record in zip(keys, records, strict=True)
+    ]
+    answer = old.ListAnswer(page.request, page.revision, tuple(items), total > count)
+    if isinstance(request, old.List):
+        return answer
+    is_first = page.start == range_after(request.prefix, request.after)[0]
+    return old.ListPage(*answer, request.after if is_first else page.start[:-1], is_last)
+
+
+def watch_answer(page: wire.WatchPage) -> old.WatchAnswer:
+    """Changes that the client can't decode count as lost. After a refusal it would ask again."""
+    number, loss, current, (reached, _, _), data = page
+    data, lost_at = _changes_in(data) if data else (b"", 0)
+    if loss or lost_at:
+        return old.WatchAnswer(number, lost_at or current, 0, True, b"")
+    return old.WatchAnswer(number, 0, reached, reached < current, data)
+
+
+@lru_cache(maxsize=8)
+def _changes_in(data: bytes) -> tuple[bytes, int]:
+    """The changes of a page, or else the revision that is too large. Many watches get the same."""
+    changes = decode_page(data, 0, INTEGER_MAXIMUM)
+    for change in reversed(changes):
+        if len(change.key) > KEY_BYTES_OLD or len(change.value or b"") > VALUE_BYTES_OLD:
+            return b"", change.revision
+    encoded = encode_changes(changes)
+    if len(encoded) > MESSAGE_BYTES_OLD - ANSWER_OVERHEAD_BYTES:  # one deletion of long keys
+        return b"", changes[0].revision
+    return encoded, 0
+
+
+def events_answer(answer: wire.EventsAnswer) -> wire.EventsAnswer:
+    """The same for etcd's API."""
+    for revision, key, record, previous in reversed(answer.events):
+        if len(key) > KEY_BYTES_OLD or len(record) + len(previous) > VALUE_BYTES_OLD:
+            if not (can_read(key, record) and can_read(key, previous)):
+                return wire.EventsAnswer(
+                    answer.request, Failure.FORGOTTEN, revision + 1, Place(0), ()
+                )
+    return answer
+
+
+# ---- answers that need no knowledge of their request
+
+
+def _session(opened: wire.SessionOpened) -> wire.WriteAnswer:
+    told = [(0, opened.opened_at), (old.LEVEL_SEQUENCE, opened.level)]
+    if opened.machine_version is not None:
+        told.append((old.MACHINE_SEQUENCE, opened.machine_version))
+    results = [wire.WriteResult(sequence, Outcome.DONE, number) for sequence, number in told]
+    return wire.WriteAnswer(opened.client_id, tuple(results))
+
+
+def _write_refusal(refused: wire.WriteRefused) -> wire.WriteRefused:
+    if refused.reason is not RefusalReason.STORE_FULL:
+        return refused
+    sequences = (*refused.sequences, old.FULL_SEQUENCE)
+    return refused._replace(reason=RefusalReason.TOO_LARGE, sequences=sequences)
+
+
+def _values(answer: wire.ReadAnswer) -> wire.Answer:
+    first = answer.results[0]
+    if first.request >= old.NEW_CLIENT:
+        return answer
+    if len(first.value or b"") > VALUE_BYTES_OLD:  # such a value is alone in its answer
+        return _refusal(first.request)
+    if wire.LongGetResult not in map(type, answer.results):
+        return answer
+    results = [new_tuple(wire.GetResult, result[:3]) for result in answer.results]
+    return new_tuple(wire.ReadAnswer, (answer.applied_index, tuple(results)))
+
+
+def _lease(answer: wire.LeaseAnswer) -> wire.Answer:
+    is_readable = answer.request >= old.NEW_CLIENT or all(map(can_read, answer.keys))
+    return answer if is_readable else _refusal(answer.request)
+
+
+BY_TYPE: Final[dict[type, Callable[[Any], wire.Answer]]] = {
+    wire.HelloAnswer: lambda answer: answer._replace(protocol=0),
+    wire.SessionOpened: _session,
+    wire.WriteRefused: _write_refusal,
+    wire.RequestRefused: lambda one: one._replace(leader=one.member or one.leader, member=None),
+    wire.ReadAnswer: _values,
+    wire.LeaseAnswer: _lease,
+    wire.BackupNoted: lambda answer: _refusal(answer.request, RefusalReason.NO_BACKUP),
+}

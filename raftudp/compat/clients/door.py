@@ -1,0 +1,140 @@
+"""Translates the requests of old clients where they enter a replica, and the answers back.
+
+Each request shows by itself which answer it needs. So a replica may restart under a running client.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final
+
+from raftudp.common.quick import new_tuple
+from raftudp.compat.clients import answers
+from raftudp.compat.clients import messages as old
+from raftudp.compat.clients.locks import OldLocks
+from raftudp.limits import LOCK_PREFIX
+from raftudp.replica.received import AdaptedOrigin, AnswerTo, Origin, RequestReport
+from raftudp.replica.response_batcher import ResponseBatcher
+from raftudp.store.commands import CommandKey, Operation, Outcome, PutLeased
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.commands import Range, RevokeLease, Txn
+from raftudp.store.keys.intervals import range_after
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.wire import client_messages as wire
+from raftudp.wire.client_decoders import lease_names
+
+TRANSLATED: Final = frozenset(
+    {kind for kind, _ in old.REQUESTS.values()} | {wire.LeaseRequest, wire.Backup}
+)
+"""A client of this version sends their old forms too, until it knows the replica's version."""
+_PAGES: Final = frozenset({wire.RangePage, wire.WatchPage, wire.EventsAnswer})
+
+
+class Door:
+    """The translation for one replica."""
+
+    def __init__(self, state_machine: ReplicatedState, responses: ResponseBatcher) -> None:
+        self._state_machine = state_machine
+        self._responses = responses
+        self.locks: Final = OldLocks()
+        self.is_used = False
+        """Whether answers may need `translate_answers`."""
+
+    def translate(self, origin: Origin, request: Any, now_us: int) -> tuple[Origin, Any]:
+        """Today's request, and the origin to give with its answers. Raises DecodeError."""
+        if type(request) in TRANSLATED:
+            asked, request = request, _current(request)
+            if not asked.request & old.NEW_CLIENT:
+                if type(asked) is old.WatchRequest:
+                    origin, request = self._watch(origin, asked, request, now_us)
+                elif type(asked) is old.EventsRequest:
+                    origin = _adapted(origin, answers.events_answer)
+                elif type(request) is wire.RangePages:
+                    origin = _adapted(origin, partial(answers.range_answer, asked))
+        self.is_used |= type(origin) is not Origin
+        return origin, request
+
+    def _watch(
+        self, origin: Origin, asked: old.WatchRequest, request: wire.ChangesRequest, now_us: int
+    ) -> tuple[Origin, wire.ChangesRequest]:
+        adapted = _adapted(origin, answers.watch_answer)
+        adapted.wants_whole_revisions = True
+        if type(request) is wire.Watch and asked.prefix.startswith(LOCK_PREFIX):
+            waiter = self.locks.waiter(origin.process, asked.prefix, now_us)
+            if waiter.is_about_to_try(asked, now_us):
+                adapted.adapt = lambda _: old.WatchAnswer(asked.request, 0, asked.after, True, b"")
+                return adapted, request._replace(end=request.key)  # an empty range only waits
+            adapted.adapt = partial(waiter.answer, asked, now_us)
+        return adapted, request
+
+    def note_command(
+        self, origin: Origin, key: CommandKey, operation: Operation, now_us: int
+    ) -> None:
+        """A command of an old client is proposed."""
+        if type(operation) is PutLeased:
+            if operation.token_minimum == 0:  # versions after 0.3.0 want a token from 1 on
+                self.locks.note_attempt(operation.key, now_us)
+        elif type(operation) is Txn or type(operation) is RevokeLease:
+            # If its session is older than the level 6, a client of version 0.6.0 does not know that
+            # commands can check the prefixes of leases.
+            if operation.within is None and operation.leases:
+                told = wire.WriteResult(old.LEVEL_SEQUENCE, Outcome.DONE, self._state_machine.level)
+                self._responses.add_written(origin, key[0], told)
+
+
+def translate_answers(taken: list[AnswerTo]) -> list[AnswerTo]:
+    """Each answer in the form that its client expects."""
+    translated = []
+    for one in taken:
+        origin, answer = one
+        adapt = None if type(origin) is Origin else answers.BY_TYPE.get(type(answer))
+        if type(origin) is AdaptedOrigin and type(answer) in _PAGES:
+            adapt = origin.adapt
+        if adapt is None:
+            translated.append(one)
+        elif adapted := adapt(answer):
+            translated.append(new_tuple(AnswerTo, (origin, adapted)))
+    return translated
+
+
+def with_plain_number(report: RequestReport) -> RequestReport:
+    """The report as it is logged."""
+    return report._replace(request=report.request & ~old.NEW_CLIENT)
+
+
+def _adapted(origin: Origin, adapt: Callable[[Any], Any]) -> AdaptedOrigin:
+    adapted = new_tuple(AdaptedOrigin, origin)
+    adapted.adapt = adapt
+    return adapted
+
+
+def _current(request: Any) -> Any:  # noqa: PLR0911  # one for each old form
+    match request:
+        case old.WatchRequest(number, prefix, after, wait_ms):
+            if number & old.WAITS_FOR_LOCK:
+                return wire.LockWait(*request)
+            return wire.watch_of(number, prefix, Place(after), wait_ms)
+        case old.ContinueWatch():
+            return wire.watch_of(*request)
+        case old.EventsRequest():
+            return wire.Watch(*request[:4], True, *request[4:])
+        case old.RangeRequest():
+            return wire.RangePages(*request, for_etcd=True, size_bytes=0)
+        case old.List() | old.ListPages():
+            fetch = Range(*range_after(request.prefix, request.after), request.limit, False)
+            # Version 0.6.0 may need another revision, which it could not name. It asks again.
+            is_series = type(request) is old.ListPages and not request.request & old.NEW_CLIENT
+            size_bytes = request[-1] if is_series else 0
+            return wire.RangePages(
+                request.request, request.stale, fetch, 0, None, False, size_bytes
+            )
+        case wire.LeaseRequest(number, old.RENEWING_LEASE, names) if names:
+            return wire.RenewLeases(number, lease_names(names))
+        case wire.LeaseRequest(number, lease, first) if first:
+            is_check = first == old.LOWEST_KEY or not first.endswith(old.LOWEST_KEY)
+            return wire.LeaseCheck(number, lease, first) if is_check else request
+        case wire.Backup(number, token, old.BACKUP_SAVED_NUMBER):
+            return wire.BackupSaved(number, token)
+        case _:
+            return request

@@ -1,0 +1,85 @@
+"""Gives clients of version 0.3.0 their share of a lock.
+
+They watch its key at any replica, and try up to 200 ms after a release, if it is still free. They
+would never find it free if it always went to the next client in the queue. So while they try to get
+a lock, it has no queue, and all clients compete in the same way.
+
+A leader may not know of one that waits for long. So now and then the watched replica holds back the
+changes after a release. The client then tries, and the leader sees that. No other client is delayed.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.compat.clients.answers import watch_answer
+from raftudp.compat.clients.changes import decode_changes, encode_changes
+from raftudp.compat.clients.messages import WatchAnswer, WatchRequest
+from raftudp.limits import WATCHES_MAXIMUM
+from raftudp.wire.client_messages import WatchPage
+
+OLD_CLIENT_US: Final = 10_000_000
+"""For how long a lock has no queue after an old client tried to get it."""
+PROMPT_INTERVAL_US: Final = 5_000_000
+"""How often a waiting client is prompted to try."""
+SPREAD_MS: Final = 200
+"""A client that believes a lock to be free asks to wait for at most this time."""
+
+
+class Waiter:
+    """An old client that watches the key of a lock."""
+
+    def __init__(self, now_us: int) -> None:
+        self._due_us = now_us + PROMPT_INTERVAL_US
+        self._released_at: int | None = None
+        """The release with which the latest answer has ended."""
+
+    def is_about_to_try(self, request: WatchRequest, now_us: int) -> bool:
+        """Whether this request must get no changes."""
+        released_at, self._released_at = self._released_at, None
+        if released_at is not None:
+            self._due_us = now_us + PROMPT_INTERVAL_US
+        return request.after == released_at and 0 < request.wait_ms <= SPREAD_MS
+
+    def answer(self, request: WatchRequest, asked_us: int, page: WatchPage) -> WatchAnswer:
+        """If a prompt is due, the answer ends with its last release."""
+        answer = watch_answer(page)
+        if asked_us < self._due_us or not answer.changes:
+            return answer
+        changes = decode_changes(answer.changes, 0, answer.revision)
+        releases = [one.revision for one in changes if one[:2] == (request.prefix, None)]
+        if not releases:
+            return answer
+        last = self._released_at = releases[-1]
+        data = encode_changes([one for one in changes if one.revision <= last])
+        return WatchAnswer(answer.request, 0, last, last < page.revision, data)
+
+
+class OldLocks:
+    """The locks that such clients want, as far as one replica knows."""
+
+    def __init__(self) -> None:
+        self._tried_us: dict[bytes, int] = {}
+        """The latest attempt by key, the oldest one first."""
+        self._waiters: dict[tuple[bytes, bytes], Waiter] = {}
+        """By process and key, the oldest one first."""
+
+    def note_attempt(self, key: bytes, now_us: int) -> None:
+        """A client that does not know queues tries to get a lock."""
+        self._tried_us.pop(key, None)
+        self._tried_us[key] = now_us
+        while self._tried_us[first := next(iter(self._tried_us))] + OLD_CLIENT_US <= now_us:
+            del self._tried_us[first]
+
+    def has_queue(self, key: bytes, now_us: int) -> bool:
+        """Whether clients can wait in a queue for this lock. Otherwise they watch its key."""
+        tried_us = self._tried_us.get(key)
+        return tried_us is None or tried_us + OLD_CLIENT_US <= now_us
+
+    def waiter(self, process: bytes, key: bytes, now_us: int) -> Waiter:
+        """The client that watches this key."""
+        waiter = self._waiters.pop((process, key), None) or Waiter(now_us)
+        self._waiters[process, key] = waiter
+        if len(self._waiters) > WATCHES_MAXIMUM:
+            del self._waiters[next(iter(self._waiters))]
+        return waiter

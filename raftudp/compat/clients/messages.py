@@ -1,0 +1,238 @@
+"""The messages and magic numbers that only versions up to 0.6.0 use, and their decoders."""
+
+from typing import Any, Final, NamedTuple
+
+from raftudp.encoding.fields import array, boolean, integer, key, stored_value
+from raftudp.encoding.keyspace import bound, failure_from, fetch_from, page_from
+from raftudp.limits import (
+    LIST_ITEMS_MAXIMUM,
+    LIST_PAGES_BYTES_MAXIMUM,
+    MESSAGE_BYTES_MAXIMUM,
+    WATCH_WAIT_MS_MAXIMUM,
+)
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.commands import Failure, Page, Range
+from raftudp.store.keys.items import Item
+from raftudp.wire.field_checks import Row, array_of, bytes_up_to, in_range, or_none, record, row
+
+FULL_SEQUENCE: Final = int.from_bytes(b"is full ")
+"""As the last sequence number of a refusal with TOO_LARGE, it means STORE_FULL. Clients up to
+version 0.6.0 ignore a refusal whose reason they don't know.
+"""
+LOWEST_KEY: Final = b"\0"
+"""A `LeaseRequest` from this key on, or from one that does not end with it, is a `LeaseCheck`."""
+RENEWING_LEASE: Final = 0
+"""A `LeaseRequest` for this lease is a `RenewLeases`. It has the names in place of a key."""
+NEW_CLIENT: Final = 1 << 61
+"""Clients after version 0.5.0 add this to the number of each request. A replica then may send what
+older clients can't decode. Older replicas only repeat the number.
+"""
+
+
+LEVEL_SEQUENCE: Final = (1 << 62) - 1
+"""The result of an OpenSession is followed by one with this sequence number, whose revision is the
+feature level of the store. Sessions never get that far, so older clients ignore it.
+"""
+MACHINE_SEQUENCE: Final = LEVEL_SEQUENCE - 1
+"""A result with this number follows too, if the log uses the leader's version of a user's state
+machine. Then StartMachine would change nothing.
+"""
+
+
+class List(NamedTuple):
+    """Request one page of the keys that begin with `prefix`, in order.
+
+    The page begins after the key `after`, or with the first key if `after` is None.
+    """
+
+    request: int
+    stale: bool
+    prefix: bytes
+    after: bytes | None
+    limit: int
+
+
+class ListAnswer(NamedTuple):
+    """One page of keys."""
+
+    request: int
+    applied_index: int
+    items: tuple[Item, ...]
+    more: bool
+    """Whether more keys follow after `items`."""
+
+
+BACKUP_SAVED_NUMBER: Final = 2**31 - 1
+"""A `Backup` with this number tells the replica that the backup is saved, for its metrics. There is
+no such block, so replicas of all versions answer with a refusal.
+"""
+
+
+class ListPages(NamedTuple):
+    """Like `List`, but the replica sends one page after the other, each as a `ListPage` in parts.
+
+    Versions up to 0.4 don't know this message. A client sends it only to a replica whose parts were
+    `PACED`.
+    """
+
+    request: int
+    stale: bool
+    prefix: bytes
+    after: bytes | None
+    limit: int
+    """The most keys in all pages together."""
+    size_bytes: int
+    """The last page is the one with which keys and values reach this size."""
+
+
+class ListPage(NamedTuple):
+    """One of the answers to `ListPages`. They may arrive in any order."""
+
+    request: int
+    applied_index: int
+    items: tuple[Item, ...]
+    more: bool
+    after: bytes | None
+    """The last key of the previous page, or `after` of the request."""
+    is_last: bool
+    """Whether the client must ask again if it wants more keys."""
+
+
+WAITS_FOR_LOCK: Final = 1 << 62
+"""Added to the number of a WatchRequest by a client that waits for a lock, whose key is the prefix.
+The leader answers with LockTurn. Other replicas and older versions ignore this and answer like any
+WatchRequest.
+"""
+
+
+class WatchRequest(NamedTuple):
+    """Request the changes after a revision of all keys that begin with `prefix`.
+
+    Any replica answers, as soon as there are changes: with a `WatchPage` if the number has
+    `NEW_CLIENT`. Other clients get a `WatchAnswer`, and so do all from versions up to 0.5.0.
+    Version 0.1.0 does not answer.
+    """
+
+    request: int
+    prefix: bytes
+    after: int
+    """The client has all changes up to this revision."""
+    wait_ms: int
+    """If there are no changes for this time, the replica answers without any."""
+
+
+class WatchAnswer(NamedTuple):
+    """All changes up to a revision."""
+
+    request: int
+    begins_after: int
+    """If this is higher than the requested revision, the replica has only the changes after it, and
+    there are none in this answer: ask another replica.
+    """
+    revision: int
+    """The next request must continue after this revision."""
+    more: bool
+    """Whether the replica has applied later revisions."""
+    changes: bytes
+    """Encoded by `encoding.changes`. Empty if there were none."""
+
+
+class ContinueWatch(NamedTuple):
+    """Request the `WatchPage` after one that ended within a revision, from the same replica."""
+
+    request: int
+    prefix: bytes
+    place: Place
+    wait_ms: int
+
+
+class RangeRequest(NamedTuple):
+    """Request the first keys of one of etcd's ranges.
+
+    Revisions in this and the following messages are those of `store.keys.revisions`. Versions
+    before 0.5.0 don't know these messages and don't answer.
+    """
+
+    request: int
+    stale: bool
+    fetch: Range
+    revision: int
+    """0: the current one."""
+    entries: int | None
+    """None in a new read. Otherwise it continues a read that was made after so many changes of the
+    next revision, and a compaction does not stop it.
+    """
+
+
+class RangeAnswer(NamedTuple):
+    """The first keys of a range."""
+
+    request: int
+    failure: Failure
+    revision: int
+    """The current one."""
+    page: Page
+
+
+class EventsRequest(NamedTuple):
+    """Like `WatchRequest`, for one of etcd's ranges."""
+
+    request: int
+    key: bytes
+    end: bytes
+    place: Place
+    """The client has all changes up to here."""
+    with_previous: bool
+    is_new: bool
+    """A compaction stops only new watches."""
+    wait_ms: int
+
+
+def _item(value: object) -> Item:
+    item_key, item_value, revision = array(value, 3)
+    return Item(key(item_key), stored_value(item_value), integer(revision))
+
+
+_place = record(Place, key=or_none(key))
+
+REQUESTS: dict[int, Row[Any]] = {
+    23: row(
+        List,
+        stale=boolean,
+        prefix=key,
+        after=or_none(key),
+        limit=in_range(1, LIST_ITEMS_MAXIMUM),
+    ),
+    61: row(
+        ListPages,
+        stale=boolean,
+        prefix=key,
+        after=or_none(key),
+        limit=in_range(1),
+        size_bytes=in_range(1, LIST_PAGES_BYTES_MAXIMUM),
+    ),
+    29: row(WatchRequest, prefix=key, wait_ms=in_range(0, WATCH_WAIT_MS_MAXIMUM)),
+    70: row(RangeRequest, stale=boolean, fetch=fetch_from, entries=or_none(integer)),
+    74: row(
+        EventsRequest,
+        key=bound,
+        end=bound,
+        place=_place,
+        with_previous=boolean,
+        is_new=boolean,
+        wait_ms=in_range(0, WATCH_WAIT_MS_MAXIMUM),
+    ),
+    77: row(ContinueWatch, prefix=key, place=_place, wait_ms=in_range(0, WATCH_WAIT_MS_MAXIMUM)),
+}
+ANSWERS: dict[int, Row[Any]] = {
+    44: row(ListAnswer, items=array_of(_item, LIST_ITEMS_MAXIMUM), more=boolean),
+    62: row(
+        ListPage,
+        items=array_of(_item, LIST_ITEMS_MAXIMUM),
+        more=boolean,
+        after=or_none(key),
+        is_last=boolean,
+    ),
+    51: row(WatchAnswer, more=boolean, changes=bytes_up_to(MESSAGE_BYTES_MAXIMUM)),
+    80: row(RangeAnswer, failure=failure_from, page=page_from),
+}
