@@ -16,7 +16,7 @@ from typing import Final, Generic, NamedTuple, TypeVar
 from raftudp.congestion.path import NEVER
 from raftudp.limits import BODY_BYTES_MINIMUM, DATAGRAM_BYTES_MINIMUM, PATHS_MAXIMUM
 from raftudp.network.udp import Datagram, UdpSocket
-from raftudp.wire.client_messages import PROBE, Part, PartsArrived, PartsReceived
+from raftudp.wire.client_messages import PROBE, Part, PartsArrived
 
 SMALL_PROBE_BYTES: Final = 512
 """Every path carries this much (RFC 791: 576 bytes with their headers)."""
@@ -232,11 +232,9 @@ class Paths(Generic[ReceiverT]):
             if path.due_us == NEVER:
                 self._wake(receiver, path, 0)
 
-    def acknowledge(
-        self, receiver: ReceiverT, message: PartsArrived | PartsReceived, now_us: int
-    ) -> bool:
+    def acknowledge(self, receiver: ReceiverT, message: PartsArrived, now_us: int) -> bool:
         """Process an acknowledgement of parts. Returns whether it is only about probes."""
-        told = [message] if isinstance(message, PartsReceived) else message.transfers
+        told = message.transfers
         probes = [one.transfer - PROBE for one in told if one.transfer >= PROBE]
         if probes and (path := self._paths.get(receiver)) is not None:
             for probe in probes:

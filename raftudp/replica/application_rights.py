@@ -39,7 +39,7 @@ class ApplicationRights:
                 return request  # its commands are checked when they are decoded: see `may_run`
             case messages.Read():
                 return self._permitted_gets(origin, request)
-            case messages.Part() | Run() | messages.PartsArrived() | messages.PartsReceived():
+            case messages.Part() | Run() | messages.PartsArrived():
                 return request  # the whole message is checked when it is complete
             case _ if _may_ask(request) or type(request) is messages.UnknownRequest:
                 return request

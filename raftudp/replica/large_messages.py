@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from raftudp.common.quick import new_tuple
+from raftudp.compat.clients.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged
 from raftudp.congestion.path import NEVER
 from raftudp.congestion.runs import Run, piece_of
 from raftudp.congestion.shared_uplink import SharedUplink
@@ -25,10 +26,10 @@ from raftudp.replica.range_requests import Series
 from raftudp.replica.received import AdaptedOrigin, AnswerTo, Origin
 from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
 from raftudp.store.work import BYTES_PER_KEY, work_of
-from raftudp.wire.client_messages import PACED, Part, PartsArrived, PartsReceived, RequestRefused
+from raftudp.wire.client_messages import Part, PartsArrived, RequestRefused
 from raftudp.wire.codec import encode_answer
 from raftudp.wire.part_sender import PartSender
-from raftudp.wire.parts import PartReceiver, Unacknowledged, first_part
+from raftudp.wire.parts import first_part
 
 ANSWERED_US: Final = 1_000_000
 """For so long after a large answer has arrived, the same request gets no second one. The client has
@@ -179,7 +180,7 @@ class LargeMessages:
             client.lists.clear()
 
     def receive_acknowledgement(
-        self, origin: Origin, acknowledgement: PartsArrived | PartsReceived, now_us: int
+        self, origin: Origin, acknowledgement: PartsArrived, now_us: int
     ) -> None:
         """A client acknowledges parts of answers."""
         client = self._clients.get(origin.process)
@@ -260,7 +261,7 @@ class LargeMessages:
         """The number of a new transfer. The time keeps it unique when this process starts another
         instance.
         """
-        self._transfer = max(self._transfer + 1, PACED + now_us)
+        self._transfer = max(self._transfer + 1, FIRST_TRANSFER + now_us)
         return self._transfer
 
     def _add(self, client: _Client, requests: Sequence[int], body: bytes, now_us: int) -> None:

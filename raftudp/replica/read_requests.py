@@ -344,7 +344,8 @@ class Reads:
         batch = self._with_urgent[0]
         assert batch.read_index is not None
         is_early = batch.read_index > self._state_machine.last_applied
-        if is_early and batch.read_index > self._unapplied.searched:
+        is_searched = batch.read_index <= self._unapplied.searched
+        if is_early and not is_searched and self._state_machine.level >= FLOOR:
             return self._unapplied.search(batch.read_index, allowance)
         origin, one = read = batch.urgent.popleft()
         if not batch.urgent:
@@ -365,8 +366,10 @@ class Reads:
         index is not applied yet.
         """
         machine, keyspace, unapplied = self._state_machine, self._keyspace, self._unapplied
-        is_unusual = keyspace.epoch > FIRST_EPOCH or machine.level < FLOOR
-        if is_unusual and (reason := keyspace.refusal_of_all()):
+        if is_early and machine.level < FLOOR:
+            self._responses.add_refused(origin, RefusalReason.NOT_READY, one.request)
+            return REFUSAL_WORK
+        if keyspace.epoch > FIRST_EPOCH and (reason := keyspace.refusal_of_all()):
             self._refuse(origin, one, reason, 0)
             return REFUSAL_WORK
         if isinstance(one, GetRequest):

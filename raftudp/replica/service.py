@@ -62,7 +62,6 @@ from raftudp.wire.client_messages import (
     LifetimeRequest,
     Part,
     PartsArrived,
-    PartsReceived,
     Read,
     ReadAnswer,
     RefusalReason,
@@ -157,6 +156,7 @@ class ClientService:
         self._machine_comparison = MachineComparison(state_machine)
         self._rights = ApplicationRights(self._responses, self.reports)
         self._malformed = 0
+        self._has_floor = state_machine.level >= FLOOR
         self.is_total_loss = False
         """Whether the marker file says that a cluster was created, and all replicas are empty. The
         replica keeps it current.
@@ -296,8 +296,11 @@ class ClientService:
             part = (
                 self._rights.permitted_part(origin, request) if origin.is_application else request
             )
-            is_served = is_served and self._state_machine.level >= FLOOR
-            if is_served and (type(part) is Read or type(part) is wire.RangePages):
+            if (
+                is_served
+                and self._has_floor
+                and (type(part) is Read or type(part) is wire.RangePages)
+            ):
                 self.reads.receive(origin, part, False, now_us)
             elif part is not None:
                 self._inputs += self._dispatch(origin, part, cluster, now_us)
@@ -305,7 +308,7 @@ class ClientService:
             self._malformed += 1
         return intake_work(request)
 
-    def _dispatch(
+    def _dispatch(  # noqa: C901, PLR0912  # one case for each request
         self, origin: Origin, request: Request | Run, cluster: Cluster | None, now_us: int
     ) -> Sequence[Input]:
         match request:
@@ -337,7 +340,7 @@ class ClientService:
                 body = self.large_messages.receive_part(origin, request, now_us)
                 if body is not None:
                     self._admit_joined(origin, body, cluster, now_us)
-            case PartsArrived() | PartsReceived():
+            case PartsArrived():
                 self.large_messages.receive_acknowledgement(origin, request, now_us)
             case Hello(number) if self._loss is not None:
                 self._responses.add_refused(origin, self._loss, number)
@@ -388,7 +391,7 @@ class ClientService:
         """Handle a request that was sent in parts. All parts name the same cluster."""
         self._budget.requests -= work_of(0, len(body))
         request = decode_request(body)
-        if isinstance(request, Part | PartsArrived | PartsReceived):
+        if isinstance(request, Part | PartsArrived):
             raise DecodeError("a message in parts can't contain other parts")
         self._budget.requests -= intake_work(request)  # to decode it
         self.intake.admit(origin, request, cluster, now_us)
@@ -442,6 +445,7 @@ class ClientService:
         self, proposals: Sequence[Proposal], grants: Sequence[ReadGrant], now_us: int
     ) -> None:
         """Handle the core's answers to earlier inputs."""
+        self._has_floor = self._has_floor or self._state_machine.level >= FLOOR
         for proposal in proposals:
             # The token of an administrative request is its challenge. No client waits for other
             # tokens.
@@ -567,7 +571,8 @@ def _may_be_large(answer: Answer, body_bytes: int) -> bool:
 def _request_of(answer: Answer) -> int:
     """A number that is the same for all answers to one request and its repetitions."""
     if isinstance(answer, Called):
-        return -answer.revision  # negative, unlike the numbers that clients choose
+        # It is negative, unlike the numbers that clients choose.
+        return -int.from_bytes(answer.client_id + answer.sequence.to_bytes(8))
     number = answer[0]
     assert isinstance(number, int), "all other large answers begin with `request`"
     return number

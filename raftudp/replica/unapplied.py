@@ -12,7 +12,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, TypeAlias
 
-from raftudp.compat.levels import WHOLE_COMMANDS
 from raftudp.consensus.vocabulary import Entry, EntryKind, Index
 from raftudp.encoding.records import decode_command, operation_type
 from raftudp.errors import DecodeError
@@ -58,16 +57,12 @@ class UnappliedCommands:
         count = min(committed - start, allowance)
         first, entries = self._latest_entries(start + count, count)
         assert first == start + 1 and entries, "the log has all entries that are not applied"
-        follows_part = self._may_be_part(start)
         for index, (_, kind, data) in enumerate(entries, first):
             self._searched = index
             work += 1
             if kind is EntryKind.COMMAND:
                 assert isinstance(data, bytes)
                 work += self._search_command(data)
-                if follows_part:  # a command in several entries can't be searched
-                    self._note(_ANY_TOKEN)
-            follows_part = kind is EntryKind.COMMAND_PART
             if work >= allowance:
                 break
         return work
@@ -86,12 +81,6 @@ class UnappliedCommands:
         if record and (lease := lease_of(record)) and self.may_end(lease_name(lease)):
             return True
         return self._is_pending((_TOKEN, key)) or self._is_pending(_ANY_TOKEN)
-
-    def _may_be_part(self, index: Index) -> bool:
-        if self._state_machine.level >= WHOLE_COMMANDS:
-            return False
-        _, entries = self._latest_entries(index, 1)  # none if a snapshot has replaced it
-        return not entries or entries[0].kind is EntryKind.COMMAND_PART
 
     def _is_pending(self, change: tuple[int, bytes]) -> bool:
         return self._changes.get(change, 0) > self._state_machine.last_applied

@@ -54,7 +54,6 @@ from raftudp.limits import (
     MEMBERS_MAXIMUM,
     MESSAGE_BYTES_MAXIMUM,
     PARTS_MAXIMUM,
-    PARTS_MISSING_MAXIMUM,
     QUERY_RESULT_BYTES_MAXIMUM,
     STATUS_TEXT_BYTES_MAXIMUM,
     TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM,
@@ -305,7 +304,7 @@ ACTIONS: dict[int, Row[wire.Action]] = {
     11: row(wire.ForceSkip, skipped=in_range(1)),
 }
 
-_IN_BOTH_DIRECTIONS: dict[int, Row[wire.Part | wire.PartsReceived | wire.PartsArrived]] = {
+_IN_BOTH_DIRECTIONS: dict[int, Row[wire.Part | wire.PartsArrived]] = {
     30: row(
         wire.Part,
         _part,
@@ -313,11 +312,6 @@ _IN_BOTH_DIRECTIONS: dict[int, Row[wire.Part | wire.PartsReceived | wire.PartsAr
         count=in_range(1, PARTS_MAXIMUM),
         total_bytes=in_range(1, MESSAGE_BYTES_MAXIMUM),
         data=bytes_up_to(DATAGRAM_BYTES_MAXIMUM),
-    ),
-    31: row(
-        wire.PartsReceived,
-        received_below=in_range(0, PARTS_MAXIMUM),
-        missing=array_of(_part_number, PARTS_MISSING_MAXIMUM),
     ),
     60: row(
         wire.PartsArrived,

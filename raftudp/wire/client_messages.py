@@ -830,13 +830,9 @@ class AdminAnswer(NamedTuple):
     request: int
 
 
-PACED: Final = 1 << 62
-"""Added to the number of a transfer by a sender that finds lost parts by itself, and wants
-`PartsArrived`. Versions up to 0.4 don't add it, and acknowledge all parts with `PartsReceived`.
-"""
-PROBE: Final = PACED + (1 << 61)
+PROBE: Final = 3 << 61
 """A part with a transfer from this number on only tests the size of datagrams. The receiver
-acknowledges it and keeps nothing. Versions up to 0.5.0 acknowledge it like any other part.
+acknowledges it and keeps nothing.
 """
 
 
@@ -851,18 +847,6 @@ class Part(NamedTuple):
     data: bytes
 
 
-class PartsReceived(NamedTuple):
-    """The acknowledgement of parts, if sender or receiver has a version up to 0.4.
-
-    All parts below `received_below` have arrived, and the later ones seen so far except `missing`.
-    Such a replica has no timers, so a client repeats this when no more parts arrive.
-    """
-
-    transfer: int
-    received_below: int
-    missing: tuple[int, ...]
-
-
 class ArrivedParts(NamedTuple):
     """The parts of one transfer that have arrived."""
 
@@ -875,6 +859,11 @@ class PartsArrived(NamedTuple):
     """Acknowledges the transfers that got parts since the last acknowledgement."""
 
     transfers: tuple[ArrivedParts, ...]
+
+
+def probe_arrived(probe: Part) -> PartsArrived:
+    """The acknowledgement of a probe."""
+    return PartsArrived((ArrivedParts(probe.transfer, b"\x01"),))
 
 
 KeyspaceRead: TypeAlias = TxnRequest | LeaseRequest | LeaseCheck | LeasesRequest
@@ -900,7 +889,6 @@ Request: TypeAlias = (
     | ChallengeRequest
     | Admin
     | Part
-    | PartsReceived
     | PartsArrived
 )
 Answer: TypeAlias = (
@@ -931,6 +919,5 @@ Answer: TypeAlias = (
     | ChallengeAnswer
     | AdminAnswer
     | Part
-    | PartsReceived
     | PartsArrived
 )

@@ -21,10 +21,9 @@ from raftudp.limits import (
     MIB,
     PART_BYTES_OVERHEAD,
     PARTS_MAXIMUM,
-    PARTS_MISSING_MAXIMUM,
     TRANSFER_SILENCE_US,
 )
-from raftudp.wire.client_messages import Part, PartsArrived, PartsReceived
+from raftudp.wire.client_messages import Part, PartsArrived
 from raftudp.wire.parts import ranges_in
 
 SHORT_BYTES: Final = 64 * KIB
@@ -205,15 +204,16 @@ class PartSender:
         if not message.sent_below:
             self.unsent_bytes -= message.size_bytes
 
-    def acknowledge(self, acknowledgement: PartsArrived | PartsReceived, now_us: int) -> None:
+    def acknowledge(self, acknowledgement: PartsArrived, now_us: int) -> None:
         """Process an acknowledgement. Parts that were never sent, and other transfers, are
         ignored.
         """
         keys: list[range] = []
-        for transfer, arrived in _arrived_in(acknowledgement):
+        for transfer, bits in acknowledgement.transfers:
             message = self._messages.get(transfer)
             if message is None:
                 continue
+            arrived = int.from_bytes(bits, "little")
             new = arrived & ~message.arrived_bits & ((1 << message.sent_below) - 1)
             if not new:
                 continue
@@ -227,21 +227,21 @@ class PartSender:
             elif not message.lost:
                 self._with_lost.pop(message, None)
         self._flight.arrived(keys, now_us)
-        if not keys and isinstance(acknowledgement, PartsReceived):
-            self._repeat_missing(acknowledgement, now_us)
+        if not keys and (missing := getattr(acknowledgement, "missing", None)):
+            self._repeat_missing(acknowledgement.transfers[0].transfer, missing, now_us)
 
-    def _repeat_missing(self, acknowledgement: PartsReceived, now_us: int) -> None:
-        """An old acknowledgement says nothing about the parts after its last gap. So it may never
-        show that the repetition of a missing part was overtaken.
+    def _repeat_missing(self, transfer: int, missing: Iterable[int], now_us: int) -> None:
+        """An acknowledgement that lists gaps says nothing about the parts after the last one. So it
+        may never show that the repetition of a missing part was overtaken.
         """
-        message = self._messages.get(acknowledgement.transfer)
+        message = self._messages.get(transfer)
         if (
             message is None
             or now_us < max(message.progress_us, self._repeated_us) + 2 * self.path.rtt_us
         ):
             return
         self._repeated_us = now_us
-        for number in acknowledgement.missing:
+        for number in missing:
             keys = message.keys(single(number))
             if number < message.count and keys.start in self._flight:
                 self._flight.forget(keys)
@@ -335,14 +335,3 @@ class PartSender:
 def _count_in(room_bytes: int, part_bytes: int) -> int:
     """The parts of a run that fills this room."""
     return min(-(-room_bytes // part_bytes), RUN_BYTES_MAXIMUM // part_bytes, RUN_PIECES_MAXIMUM)
-
-
-def _arrived_in(acknowledgement: PartsArrived | PartsReceived) -> list[tuple[int, int]]:
-    """Each transfer with the set of its parts that have certainly arrived."""
-    if isinstance(acknowledgement, PartsArrived):
-        return [(one, int.from_bytes(bits, "little")) for one, bits in acknowledgement.transfers]
-    transfer, below, missing = acknowledgement
-    if missing:
-        # The part after the last gap has arrived, unless the list of gaps was cut off.
-        below = max(missing) + 1 + (len(missing) < PARTS_MISSING_MAXIMUM)
-    return [(transfer, ((1 << below) - 1) & ~sum(1 << number for number in dict.fromkeys(missing)))]

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections import Counter, OrderedDict
 from collections.abc import Iterable, Iterator
-from itertools import chain, islice
 from typing import Final, Generic, TypeAlias, TypeVar
 
 from raftudp.congestion.path import NEVER
@@ -17,14 +16,13 @@ from raftudp.errors import DecodeError
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     KIB,
-    PARTS_MISSING_MAXIMUM,
     TRANSFER_BYTES_MAXIMUM,
     TRANSFER_BYTES_PER_PEER_MAXIMUM,
     TRANSFER_SILENCE_US,
     TRANSFERS_MAXIMUM,
     TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM,
 )
-from raftudp.wire.client_messages import PACED, ArrivedParts, Part, PartsArrived, PartsReceived
+from raftudp.wire.client_messages import ArrivedParts, Part, PartsArrived
 
 TransferKey: TypeAlias = tuple[bytes, int]
 """The sender's process and the number of the transfer."""
@@ -113,15 +111,13 @@ class PartReceiver:
         """
         part = first_part(parts)
         key = (process, part.transfer)
-        if part.transfer < PACED and (completed := self._completed.get(key)):
-            # An old replica counts from 1 again when its process starts another instance.
-            if now_us - completed[1] >= TRANSFER_SILENCE_US:
-                del self._completed[key]
         incoming = self._incoming.get(key)
         if incoming is not None:
             incoming.add(parts)
             self._incoming.move_to_end(key)
-        elif key not in self._completed and self._has_room(process, part.total_bytes, now_us):
+        elif not self._is_repetition(key, now_us) and self._has_room(
+            process, part.total_bytes, now_us
+        ):
             incoming = self._incoming[key] = IncomingParts(parts)
             self.size_bytes += part.total_bytes
             self._bytes_of[process] += part.total_bytes
@@ -135,6 +131,9 @@ class PartReceiver:
         if len(self._completed) > TRANSFERS_MAXIMUM:
             self._completed.popitem(last=False)
         return incoming.body()
+
+    def _is_repetition(self, key: TransferKey, _now_us: int, /) -> bool:
+        return key in self._completed
 
     def _has_room(self, process: bytes, size_bytes: int, now_us: int) -> bool:
         while self._incoming:
@@ -165,19 +164,14 @@ class PartReceiver:
         count, _ = self._completed.get(key, (0, 0))
         return (1 << count) - 1
 
-    def acknowledgements(
-        self, process: bytes, transfers: Iterable[int]
-    ) -> list[PartsArrived | PartsReceived]:
+    def acknowledgements(self, process: bytes, transfers: Iterable[int]) -> list[PartsArrived]:
         """The messages that tell a sender what has arrived of these transfers."""
-        messages: list[PartsArrived | PartsReceived] = []
+        messages: list[PartsArrived] = []
         group: list[ArrivedParts] = []
         group_bytes = 0
         for transfer in transfers:
             arrived = self.arrived((process, transfer))
             if not arrived:
-                continue
-            if transfer < PACED:
-                messages.append(parts_received(transfer, arrived))
                 continue
             bits = arrived.to_bytes(-(-arrived.bit_length() // 8), "little")
             size = ARRIVED_OVERHEAD_BYTES + len(bits)
@@ -204,10 +198,10 @@ class Unacknowledged(Generic[PeerT]):
         """When `take` must be called."""
 
     def add(self, peer: PeerT, transfer: int, size_bytes: int, now_us: int) -> None:
-        """Record parts. Old senders wait for each acknowledgement, so theirs is due at once."""
+        """Record parts."""
         self._transfers.setdefault(peer, {})[transfer] = None
         self._size_bytes += size_bytes
-        is_due = transfer < PACED or self._size_bytes >= ACKNOWLEDGEMENT_BYTES
+        is_due = self._size_bytes >= ACKNOWLEDGEMENT_BYTES
         self.due_us = min(self.due_us, now_us if is_due else now_us + ACKNOWLEDGEMENT_DELAY_US)
 
     def take(self) -> dict[PeerT, dict[int, None]]:
@@ -230,14 +224,6 @@ def ranges_in(bits: int) -> Iterator[range]:
         carried = bits + lowest  # clears the lowest range, and sets the bit after it
         yield range(lowest.bit_length() - 1, (carried & -carried).bit_length() - 1)
         bits &= carried
-
-
-def parts_received(transfer: int, arrived: int) -> PartsReceived:
-    """The acknowledgement for versions up to 0.4. `arrived` has one bit for each part."""
-    below = (~arrived & (arrived + 1)).bit_length() - 1
-    gaps = ranges_in(arrived ^ ((1 << arrived.bit_length()) - 1))
-    missing = islice(chain.from_iterable(gaps), PARTS_MISSING_MAXIMUM)
-    return PartsReceived(transfer, below, tuple(missing))
 
 
 def _part_bytes(part: Part, data_bytes: int) -> int:

@@ -25,7 +25,8 @@ from raftudp.wire import client_messages as wire
 from raftudp.wire.client_decoders import lease_names
 
 TRANSLATED: Final = frozenset(
-    {kind for kind, _ in old.REQUESTS.values()} | {wire.LeaseRequest, wire.Backup}
+    {kind for kind, _ in old.REQUESTS.values()} - {old.PartsReceived}
+    | {wire.LeaseRequest, wire.Backup}
 )
 """A client of this version sends their old forms too, until it knows the replica's version."""
 _PAGES: Final = frozenset({wire.RangePage, wire.WatchPage, wire.EventsAnswer})

@@ -5,7 +5,7 @@ would never find it free if it always went to the next client in the queue. So w
 a lock, it has no queue, and all clients compete in the same way.
 
 A leader may not know of one that waits for long. So now and then the watched replica holds back the
-changes after a release. The client then tries, and the leader sees that. No other client is delayed.
+changes after a release. The client then tries, and the leader sees that. Nobody else is delayed.
 """
 
 from __future__ import annotations

@@ -1,18 +1,22 @@
 """The messages and magic numbers that only versions up to 0.6.0 use, and their decoders."""
 
-from typing import Any, Final, NamedTuple
+from collections.abc import Iterator
+from typing import Any, Final, NamedTuple, Self
 
-from raftudp.encoding.fields import array, boolean, integer, key, stored_value
+from raftudp.encoding.fields import array, boolean, each, integer, key, stored_value
 from raftudp.encoding.keyspace import bound, failure_from, fetch_from, page_from
 from raftudp.limits import (
     LIST_ITEMS_MAXIMUM,
     LIST_PAGES_BYTES_MAXIMUM,
     MESSAGE_BYTES_MAXIMUM,
+    PARTS_MAXIMUM,
+    PARTS_MISSING_MAXIMUM,
     WATCH_WAIT_MS_MAXIMUM,
 )
 from raftudp.store.keys.changes import Place
 from raftudp.store.keys.commands import Failure, Page, Range
 from raftudp.store.keys.items import Item
+from raftudp.wire.client_messages import ArrivedParts, PartsArrived
 from raftudp.wire.field_checks import Row, array_of, bytes_up_to, in_range, or_none, record, row
 
 FULL_SEQUENCE: Final = int.from_bytes(b"is full ")
@@ -188,6 +192,46 @@ class EventsRequest(NamedTuple):
     wait_ms: int
 
 
+PACED: Final = 1 << 62
+"""Added to the number of a transfer by a sender that finds lost parts by itself, and wants
+`PartsArrived`. Versions up to 0.4 don't add it, and acknowledge all parts with `PartsReceived`.
+"""
+
+
+class PartsReceived(PartsArrived):
+    """The acknowledgement of versions up to 0.4, and of a probe up to version 0.6.0. To its
+    receiver it is a `PartsArrived` with the parts that have certainly arrived.
+
+    All parts below `received_below` have arrived, and the later ones seen so far except `missing`.
+    """
+
+    transfer: int
+    received_below: int
+    missing: tuple[int, ...]
+
+    def __new__(cls, transfer: int, received_below: int, missing: tuple[int, ...]) -> Self:
+        """These are the fields that are sent."""
+        end = received_below
+        if missing:
+            # The part after the last gap has arrived, unless the list of gaps was cut off.
+            end = max(missing) + 1 + (len(missing) < PARTS_MISSING_MAXIMUM)
+        arrived = ((1 << end) - 1) & ~sum(1 << number for number in dict.fromkeys(missing))
+        bits = arrived.to_bytes(-(-end // 8), "little")
+        self = super().__new__(cls, (ArrivedParts(transfer, bits),))
+        self.transfer, self.received_below, self.missing = transfer, received_below, missing
+        return self
+
+    def __iter__(self) -> Iterator[Any]:
+        """The fields for the encoder."""
+        return iter((self.transfer, self.received_below, self.missing))
+
+
+def _parts_received(fields: tuple[object, ...]) -> PartsReceived:
+    transfer, below, missing = array(fields[:3], 3)
+    numbers = each(in_range(0, PARTS_MAXIMUM - 1), missing, PARTS_MISSING_MAXIMUM)
+    return PartsReceived(integer(transfer), integer(below, PARTS_MAXIMUM), numbers)
+
+
 def _item(value: object) -> Item:
     item_key, item_value, revision = array(value, 3)
     return Item(key(item_key), stored_value(item_value), integer(revision))
@@ -196,6 +240,7 @@ def _item(value: object) -> Item:
 _place = record(Place, key=or_none(key))
 
 REQUESTS: dict[int, Row[Any]] = {
+    31: (PartsReceived, _parts_received),
     23: row(
         List,
         stale=boolean,
@@ -225,6 +270,7 @@ REQUESTS: dict[int, Row[Any]] = {
     77: row(ContinueWatch, prefix=key, place=_place, wait_ms=in_range(0, WATCH_WAIT_MS_MAXIMUM)),
 }
 ANSWERS: dict[int, Row[Any]] = {
+    31: (PartsReceived, _parts_received),
     44: row(ListAnswer, items=array_of(_item, LIST_ITEMS_MAXIMUM), more=boolean),
     62: row(
         ListPage,

@@ -1,0 +1,58 @@
+"""Receives the parts of all versions. Senders up to 0.4 wait for each acknowledgement."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import chain, islice
+from typing import Final
+
+from raftudp.compat.clients.messages import PACED, PartsReceived
+from raftudp.limits import (
+    PARTS_MISSING_MAXIMUM,
+    TRANSFER_SILENCE_US,
+)
+from raftudp.wire import parts as current
+from raftudp.wire.client_messages import PartsArrived
+from raftudp.wire.parts import PeerT, ranges_in
+
+FIRST_TRANSFER: Final = PACED
+"""Lower numbers show an old sender."""
+
+
+class PartReceiver(current.PartReceiver):
+    """It acknowledges each transfer in the form that its sender knows."""
+
+    def _is_repetition(self, key: current.TransferKey, now_us: int) -> bool:
+        """An old replica counts from 1 again when its process starts another instance."""
+        if key[1] < PACED and (completed := self._completed.get(key)):
+            if now_us - completed[1] >= TRANSFER_SILENCE_US:
+                del self._completed[key]
+        return key in self._completed
+
+    def acknowledgements(self, process: bytes, transfers: Iterable[int]) -> list[PartsArrived]:
+        """The messages that tell a sender what has arrived of these transfers."""
+        paced, messages = [], []
+        for transfer in transfers:
+            if transfer >= PACED:
+                paced.append(transfer)
+            elif arrived := self.arrived((process, transfer)):
+                messages.append(parts_received(transfer, arrived))
+        return [*messages, *super().acknowledgements(process, paced)]
+
+
+class Unacknowledged(current.Unacknowledged[PeerT]):
+    """The acknowledgement for an old sender is due at once."""
+
+    def add(self, peer: PeerT, transfer: int, size_bytes: int, now_us: int) -> None:
+        """Record parts."""
+        super().add(peer, transfer, size_bytes, now_us)
+        if transfer < PACED:
+            self.due_us = min(self.due_us, now_us)
+
+
+def parts_received(transfer: int, arrived: int) -> PartsReceived:
+    """The acknowledgement for versions up to 0.4. `arrived` has one bit for each part."""
+    below = (~arrived & (arrived + 1)).bit_length() - 1
+    gaps = ranges_in(arrived ^ ((1 << arrived.bit_length()) - 1))
+    missing = islice(chain.from_iterable(gaps), PARTS_MISSING_MAXIMUM)
+    return PartsReceived(transfer, below, tuple(missing))
