@@ -25,7 +25,6 @@ from raftudp.diagnosis.commands import kubectl_command
 from raftudp.errors import BackupError, BackupGone, ClientError, DecodeError, NoAnswer
 from raftudp.kubernetes.api import HOST_VARIABLE, namespace_of_this_pod
 from raftudp.limits import BACKUP_BLOCKS_AHEAD, IDENTIFIER_BYTES, MIB
-from raftudp.wire.client_messages import BACKUP_SAVED_NUMBER
 
 PAUSE_S: Final = 0.01
 """Wait before a block is requested again that was not ready."""
@@ -45,6 +44,9 @@ class BlockSource(Protocol):
         self, token: bytes, number: int, server: str | None, *, timeout: float
     ) -> Fetched:
         """Fetch a block from the given server; if there is none, from the leader."""
+
+    def report_backup(self, token: bytes, server: str | None, *, timeout: float) -> None:
+        """Tell the server that its backup is saved."""
 
     def ask_for_block(
         self, token: bytes, number: int, server: str, *, timeout: float
@@ -160,9 +162,7 @@ class _BackingUp:
     def report_saved(self) -> None:
         """Tell the replica, whose metrics have the time of the last backup."""
         with suppress(ClientError):  # the backup is complete, whatever the answer is
-            self._source.fetch_backup(
-                self._token, BACKUP_SAVED_NUMBER, self._server, timeout=REPORT_TIMEOUT_S
-            )
+            self._source.report_backup(self._token, self._server, timeout=REPORT_TIMEOUT_S)
 
     def fetch(self, writer: BackupWriter, destination: Destination) -> None:
         """Fetch all blocks. Start again if that fails."""

@@ -22,7 +22,7 @@ from raftudp.limits import (
 from raftudp.network.addresses import AddressBook
 from raftudp.network.paths import WORTHWHILE_BYTES, PathChange, Paths
 from raftudp.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
-from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest
+from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest, UnversionedOrigin
 from raftudp.runtime.application_datagrams import ApplicationDatagrams
 from raftudp.runtime.duplicate_process import DuplicateProcessWatch
 from raftudp.runtime.peer_versions import PeerVersions
@@ -37,10 +37,10 @@ from raftudp.wire.client_messages import (
     Heard,
     Part,
     PartsArrived,
-    PartsReceived,
     Read,
     Request,
     Write,
+    probe_arrived,
 )
 from raftudp.wire.codec import (
     encode_request,
@@ -145,14 +145,14 @@ class DatagramTransport:
                 if opened == "unknown-key":
                     self._unknown_key_us = now_us
                 continue
-            _, _, receiver, cluster, process, _, _, _, request = opened
+            _, sender, receiver, cluster, process, _, _, _, request = opened
             if (
                 type(request) in (Write, Read)
                 and mine is not None
                 and cluster == mine
                 and receiver == ANY_SERVER
             ):  # the most frequent datagrams
-                origin = new_tuple(Origin, (address, process))
+                origin = new_tuple(Origin if sender.name else UnversionedOrigin, (address, process))
                 requests.append(new_tuple(ReceivedRequest, (origin, request, cluster)))
                 self.received[type(request)] += 1
                 continue
@@ -192,16 +192,17 @@ class DatagramTransport:
                 # The size must be known before it is needed, also by a follower that may soon lead.
                 self._peer_paths.note_sent(opened.sender.name, WORTHWHILE_BYTES)
         else:
-            origin = new_tuple(Origin, (address, opened.process))
+            kind = Origin if opened.sender.name else UnversionedOrigin
+            origin = new_tuple(kind, (address, opened.process))
             if isinstance(message, AddressRequest):
                 known = self._addresses.numeric_address_of(message.server)
                 self.send_answers([AnswerTo(origin, AddressAnswer(message.request, known))])
             elif isinstance(message, DiagnosisRequest) and not origin.is_application:
                 self.send_answers([AnswerTo(origin, self._diagnose(message.request, now_us))])
             elif type(message) is Part and message.transfer >= PROBE:
-                self.send_answers([AnswerTo(origin, PartsReceived(message.transfer, 1, ()))])
+                self.send_answers([AnswerTo(origin, probe_arrived(message))])
             elif not (
-                isinstance(message, PartsArrived | PartsReceived)
+                isinstance(message, PartsArrived)
                 and self._client_paths.acknowledge(origin, message, now_us)
             ):
                 arrivals.requests.append(
@@ -358,7 +359,7 @@ class DatagramTransport:
         answer = opened.message
         if answer is None:
             self.refused["malformed"] += 1
-        elif isinstance(answer, PartsArrived | PartsReceived):
+        elif isinstance(answer, PartsArrived):
             self._peer_paths.acknowledge(opened.sender.name, answer, now_us)
             self._has_path_news = True
         elif held := self.versions.handle_answer(opened.process, answer, now_us):

@@ -275,4 +275,7 @@ class StatusPublisher:
 
 
 def _by_name(counts: Counter[type]) -> dict[str, int]:
-    return {message_label(kind): count for kind, count in counts.items()}
+    named: Counter[str] = Counter()
+    for kind, count in counts.items():
+        named[message_label(kind)] += count  # classes may share a label
+    return dict(named)

@@ -27,7 +27,6 @@ from raftudp.runtime.file_worker import FileWorker
 from raftudp.runtime.log_messages import STATES, message_of, refusals_message, request_message
 from raftudp.runtime.plain_structlog import structlog
 from raftudp.runtime.silent_members import SILENT_US, SilentMembers
-from raftudp.wire.client_messages import NEW_CLIENT
 
 LINES_PER_SECOND: Final = 20
 """The limit for each event that others can cause. The next line of the event has the number of
@@ -511,7 +510,7 @@ def request_id(report: RequestReport) -> str:
     """The ID that the client has in its errors, so that one search finds the lines of both."""
     if report.client_id:
         return f"{report.client_id[:CLIENT_ID_BYTES_SHOWN].hex()}-{report.request}"
-    number = report.request & ~NEW_CLIENT
+    number = report.request
     return f"{report.origin.process[:CLIENT_ID_BYTES_SHOWN].hex()}-r{number}"
 
 

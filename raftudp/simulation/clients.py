@@ -46,7 +46,7 @@ from raftudp.store.commands import CompareAndSet, Delete, Put, PutLeased, RenewL
 from raftudp.wire.batches import join_runs
 from raftudp.wire.client_messages import Request, Write
 from raftudp.wire.codec import decode_answer, encode_request
-from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
+from raftudp.wire.envelope import CLIENT_NAME, DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
 
 TIMEOUT_US: Final = 4_000_000
 LAST_PAUSE_US: Final = 200_000
@@ -219,7 +219,7 @@ class SimulatedCaller(ABC):
                 self._sent, ReceivedRequest(self._origin, request, cluster)
             )
         else:
-            me, anyone = ServerId("", self._process), ServerId("", ANY_INSTANCE)
+            me, anyone = ServerId(CLIENT_NAME, self._process), ServerId("", ANY_INSTANCE)
             data = self._encryptor.encrypt(Kind.REQUEST, me, anyone, cluster, body)
             packet = EncryptedPacket(self.name, data, request)
         self._network_send(self.name, name_at(server), packet)

@@ -8,19 +8,12 @@ from typing import Final
 
 from raftudp.client.requests import Operation
 from raftudp.client.results import Written
+from raftudp.compat.clients.messages import List, WatchAnswer, WatchRequest
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.records import decode_command
 from raftudp.errors import ClientError
 from raftudp.store.commands import Put
-from raftudp.wire.client_messages import (
-    Answer,
-    List,
-    Read,
-    Request,
-    WatchAnswer,
-    WatchRequest,
-    Write,
-)
+from raftudp.wire.client_messages import Answer, Read, Request, Write
 from raftudp.wire.codec import encode_answer
 from tests.client.world import MS, SECOND, Replica, World
 

@@ -14,8 +14,9 @@ from raftudp.client.locks.lock_progress import LockProgress, key_of
 from raftudp.client.locks.own_locks import PAUSE_US, TURN_US, OwnLocks
 from raftudp.client.requests import Get, Operation, ReadChanges
 from raftudp.client.results import Changes, Found, Swapped, Value
+from raftudp.compat.clients.changes import decode_changes
+from raftudp.compat.clients.messages import WatchAnswer, WatchRequest
 from raftudp.compat.levels import LEASES
-from raftudp.encoding.changes import decode_changes
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.lock_queues import LockQueues
@@ -26,7 +27,7 @@ from raftudp.replica.watch_requests import Watches
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.store.commands import Command, OpenSession, Outcome, PutLeased, Transaction
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import LeaderHint, LockTurn, WatchAnswer, WatchRequest
+from raftudp.wire.client_messages import LeaderHint, LockTurn
 from tests.client.world import CLUSTER, MS, SECOND
 
 pytestmark = pytest.mark.thorough

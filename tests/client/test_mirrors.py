@@ -15,7 +15,8 @@ import pytest
 
 from raftudp import AsyncClient, Client, InvalidRequest
 from raftudp.client.watches import mirror as mirror_module
-from raftudp.wire.client_messages import RefusalReason, WatchRequest
+from raftudp.compat.clients.messages import WatchRequest
+from raftudp.wire.client_messages import RefusalReason
 from tests.client.world import RECOVERED, once, refuses
 from tests.integration.scripted_servers import KEY, ScriptedServers
 

@@ -20,6 +20,7 @@ from raftudp.client.requests import (
 )
 from raftudp.client.results import Changes, Listing, Renewed, Transacted, Written
 from raftudp.client.session.writes import LONG_WRITES_MINIMUM
+from raftudp.compat.clients.messages import List, WatchRequest
 from raftudp.encoding.records import decode_command
 from raftudp.errors import ClientError, NoAnswer, NotDone
 from raftudp.limits import LIST_ITEMS_MAXIMUM, LONG_CALLS_AT_A_TIME
@@ -28,11 +29,9 @@ from raftudp.wire.client_messages import (
     Answer,
     Hello,
     LeaseRequest,
-    List,
     Read,
     RefusalReason,
     Request,
-    WatchRequest,
     Write,
     renewal_of,
 )

@@ -11,6 +11,7 @@ import pytest
 from raftudp.client.requests import Get, ListKeys, Question, ReadRange
 from raftudp.client.results import Found, Listing, RangeKeys
 from raftudp.client.session.range_reads import STARTS_MAXIMUM, VERY_LONG_READS_MAXIMUM
+from raftudp.compat.clients import messages as old_wire
 from raftudp.compat.levels import KEYSPACE, LEASES, ONE_REVISION
 from raftudp.compat.limits import KEY_BYTES_OLD
 from raftudp.encoding.records import decode_command
@@ -29,7 +30,7 @@ from tests.store.applying import CLIENT, SHORT_HISTORY, apply, opening, write
 NEW, OLD = "0.6.0", "0.5.0"
 KEYS = [b"k%02d" % number for number in range(20)]
 ALL = Range(b"k", b"l", None, False)
-READS = (wire.List, wire.RangeRequest, wire.RangePages)
+READS = (old_wire.List, old_wire.RangeRequest, wire.RangePages)
 
 
 class Changing(World):
@@ -257,7 +258,7 @@ def test_an_old_replica_has_no_earlier_revisions() -> None:
 def test_a_replica_without_watches_still_gives_a_list() -> None:
     """Version 0.1.0 can't tell what has changed between the pages."""
     world = Changing("0.1.0")
-    world.change(script=lambda one: [] if type(one) is wire.WatchRequest else world.shuffle())
+    world.change(script=lambda one: [] if type(one) is old_wire.WatchRequest else world.shuffle())
     listing = expect(world.ask(ListKeys(b"k")), Listing)
     assert listing.first_applied_index < listing.revision
 

@@ -7,9 +7,9 @@ import pytest
 from raftudp.client.requests import ListKeys, ReadChanges, WatchKey
 from raftudp.client.results import Changes, Listing
 from raftudp.client.session import read_ahead
+from raftudp.compat.clients.messages import WatchRequest
 from raftudp.errors import ChangesLost
 from raftudp.store.commands import Put
-from raftudp.wire.client_messages import WatchRequest
 from tests.client.world import CLUSTER, RECOVERED, SECOND, World, expect, opened
 
 

@@ -9,6 +9,13 @@ import pytest
 from raftudp.client.keys.watches import WatchProgress
 from raftudp.client.requests import ReadChanges, WatchedRange
 from raftudp.client.results import Changes, Listing, Written
+from raftudp.compat.clients.messages import (
+    WAITS_FOR_LOCK,
+    ContinueWatch,
+    EventsRequest,
+    WatchAnswer,
+    WatchRequest,
+)
 from raftudp.encoding.changes import encode_page
 from raftudp.errors import ChangesLost, DecodeError, NoAnswer, NotDone
 from raftudp.limits import VALUE_BYTES_MAXIMUM
@@ -16,17 +23,12 @@ from raftudp.store.commands import Delete, Put
 from raftudp.store.keys.changes import KeyChange, Loss, Place
 from raftudp.store.keys.commands import Failure
 from raftudp.wire.client_messages import (
-    WAITS_FOR_LOCK,
     Answer,
-    ContinueWatch,
     EventsAnswer,
-    EventsRequest,
     LockTurn,
     RefusalReason,
     Request,
-    WatchAnswer,
     WatchPage,
-    WatchRequest,
 )
 from tests.client.world import (
     CLUSTER,

@@ -11,6 +11,7 @@ from raftudp.client.keys.transactions import put_with_lease
 from raftudp.client.locks.lock_progress import key_of
 from raftudp.client.requests import Get, ListKeys, Operation, Question
 from raftudp.client.results import Found, Listing, Swapped, Transacted, Written
+from raftudp.compat.clients.messages import List, ListAnswer
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.records import decode_command
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
@@ -22,8 +23,6 @@ from raftudp.wire.client_messages import (
     Admin,
     Answer,
     Hello,
-    List,
-    ListAnswer,
     Read,
     RefusalReason,
     Request,

@@ -15,6 +15,7 @@ from raftudp.client.requests import Get, Question
 from raftudp.client.results import Found, Written
 from raftudp.client.session.refusals import TEXTS
 from raftudp.client.session.roster import Condition, Roster, Source
+from raftudp.compat.clients.messages import PartsReceived
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.encoding.records import decode_command
 from raftudp.errors import (
@@ -33,7 +34,6 @@ from raftudp.wire.client_messages import (
     Hello,
     HelloAnswer,
     Part,
-    PartsReceived,
     RefusalReason,
     Request,
     Status,

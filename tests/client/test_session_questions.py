@@ -6,6 +6,7 @@ import pytest
 
 from raftudp.client.requests import Administer, Get, ListKeys, Question
 from raftudp.client.results import Administered, Found, Listing
+from raftudp.compat.clients.messages import List, ListPage
 from raftudp.errors import ClientError, DecodeError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.limits import KEY_BYTES_MAXIMUM, LIST_ITEMS_MAXIMUM
 from raftudp.store.commands import Put
@@ -17,8 +18,6 @@ from raftudp.wire.client_messages import (
     DigestAnswer,
     DigestRequest,
     GetResult,
-    List,
-    ListPage,
     ReadAnswer,
     RefusalReason,
     Status,

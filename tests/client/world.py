@@ -17,6 +17,7 @@ from raftudp.client.results import Value, Written
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.roster import Source
+from raftudp.compat.clients.messages import LEVEL_SEQUENCE, PartsReceived, WatchRequest
 from raftudp.congestion.runs import Run, cut
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, ServerId
 from raftudp.diagnosis.commands import Places
@@ -37,7 +38,6 @@ from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import finish
 from raftudp.wire.client_messages import (
-    LEVEL_SEQUENCE,
     AddressAnswer,
     AddressRequest,
     Admin,
@@ -62,7 +62,6 @@ from raftudp.wire.client_messages import (
     LifetimeRequest,
     Part,
     PartsArrived,
-    PartsReceived,
     RaiseLevel,
     RangeRead,
     Read,
@@ -74,7 +73,6 @@ from raftudp.wire.client_messages import (
     Status,
     StatusAnswer,
     WatchPage,
-    WatchRequest,
     Write,
     WriteAnswer,
     WriteRefused,

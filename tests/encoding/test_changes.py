@@ -6,8 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftudp.compat.clients.changes import decode_changes, encode_changes
+from raftudp.compat.clients.messages import WatchAnswer
 from raftudp.encoding import cbor
-from raftudp.encoding.changes import decode_changes, decode_page, encode_changes, encode_page
+from raftudp.encoding.changes import decode_page, encode_page
 from raftudp.errors import DecodeError
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
@@ -17,7 +19,6 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.store.keys.changes import KeyChange
-from raftudp.wire.client_messages import WatchAnswer
 from raftudp.wire.codec import encode_answer
 
 TRANSACTION_KEYS = 4_096

@@ -7,8 +7,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from random import Random
 
+from raftudp.compat.clients import messages as old_wire
+from raftudp.compat.clients.changes import encode_changes
 from raftudp.consensus.vocabulary import Cluster, Membership
-from raftudp.encoding.changes import encode_changes
 from raftudp.encoding.records import encode_command
 from raftudp.limits import INTEGER_MAXIMUM, PARTS_MAXIMUM, PARTS_MISSING_MAXIMUM
 from raftudp.store.commands import Command, CompareAndSet, Delete, OpenSession, Outcome, Put
@@ -40,15 +41,19 @@ class FalseRequests:
                 w.Write(self._id(), number(), self._several(self._command)),
                 w.Write(self._id(), number(), self._several(self._command)),
                 w.Read(self._yes(), self._several(lambda: w.GetRequest(number(), self._key()))),
-                w.List(number(), self._yes(), self._key(), self._key() or None, 1 + number(999)),
-                w.ListPages(
+                old_wire.List(
+                    number(), self._yes(), self._key(), self._key() or None, 1 + number(999)
+                ),
+                old_wire.ListPages(
                     number(), self._yes(), self._key(), None, 1 + number(999), 1 + number(999)
                 ),
-                w.List(self._asked(), self._yes(), self._key(), None, 1),
+                old_wire.List(self._asked(), self._yes(), self._key(), None, 1),
                 self._range_pages(),
                 self._parts_arrived(),
                 w.Backup(number(), self._id(), number()),
-                w.WatchRequest(number(), self._key(), number(), random.choice([0, 1, 9_999])),
+                old_wire.WatchRequest(
+                    number(), self._key(), number(), random.choice([0, 1, 9_999])
+                ),
                 w.Status(number()),
                 w.AddressRequest(number(), "ss-1.example:6000"),
                 w.DiagnosisRequest(number()),
@@ -75,13 +80,13 @@ class FalseRequests:
                     number(),
                     self._several(lambda: w.GetResult(asked(), self._key(), number())),
                 ),
-                w.ListAnswer(
+                old_wire.ListAnswer(
                     asked(),
                     number(),
                     self._several(lambda: Item(self._key(), b"v", number())),
                     self._yes(),
                 ),
-                w.ListPage(
+                old_wire.ListPage(
                     asked(),
                     number(),
                     self._several(lambda: Item(self._key(), b"v", number())),
@@ -92,7 +97,7 @@ class FalseRequests:
                 self._range_page(),
                 self._parts_arrived(),
                 w.BackupBlock(asked(), number(), number(), number(), b"block"),
-                w.WatchAnswer(asked(), number(), number(), self._yes(), self._changes()),
+                old_wire.WatchAnswer(asked(), number(), number(), self._yes(), self._changes()),
                 w.LockTurn(asked()),
                 w.RequestRefused(self._several(asked), reason, hint),
                 w.ChallengeAnswer(asked(), self._id()),
@@ -156,13 +161,13 @@ class FalseRequests:
         return w.Part(self._number(), number, count, self._random.choice([1, len(body), 9]), data)
 
     def _parts_arrived(self) -> w.PartsArrived:
-        transfer = w.PACED + self._number(9)
+        transfer = old_wire.PACED + self._number(9)
         return w.PartsArrived((w.ArrivedParts(transfer, self._random.randbytes(2)),))
 
-    def _parts_received(self) -> w.PartsReceived:
+    def _parts_received(self) -> old_wire.PartsReceived:
         missing = self._several(lambda: min(self._number(), PARTS_MAXIMUM - 1))
         below = min(self._number(), PARTS_MAXIMUM)
-        return w.PartsReceived(self._number(), below, missing[:PARTS_MISSING_MAXIMUM])
+        return old_wire.PartsReceived(self._number(), below, missing[:PARTS_MISSING_MAXIMUM])
 
     def _hint(self) -> w.LeaderHint:
         names = ["ss-0", "ss-2", "nobody"]
@@ -189,7 +194,7 @@ class FalseRequests:
 
     def _asked(self) -> int:
         """A number that a session may have given to a request."""
-        return w.NEW_CLIENT + self._random.randint(0, 12)
+        return old_wire.NEW_CLIENT + self._random.randint(0, 12)
 
     def _range_pages(self) -> w.RangePages:
         number, yes = self._number, self._yes

@@ -14,6 +14,8 @@ from contextlib import contextmanager
 from functools import cache
 from typing import Any
 
+from raftudp.compat.clients import messages as old_wire
+from raftudp.compat.clients.parts import PartReceiver
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.encoding.records import encode_command
 from raftudp.limits import (
@@ -42,7 +44,6 @@ from raftudp.store.work import BYTES_PER_KEY
 from raftudp.wire import client_messages as w
 from raftudp.wire.batches import join_runs
 from raftudp.wire.codec import decode_answer, decode_request, encode_request
-from raftudp.wire.parts import PartReceiver
 from tests.replica.in_memory_cluster import CLUSTER, InMemoryCluster, Node
 from tests.store.applying import opening
 
@@ -132,7 +133,7 @@ class MeteredCluster:
         """The types of all requests, actions and operations that a replica has got."""
         self.results: dict[tuple[Origin, int], Any] = {}
         """By caller, and the number of the request or the negative sequence number."""
-        self.pages: list[w.ListPage | w.RangePage] = []
+        self.pages: list[old_wire.ListPage | w.RangePage] = []
         self.is_time_stopped = False
         self._body_bytes = body_bytes
         self._numbers = itertools.count(1)
@@ -301,7 +302,7 @@ class MeteredCluster:
             body = encode_request(request)
             datagrams = [decode_request(body)]  # it must be within the limits
             if len(body) > self._body_bytes:
-                transfer, count = w.PACED + next(self._numbers), -(-len(body) // size)
+                transfer, count = old_wire.PACED + next(self._numbers), -(-len(body) // size)
                 datagrams = [
                     w.Part(transfer, at, count, len(body), body[at * size : (at + 1) * size])
                     for at in range(count)
@@ -341,9 +342,9 @@ class MeteredCluster:
                 results.update({(origin, one): answer.reason for one in numbers})
         elif isinstance(answer, w.Called):
             results[origin, -answer.sequence] = answer
-        elif isinstance(answer, w.ListPage | w.RangePage) and not answer.is_last:
+        elif isinstance(answer, old_wire.ListPage | w.RangePage) and not answer.is_last:
             self.pages.append(answer)
-        elif not isinstance(answer, w.PartsArrived | w.PartsReceived):
+        elif not isinstance(answer, w.PartsArrived | old_wire.PartsReceived):
             results[origin, answer.request] = answer
 
     # ---- replicas

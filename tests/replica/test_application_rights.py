@@ -8,6 +8,7 @@ import pytest
 
 from raftudp.administration.restore import LOCK
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
+from raftudp.compat.clients import messages as old_wire
 from raftudp.compat.levels import KEYSPACE
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.limits import KEY_BYTES_MAXIMUM, SYSTEM_PREFIX
@@ -77,9 +78,9 @@ def test_forbidden_commands_do_not_reach_the_log(
     [
         w.Read(False, (w.GetRequest(1, SECRET),)),
         w.Read(True, (w.GetRequest(1, SECRET + b"absent"),)),
-        w.List(1, True, SYSTEM_PREFIX, None, 10),
-        w.WatchRequest(1, SECRET, 0, 0),
-        w.ContinueWatch(1, SECRET, Place(0), 0),
+        old_wire.List(1, True, SYSTEM_PREFIX, None, 10),
+        old_wire.WatchRequest(1, SECRET, 0, 0),
+        old_wire.ContinueWatch(1, SECRET, Place(0), 0),
         w.LifetimeRequest(1, SECRET),
         w.Backup(1, bytes(16), 0),
         w.DigestRequest(1, 1),
@@ -115,7 +116,9 @@ def test_lists_leave_out_the_keys_of_the_system(
     """They have all other keys, and no page is empty."""
     keys, more = [None], True
     while more:
-        (page,) = application.send(cluster.leader(), w.List(1, False, b"raftudp/", keys[-1], limit))
+        (page,) = application.send(
+            cluster.leader(), old_wire.List(1, False, b"raftudp/", keys[-1], limit)
+        )
         assert page.items
         keys, more = keys + [item.key for item in page.items], page.more
     assert keys[1:] == [b"raftudp/a", b"raftudp/z"]
@@ -125,7 +128,7 @@ def test_watches_leave_out_the_keys_of_the_system(
     cluster: InMemoryCluster, client: InMemoryClient, application: InMemoryClient
 ) -> None:
     """Also if an administrator waits for the same changes."""
-    leader, watch = cluster.leader(), w.WatchRequest(1, b"", application.opened_at, 5000)
+    leader, watch = cluster.leader(), old_wire.WatchRequest(1, b"", application.opened_at, 5000)
     assert client.send(leader, watch) == application.send(leader, watch) == []
     both = c.Transaction((), ((b"public", b"x"), (SECRET, b"x")), ())
     answers = client.send(leader, client.write(leader, {6: both}))
@@ -140,8 +143,8 @@ def test_parts_for_an_administrator_are_not_sent_to_an_application(
     """It knows the ID of the process and the number of the transfer."""
     client.send(leader, client.write(leader, {6: c.Put(SECRET, bytes(200_000))}))
     first, *_ = client.send(leader, w.Read(False, (w.GetRequest(1, SECRET),)))
-    assert application.send(leader, w.PartsReceived(first.transfer, 32, ())) == []
-    assert client.send(leader, w.PartsReceived(first.transfer, 32, ()))
+    assert application.send(leader, old_wire.PartsReceived(first.transfer, 32, ())) == []
+    assert client.send(leader, old_wire.PartsReceived(first.transfer, 32, ()))
 
 
 def test_the_status_has_members_and_no_figures(
@@ -179,7 +182,7 @@ def test_a_list_ends_if_only_keys_of_the_system_follow(
 ) -> None:
     """The page does not announce another one."""
     application.send(leader, application.write(leader, {1: c.Delete(b"raftudp/z")}))
-    (page,) = application.send(leader, w.List(1, True, b"raftudp/", None, 2))
+    (page,) = application.send(leader, old_wire.List(1, True, b"raftudp/", None, 2))
     assert ([item.key for item in page.items], page.more) == ([b"raftudp/a"], False)
 
 
@@ -195,11 +198,13 @@ def test_reads_of_etcd_are_answered_without_secrets(
     application.command(leader, w.RaiseLevel(KEYSPACE))
     application.execute(c.Put(b"mine", b"x"))
     fetch = k.Range(key, end, None, False)
-    page = application.ask(leader, w.RangeRequest(1, False, fetch, 0, None), w.RangeAnswer).page
+    page = application.ask(
+        leader, old_wire.RangeRequest(1, False, fetch, 0, None), old_wire.RangeAnswer
+    ).page
     assert (page.total, list(page.keys)) == (len(visible), visible)
     transaction = w.TxnRequest(2, False, encode_operation(k.Txn((), (fetch,), ())))
     assert [*decode_result(application.ask(leader, transaction, w.TxnAnswer)[1])[1]] == [page]
-    watch = w.EventsRequest(3, key, end, Place(0), False, False, 0)
+    watch = old_wire.EventsRequest(3, key, end, Place(0), False, False, 0)
     assert [each.key for each in application.ask(leader, watch, w.EventsAnswer).events] == visible
 
 

@@ -7,9 +7,10 @@ from typing import Any
 
 import pytest
 
+from raftudp.compat.clients import messages as old_wire
+from raftudp.compat.clients.changes import decode_changes
 from raftudp.compat.levels import KEYSPACE
 from raftudp.consensus.vocabulary import Entry, EntryKind, Role
-from raftudp.encoding.changes import decode_changes
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.encoding.records import decode_command
 from raftudp.encoding.snapshots import SnapshotDecoder
@@ -152,10 +153,13 @@ READERS: dict[str, tuple[w.Request, Callable[[Any], Sequence[bytes]]]] = {
         lambda answer: [one.value for one in answer.results],
     ),
     "list": (
-        w.List(1, True, b"key", None, 1_000),
+        old_wire.List(1, True, b"key", None, 1_000),
         lambda answer: [item.value for item in answer.items],
     ),
-    "range": (w.RangeRequest(1, True, ALL_KEYS, 0, None), lambda answer: answer.page.records),
+    "range": (
+        old_wire.RangeRequest(1, True, ALL_KEYS, 0, None),
+        lambda answer: answer.page.records,
+    ),
     "transaction": (
         w.TxnRequest(1, True, encode_operation(k.Txn((), (ALL_KEYS,), ()))),
         lambda answer: decode_result(answer.result)[1][0].records,
@@ -185,7 +189,7 @@ def test_no_page_is_read_from_a_replaced_store() -> None:
     cluster = small_shares()
     client, leader = with_old_keys(cluster), cluster.leader()
     service = leader.replica.service
-    wanted = w.ListPages(1, True, b"key", None, 1_000, 100_000)
+    wanted = old_wire.ListPages(1, True, b"key", None, 1_000, 100_000)
     pages = range_requests.series(service.reads._state_machine, client.origin, wanted)
     service.large_messages.send_pages(client.origin, 1, pages, cluster.now_us)
     service.drop_reading()
@@ -202,7 +206,7 @@ def test_no_page_of_a_list_has_half_a_command() -> None:
     reads = range_requests.series(
         leader.replica.service.reads._state_machine,
         client.origin,
-        w.ListPages(1, True, b"key", None, 1_000, 100_000),
+        old_wire.ListPages(1, True, b"key", None, 1_000, 100_000),
     )
     pages.send_pages(client.origin, 1, reads, cluster.now_us)
     cluster.run(10_000)
@@ -217,8 +221,8 @@ def test_watches_get_a_long_command_as_a_whole(is_waiting: bool) -> None:
     client, leader, watcher = with_old_keys(cluster), cluster.leader(), InMemoryClient(cluster)
     after = leader.replica.last_applied
     watches = (
-        w.WatchRequest(1, b"key", after, 5_000),
-        w.EventsRequest(2, b"key", b"kez", Place(after), False, True, 5_000),
+        old_wire.WatchRequest(1, b"key", after, 5_000),
+        old_wire.EventsRequest(2, b"key", b"kez", Place(after), False, True, 5_000),
     )
     if is_waiting:
         watcher.send(leader, *watches)
@@ -238,7 +242,9 @@ def test_a_lock_that_is_free_only_inside_a_command_is_not_offered() -> None:
     assigns = [k.PutKey(key, b"new", 0, False, False) for key in reversed(KEYS)]
     begin(client, k.Txn((), (k.DeleteRange(KEYS[0], b""), *assigns), ()))
     assert state_of(leader).get(KEYS[0]) is None
-    assert not waiter.send(leader, w.WatchRequest(w.WAITS_FOR_LOCK, KEYS[0], 0, 5_000))
+    assert not waiter.send(
+        leader, old_wire.WatchRequest(old_wire.WAITS_FOR_LOCK, KEYS[0], 0, 5_000)
+    )
     cluster.run(ELECTION_US // 10)
     assert not waiter.take(leader)
 

@@ -14,9 +14,12 @@ from typing import Any, TypeVar, get_args
 import pytest
 
 from raftudp import limits
+from raftudp.compat.clients import messages as old_wire
+from raftudp.compat.clients.changes import decode_changes
+from raftudp.compat.clients.parts import parts_received
 from raftudp.consensus.inputs import CommandsProposed
 from raftudp.consensus.vocabulary import Role
-from raftudp.encoding.changes import decode_changes, decode_page
+from raftudp.encoding.changes import decode_page
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import (
@@ -39,7 +42,6 @@ from raftudp.store.keys.changes import Place
 from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
 from raftudp.wire import client_messages as w
-from raftudp.wire.parts import parts_received
 from tests.replica.in_memory_cluster import BODY_BYTES, CLUSTER, Node
 from tests.replica.metered_cluster import KEYS, VALUE, Events, MeteredCluster, key, million_keys
 
@@ -224,12 +226,13 @@ def test_most_gets(cluster: MeteredCluster, stale: bool) -> None:
 def test_gets_of_the_largest_values(cluster: MeteredCluster) -> None:
     """Together they are more than the memory for answers."""
     gets = tuple(
-        w.GetRequest(w.NEW_CLIENT, one) for one in LARGE_KEYS[: 40 // len(cluster.callers) + 1]
+        w.GetRequest(old_wire.NEW_CLIENT, one)
+        for one in LARGE_KEYS[: 40 // len(cluster.callers) + 1]
     )
     assert all(one.value == LARGEST for one in each(cluster, w.Read(False, gets), 160))
 
 
-@row(w.PartsArrived, w.PartsReceived)
+@row(w.PartsArrived, old_wire.PartsReceived)
 def test_answers_in_the_smallest_datagrams(start: Start) -> None:
     """Also with the acknowledgements of old clients."""
     cluster = start(CROWD, body_bytes=BODY_BYTES)
@@ -247,43 +250,43 @@ def test_answers_in_the_smallest_datagrams(start: Start) -> None:
     assert {len(one.value) for one in results()} == {32_000}
 
 
-@row(w.List)
+@row(old_wire.List)
 def test_lists(cluster: MeteredCluster) -> None:
     """The most keys, and the most bytes."""
-    pages = each(cluster, w.List(0, False, b"", key(500_000), LIST_ITEMS_MAXIMUM), 64)
+    pages = each(cluster, old_wire.List(0, False, b"", key(500_000), LIST_ITEMS_MAXIMUM), 64)
     assert {(len(one.items), one.items[0].key) for one in pages} == {(1_000, key(500_001))}
-    assert {len(one.items) for one in each(cluster, w.List(0, True, b"k", None, 1))} == {1}
-    pages = each(cluster, w.List(w.NEW_CLIENT, True, b"large", None, 2), 64)
+    assert {len(one.items) for one in each(cluster, old_wire.List(0, True, b"k", None, 1))} == {1}
+    pages = each(cluster, old_wire.List(old_wire.NEW_CLIENT, True, b"large", None, 2), 64)
     assert all(one.page.records[0].endswith(LARGEST) for one in pages)
-    refusals = each(cluster, w.List(0, True, b"large", None, 2), 64)
+    refusals = each(cluster, old_wire.List(0, True, b"large", None, 2), 64)
     assert set(refusals) == {w.RefusalReason.TOO_LARGE}
 
 
-@row(w.ListPages)
+@row(old_wire.ListPages)
 def test_lists_of_many_pages(cluster: MeteredCluster) -> None:
     """Each page is read when the link has room for it."""
     count = min(len(cluster.callers), 32)
     most = limits.LIST_PAGES_BYTES_MAXIMUM
-    last = each(cluster, w.ListPages(0, False, b"k", None, 64_000 // count, most), count)
+    last = each(cluster, old_wire.ListPages(0, False, b"k", None, 64_000 // count, most), count)
     cluster.run_until(lambda: len(cluster.pages) + count == 64)
     assert {one.items[-1].key for one in last} == {key(64_000 // count - 1)}
 
 
 def range_of(start: bytes, end: bytes, revision: int = 0, limit: int | None = None) -> w.Request:
-    return w.RangeRequest(0, False, k.Range(start, end, limit, False), revision, None)
+    return old_wire.RangeRequest(0, False, k.Range(start, end, limit, False), revision, None)
 
 
-@row(w.RangeRequest)
+@row(old_wire.RangeRequest)
 def test_ranges(cluster: MeteredCluster) -> None:
     """All keys are counted."""
     total = len(cluster.store)
     assert {one.page.total for one in each(cluster, range_of(*EVERYTHING, limit=0))} == {total}
     assert {len(one.page.keys) for one in each(cluster, range_of(*EVERYTHING), 64)} == {1_000}
-    answers = each(cluster, range_of(LARGE_KEYS[0], b"")._replace(request=w.NEW_CLIENT), 64)
+    answers = each(cluster, range_of(LARGE_KEYS[0], b"")._replace(request=old_wire.NEW_CLIENT), 64)
     assert all(one.page.records[0].endswith(LARGEST) for one in answers)
 
 
-@row(w.RangeRequest)
+@row(old_wire.RangeRequest)
 def test_ranges_at_an_old_revision(cluster: MeteredCluster) -> None:
     """Before many changes in the range, and before the deletion of half the store."""
     revision = cluster.add_history(map(key, range(MANY)))
@@ -345,9 +348,12 @@ def test_questions_about_leases(start: Start) -> None:
     leases = [lease_name(number) for number in range(1, 5_000)]
     cluster.add_times(leases, HOUR_MS, are_shared=True)
     cluster.add_keys(LONG_KEYS, lease=1)
-    pages = each(cluster, w.LeaseRequest(w.NEW_CLIENT, 1, b"\0\0"), 64)
+    pages = each(cluster, w.LeaseRequest(old_wire.NEW_CLIENT, 1, b"\0\0"), 64)
     assert {len(one.keys) for one in pages} == {limits.LIST_BYTES_MAXIMUM // KEY_BYTES_MAXIMUM}
-    assert all(one.more for one in each(cluster, w.LeaseRequest(w.NEW_CLIENT, 1, w.LOWEST_KEY)))
+    assert all(
+        one.more
+        for one in each(cluster, w.LeaseRequest(old_wire.NEW_CLIENT, 1, old_wire.LOWEST_KEY))
+    )
     assert all(one.more for one in each(cluster, w.LeasesRequest(0, None)))
     renewal = w.renewal_of(b"".join(leases[: w.RENEWALS_MAXIMUM]))
     assert {ttl_ms for one in each(cluster, renewal) for ttl_ms in one.ttls_ms} == {HOUR_MS}
@@ -388,32 +394,32 @@ def test_digest(start: Start) -> None:
 
 
 def events_after(revision: int, start: bytes, end: bytes, wait_ms: int = 0) -> w.Request:
-    return w.EventsRequest(0, start, end, Place(revision), True, True, wait_ms)
+    return old_wire.EventsRequest(0, start, end, Place(revision), True, True, wait_ms)
 
 
-@row(w.WatchRequest, w.EventsRequest)
+@row(old_wire.WatchRequest, old_wire.EventsRequest)
 def test_watches_that_resume(cluster: MeteredCluster) -> None:
     """Far back, for quiet keys and for keys with many changes."""
     after = cluster.add_history(map(key, range(MANY)))
-    quiet = [w.WatchRequest(0, b"quiet/%d" % n, after, 0) for n in range(1_000)]
+    quiet = [old_wire.WatchRequest(0, b"quiet/%d" % n, after, 0) for n in range(1_000)]
     assert {one.changes for one in cluster.ask(quiet)} == {b""}
     answers = each(cluster, events_after(after, b"k", b"l"), 32)
     assert {len(one.events) for one in answers} == {LIST_ITEMS_MAXIMUM}
-    answers = each(cluster, w.WatchRequest(0, b"k", after, 0), FEW)
+    answers = each(cluster, old_wire.WatchRequest(0, b"k", after, 0), FEW)
     assert all(one.begins_after > after for one in answers)  # too many for one answer
 
 
-@row(w.WatchRequest, w.ContinueWatch)
+@row(old_wire.WatchRequest, old_wire.ContinueWatch)
 def test_watches_within_a_large_revision(cluster: MeteredCluster) -> None:
     """Its first page, and the next one."""
     after = cluster.add_history(map(key, range(MANY)))
-    (first,) = each(cluster, w.WatchRequest(w.NEW_CLIENT, b"k", after, 0), 1)
-    for page in each(cluster, w.ContinueWatch(0, b"k", first.place, 0), 32):
+    (first,) = each(cluster, old_wire.WatchRequest(old_wire.NEW_CLIENT, b"k", after, 0), 1)
+    for page in each(cluster, old_wire.ContinueWatch(0, b"k", first.place, 0), 32):
         changes = decode_page(page.changes, after, page.revision)
         assert [change.key for change in changes[:1]] == [key(LIST_ITEMS_MAXIMUM)]
 
 
-@row(w.EventsRequest)
+@row(old_wire.EventsRequest)
 def test_a_watch_from_before_the_history(start: Start) -> None:
     """The records of its keys prove that nothing was missed."""
     cluster = start()
@@ -427,12 +433,12 @@ def test_a_watch_from_before_the_history(start: Start) -> None:
 def watches(cluster: MeteredCluster, prefixes: Sequence[bytes], number: int = 0) -> Any:
     """They wait for the longest time."""
     after, wait_ms = cluster.leader.replica.last_applied, limits.WATCH_WAIT_MS_MAXIMUM
-    results = cluster.send([w.WatchRequest(number, one, after, wait_ms) for one in prefixes])
+    results = cluster.send([old_wire.WatchRequest(number, one, after, wait_ms) for one in prefixes])
     cluster.settle()
     return results
 
 
-@row(w.WatchRequest)
+@row(old_wire.WatchRequest)
 @pytest.mark.parametrize("prefixes", [1, 4_000])
 def test_all_watches_wake_at_once(start: Start, prefixes: int) -> None:
     """One transaction changes the keys of all."""
@@ -442,17 +448,17 @@ def test_all_watches_wake_at_once(start: Start, prefixes: int) -> None:
     assert {len(decode_changes(one.changes, 0, one.revision)) for one in results()} == {1}
 
 
-@row(w.WatchRequest)
+@row(old_wire.WatchRequest)
 def test_watches_of_a_large_change(start: Start) -> None:
     """Prefixes of each length. All get the largest value."""
     cluster = start(CROWD)
-    results = watches(cluster, [LONG_KEYS[0][: 16 * n] for n in range(CROWD)], w.NEW_CLIENT)
+    results = watches(cluster, [LONG_KEYS[0][: 16 * n] for n in range(CROWD)], old_wire.NEW_CLIENT)
     cluster.execute([c.Put(LONG_KEYS[0], LARGEST)])
     assert all(len(one.changes) > VALUE_BYTES_MAXIMUM for one in results())
 
 
-@row(w.WatchRequest)
-@pytest.mark.parametrize("number", [0, w.WAITS_FOR_LOCK], ids=["watches", "one lock"])
+@row(old_wire.WatchRequest)
+@pytest.mark.parametrize("number", [0, old_wire.WAITS_FOR_LOCK], ids=["watches", "one lock"])
 def test_all_watches_end_at_once(start: Start, number: int) -> None:
     """Their time is up."""
     cluster = start(CROWD)
@@ -461,21 +467,21 @@ def test_all_watches_end_at_once(start: Start, number: int) -> None:
     assert {one.changes for one in results()} == {b""}
 
 
-@row(w.WatchRequest)
+@row(old_wire.WatchRequest)
 def test_the_longest_queue_of_a_lock(start: Start) -> None:
     """The crowd releases it."""
     cluster = start(CROWD)
-    watches(cluster, [key(0)] * WATCHES_MAXIMUM, w.WAITS_FOR_LOCK)
+    watches(cluster, [key(0)] * WATCHES_MAXIMUM, old_wire.WAITS_FOR_LOCK)
     cluster.execute([c.Transaction((), (), (key(0),))] * CROWD)
     assert any(isinstance(one, w.LockTurn) for one in cluster.results.values())
 
 
-@row(w.WatchRequest)
+@row(old_wire.WatchRequest)
 def test_all_locks_are_released_at_once(start: Start) -> None:
     """Some have the largest values."""
     cluster = start(CROWD)
     locks = [*LARGE_KEYS, *map(key, range(WATCHES_MAXIMUM - len(LARGE_KEYS)))]
-    results = watches(cluster, locks, w.WAITS_FOR_LOCK)
+    results = watches(cluster, locks, old_wire.WAITS_FOR_LOCK)
     cluster.execute([k.DeletePrefix(b"")])
     assert set(map(type, results())) == {w.LockTurn}
 
@@ -737,11 +743,11 @@ def test_a_new_leader_takes_over(start: Start) -> None:
     assert len(successor.replica.service.lease_expiry._ends) == MANY
 
 
-@row(w.Write, w.Read, w.WatchRequest)
+@row(w.Write, w.Read, old_wire.WatchRequest)
 def test_a_leader_with_full_queues_steps_down(start: Start) -> None:
     """It refuses all that wait."""
     cluster = start(64, size=2)
-    locks = watches(cluster, [*map(key, range(WATCHES_MAXIMUM))], w.WAITS_FOR_LOCK)
+    locks = watches(cluster, [*map(key, range(WATCHES_MAXIMUM))], old_wire.WAITS_FOR_LOCK)
     cluster.cluster.cut_off.add(follower(cluster).name)
     cluster.is_time_stopped = True
     gets = w.Read(False, (w.GetRequest(0, b"a"),) * COMMANDS_PER_REQUEST_MAXIMUM)

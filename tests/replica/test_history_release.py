@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.compat.clients import messages as old_wire
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import KIB, MIB
 from raftudp.store.commands import Put, Transaction
@@ -14,7 +15,7 @@ from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster
 from tests.replica.test_budget import state_of
 
 SECOND = 1_000_000
-NEW = w.NEW_CLIENT + 1
+NEW = old_wire.NEW_CLIENT + 1
 
 
 class Store:
@@ -51,7 +52,7 @@ class Store:
         return self.ask(w.RangePages(NEW, False, fetch, revision, entries, True, 0))
 
     def watch(self, prefix: bytes, after: int) -> w.WatchPage:
-        return self.ask(w.WatchRequest(request=NEW, prefix=prefix, after=after, wait_ms=0))
+        return self.ask(old_wire.WatchRequest(request=NEW, prefix=prefix, after=after, wait_ms=0))
 
 
 @pytest.fixture

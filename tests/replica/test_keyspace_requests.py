@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.compat.clients import messages as old_wire
 from raftudp.compat.levels import KEYSPACE, ONE_REVISION
 from raftudp.compat.limits import KEY_BYTES_OLD
 from raftudp.encoding.keyspace import decode_result, encode_operation
@@ -46,7 +47,7 @@ def receipt(client: InMemoryClient, operation: k.KeyspaceWrite) -> k.Receipt:
     return decode_result(only(answers, w.Called).data)[0]
 
 
-def events_of(machine: ReplicatedState, watch: w.EventsRequest) -> w.EventsAnswer:
+def events_of(machine: ReplicatedState, watch: old_wire.EventsRequest) -> w.EventsAnswer:
     search = search_of(watch, Origin(("a", 1), bytes(16)), machine.store.revisions, 0)
     return only([finish(find(machine, search, watch.place)).answer], w.EventsAnswer)
 
@@ -119,7 +120,7 @@ def test_revisions_advance_after_a_recovery() -> None:
     write = k.PlainPut(b"b", b"")
     assert only(client.execute(write), w.WriteRefused).reason is w.RefusalReason.NOT_READY
     assert survivor.replica.last_applied < lost < client.result(write).revision
-    watch = w.EventsRequest(1, b"a", b"", Place(lost), False, False, 0)
+    watch = old_wire.EventsRequest(1, b"a", b"", Place(lost), False, False, 0)
     assert client.ask(survivor, watch, w.EventsAnswer).failure is k.Failure.COMPACTED
 
 
@@ -131,7 +132,9 @@ def test_a_recovery_ends_watches(level: int) -> None:
     client = upgraded(level)
     cluster, leader = client.replicas, client.replicas.leader()
     watcher = InMemoryClient(cluster)
-    watch = w.EventsRequest(1, b"a", b"", Place(leader.replica.last_applied), False, False, 9_000)
+    watch = old_wire.EventsRequest(
+        1, b"a", b"", Place(leader.replica.last_applied), False, False, 9_000
+    )
     assert not watcher.send(leader, watch)
     cluster.cut_off = set(cluster.nodes) - {leader.name}
     recover(client, leader)
@@ -152,7 +155,7 @@ def test_a_watch_is_told_where_the_history_begins() -> None:
     """It gets no later changes in place of the dropped ones. From there on it can continue."""
     machine = enabled(SHORT_HISTORY)
     execute(machine, *[Put(b"a", b"")] * 20)
-    watch = w.EventsRequest(1, b"a", b"", Place(3), False, False, 0)
+    watch = old_wire.EventsRequest(1, b"a", b"", Place(3), False, False, 0)
     told = events_of(machine, watch)
     assert (told.failure, told.events) == (k.Failure.FORGOTTEN, ())
     assert events_of(machine, watch._replace(place=Place(told.revision - 2))).failure
@@ -181,11 +184,11 @@ def test_a_watch_is_told_if_a_deletion_is_too_large_for_it(
     store, after = leader.replica._state_machine.store, leader.replica.last_applied
     for number in range(count):
         store.records.put((b"%d" % number).ljust(key_bytes), after.to_bytes(8))
-    assert not client.send(leader, w.WatchRequest(1, b"", after, 1_000))
+    assert not client.send(leader, old_wire.WatchRequest(1, b"", after, 1_000))
     answers = client.execute(k.DeletePrefix(b""))
     cluster.run(1)
     answers += client.take(leader)
-    (told,) = (each for each in answers if isinstance(each, w.WatchAnswer))
+    (told,) = (each for each in answers if isinstance(each, old_wire.WatchAnswer))
     assert (told.begins_after, told.changes) == (after + 1, b"")
     assert leader.replica.data_bytes == 0
 
@@ -227,8 +230,11 @@ def test_a_change_reaches_a_watch_at_a_follower_within_10_ms(
     for _ in range(10):
         cluster.run(13_000)
         after = cluster.leader().replica.last_applied
-        events = w.EventsRequest(2, b"a", b"", Place(after), False, False, 1_000)
-        assert not client.send(follower, w.WatchRequest(1, b"a", after, 1_000), events)
+        events = old_wire.EventsRequest(2, b"a", b"", Place(after), False, False, 1_000)
+        assert not client.send(follower, old_wire.WatchRequest(1, b"a", after, 1_000), events)
         client.execute(Put(b"a", b""))
         cluster.run(5_000)
-        assert {type(each) for each in client.take(follower)} == {w.WatchAnswer, w.EventsAnswer}
+        assert {type(each) for each in client.take(follower)} == {
+            old_wire.WatchAnswer,
+            w.EventsAnswer,
+        }

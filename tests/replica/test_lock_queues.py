@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.encoding.changes import decode_changes
+from raftudp.compat.clients.changes import decode_changes
+from raftudp.compat.clients.messages import WAITS_FOR_LOCK, WatchAnswer, WatchRequest
 from raftudp.limits import WATCHES_MAXIMUM
 from raftudp.replica.lock_queues import (
     ATTEMPT_US,
@@ -18,15 +19,7 @@ from raftudp.replica.received import Origin
 from raftudp.replica.watch_requests import NEVER_US, TICK_US
 from raftudp.store.commands import Delete, Put, PutLeased
 from raftudp.store.keys.history import HistoryLimits
-from raftudp.wire.client_messages import (
-    WAITS_FOR_LOCK,
-    Answer,
-    LockTurn,
-    RefusalReason,
-    RequestRefused,
-    WatchAnswer,
-    WatchRequest,
-)
+from raftudp.wire.client_messages import Answer, LockTurn, RefusalReason, RequestRefused
 from tests.replica.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node, only
 from tests.replica.watched_store import SECOND, WatchedStore
 from tests.store.applying import SHORT_HISTORY

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.compat.clients import messages as old_wire
 from raftudp.compat.levels import ONE_REVISION
 from raftudp.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.store.commands import Outcome, Put
@@ -32,8 +33,8 @@ def test_a_page_for_an_old_client_ends_before_a_larger_key(put: Put) -> None:
     cluster = InMemoryCluster(1).create_cluster()
     client, leader = cluster.connect(), cluster.leader()
     client.execute(Put(b"a", b""), put)
-    page = client.ask(leader, w.List(1, False, b"", None, 10), w.ListAnswer)
+    page = client.ask(leader, old_wire.List(1, False, b"", None, 10), old_wire.ListAnswer)
     assert ([item.key for item in page.items], page.more) == ([b"a"], True)
-    answers = client.send(leader, w.List(2, False, b"", b"a", 10))
+    answers = client.send(leader, old_wire.List(2, False, b"", b"a", 10))
     cluster.run(10_000)  # a long read takes several iterations
     assert only(answers + client.take(leader), w.RequestRefused).reason is w.RefusalReason.TOO_LARGE

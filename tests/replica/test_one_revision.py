@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.compat.clients import messages as old_wire
+from raftudp.compat.clients.changes import decode_changes
 from raftudp.compat.levels import KEYSPACE, MACHINES, ONE_REVISION
-from raftudp.encoding.changes import decode_changes
 from raftudp.limits import ADVANCES_KEPT
 from raftudp.store.commands import Delete, Outcome, Put, PutLeased, RenewLease, Transaction
 from raftudp.store.keys import commands as k
@@ -44,7 +45,9 @@ def get(client: InMemoryClient, key: bytes) -> tuple[int, int]:
 
 def watch(client: InMemoryClient, node: Node, after: int) -> tuple[list[tuple[bytes, int]], int]:
     """The keys and revisions of all changes, and the next position."""
-    answer = client.ask(node, w.WatchRequest(client.request(), b"", after, 0), w.WatchAnswer)
+    answer = client.ask(
+        node, old_wire.WatchRequest(client.request(), b"", after, 0), old_wire.WatchAnswer
+    )
     assert answer.begins_after <= after
     changes = decode_changes(answer.changes, after, answer.revision) if answer.changes else ()
     return [(change.key, change.revision) for change in changes], answer.revision
@@ -87,7 +90,9 @@ def test_all_answers_name_the_revision_of_etcd(client: InMemoryClient, leader: N
     assert client.result(Transaction(((b"b", 1),), (), ()))[1:] == (Outcome.DIFFERENT, HIGH + 2)
     assert only(client.execute(k.DeletePrefix(b"absent")), w.Called).revision == HIGH + 2
     assert (get(client, b"a"), get(client, b"b")) == ((before, HIGH + 2), (HIGH + 1, HIGH + 2))
-    listed = client.ask(leader, w.List(client.request(), False, b"", None, 9), w.ListAnswer)
+    listed = client.ask(
+        leader, old_wire.List(client.request(), False, b"", None, 9), old_wire.ListAnswer
+    )
     assert listed.applied_index == HIGH + 2
     assert [item.revision for item in listed.items] == [before, HIGH + 1, HIGH + 2]
     assert client.ask(leader, first, w.WriteAnswer).results[0].revision == before
@@ -113,11 +118,11 @@ def test_a_watch_continues_across_an_advance(client: InMemoryClient, leader: Nod
     changes = [(b"a", first), (b"a", deleted), (b"b", HIGH + 1)]
     assert watch(client, leader, start) == (changes, HIGH + 1)
     assert watch(client, leader, deleted) == (changes[2:], HIGH + 1)
-    assert not client.send(follower, w.WatchRequest(client.request(), b"", HIGH + 1, 5_000))
+    assert not client.send(follower, old_wire.WatchRequest(client.request(), b"", HIGH + 1, 5_000))
     client.execute(Put(b"c", b""))
     cluster.cut_off = set()
     cluster.run(ELECTION_US)
-    answer = only(client.take(follower), w.WatchAnswer)
+    answer = only(client.take(follower), old_wire.WatchAnswer)
     (change,) = decode_changes(answer.changes, HIGH + 1, answer.revision)
     assert (change.key, change.revision) == (b"c", HIGH + 2)
 
@@ -128,7 +133,9 @@ def test_a_watch_ends_if_its_advance_was_dropped(client: InMemoryClient, leader:
     start = get(client, b"")[1]
     client.execute(Put(b"a", b""), *[k.AdvanceRevision(0)] * ADVANCES_KEPT)
     written = client.result(Put(b"b", b"")).revision
-    lost = client.ask(leader, w.WatchRequest(client.request(), b"", start, 0), w.WatchAnswer)
+    lost = client.ask(
+        leader, old_wire.WatchRequest(client.request(), b"", start, 0), old_wire.WatchAnswer
+    )
     assert lost.begins_after > start + 1
     assert watch(client, leader, lost.begins_after) == ([(b"b", written)], written)
 
@@ -178,7 +185,7 @@ def test_the_first_request_after_a_recovery_waits_for_the_advance(kind: str) -> 
     requests: dict[str, w.Request] = {
         "put": client.write(survivor, {99: Put(b"a", b"")}),
         "get": w.Read(False, (w.GetRequest(1, b"a"),)),
-        "list": w.List(1, False, b"", None, 9),
+        "list": old_wire.List(1, False, b"", None, 9),
     }
     (refused,) = client.send(survivor, requests[kind])
     assert isinstance(refused, w.WriteRefused | w.RequestRefused)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from raftudp.compat.clients.messages import NEW_CLIENT
 from raftudp.compat.levels import KEYSPACE
 from raftudp.consensus.outputs import ReadGrant
 from raftudp.consensus.reading import ROUND_WAIT_US
@@ -22,7 +23,6 @@ from raftudp.store.commands import Put
 from raftudp.store.keys.records import NUMBERS
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import (
-    NEW_CLIENT,
     GetRequest,
     LeaderHint,
     RaiseLevel,

@@ -8,6 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from raftudp.compat.clients.messages import WatchRequest
 from raftudp.consensus.trace import Action
 from raftudp.replica.compaction import Compaction
 from raftudp.store.commands import Call, Put
@@ -24,7 +25,6 @@ from raftudp.wire.client_messages import (
     StartMachine,
     Status,
     StatusAnswer,
-    WatchRequest,
     WriteAnswer,
     WriteRefused,
 )

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 
 import pytest
 
+from raftudp.compat.clients.messages import List
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.replica.received import ReceivedRequest
 from raftudp.store.commands import Outcome, Put
@@ -18,7 +19,6 @@ from raftudp.wire.client_messages import (
     GetRequest,
     Hello,
     HelloAnswer,
-    List,
     Read,
     RefusalReason,
     Request,

@@ -6,8 +6,10 @@ from unittest import mock
 
 import pytest
 
+from raftudp.compat.clients.changes import decode_changes
+from raftudp.compat.clients.messages import NEW_CLIENT, ContinueWatch, WatchAnswer, WatchRequest
 from raftudp.compat.levels import TRANSACTIONS
-from raftudp.encoding.changes import decode_changes, decode_page
+from raftudp.encoding.changes import decode_page
 from raftudp.encoding.records import decode_command
 from raftudp.limits import REPEATED_WITHIN_US, SYSTEM_PREFIX, VALUE_BYTES_MAXIMUM, WATCHES_MAXIMUM
 from raftudp.replica import watch_answers
@@ -17,16 +19,7 @@ from raftudp.store.commands import Delete, Put, Transaction
 from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import (
-    NEW_CLIENT,
-    Answer,
-    ContinueWatch,
-    RefusalReason,
-    RequestRefused,
-    WatchAnswer,
-    WatchPage,
-    WatchRequest,
-)
+from raftudp.wire.client_messages import Answer, RefusalReason, RequestRefused, WatchPage
 from tests.replica.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from raftudp.compat.clients.messages import WatchRequest
 from raftudp.limits import PENDING_READS_MAXIMUM
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.received import Origin
@@ -10,13 +11,7 @@ from raftudp.replica.turns import Turns
 from raftudp.replica.watch_requests import Watches
 from raftudp.store.commands import Operation
 from raftudp.store.keys.history import HistoryLimits
-from raftudp.wire.client_messages import (
-    Answer,
-    ChangesRequest,
-    LeaderHint,
-    RefusalReason,
-    WatchRequest,
-)
+from raftudp.wire.client_messages import Answer, ChangesRequest, LeaderHint, RefusalReason
 from tests.store.applying import execute, machine_with_session
 
 SECOND = 1_000_000

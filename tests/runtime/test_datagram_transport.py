@@ -10,6 +10,7 @@ from typing import Any, cast
 
 import pytest
 
+from raftudp.compat.clients.messages import PartsReceived
 from raftudp.congestion.runs import Run, Segments, cut_runs, split_segments
 from raftudp.consensus.messages import (
     AddressedMessage,
@@ -43,7 +44,6 @@ from raftudp.wire.client_messages import (
     Hello,
     Part,
     PartsArrived,
-    PartsReceived,
     ReadAnswer,
     Request,
 )

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.compat.clients.messages import PACED
 from raftudp.compat.peers import PREVIOUS_RELEASE, packed
 from raftudp.consensus.messages import AddressedMessage, Message, TimeoutNow, acceptance, rejection
 from raftudp.encoding import cbor
 from raftudp.replica.received import AnswerTo, Origin
 from raftudp.runtime.peer_versions import ASK_INTERVAL_US, HELD_MAXIMUM, RUNNING_US
 from raftudp.version import reported_version
-from raftudp.wire.client_messages import PACED, Answer, Part, Status
+from raftudp.wire.client_messages import Answer, Part, Status
 from raftudp.wire.codec import decode_message, decode_request, encode_answer, encode_message
 from raftudp.wire.envelope import DatagramDecryptor
 from tests.replica.in_memory_cluster import CLUSTER

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from raftudp.wire.client_messages import Part, PartsReceived
+from raftudp.compat.clients.messages import PartsReceived
+from raftudp.compat.clients.parts import parts_received
+from raftudp.wire.client_messages import Part
 from raftudp.wire.part_sender import OutgoingParts
-from raftudp.wire.parts import IncomingParts, parts_received
+from raftudp.wire.parts import IncomingParts
 
 WINDOW = 32
 

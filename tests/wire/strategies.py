@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from hypothesis import strategies as st
 
+from raftudp.compat.clients import messages as old_wire
 from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.consensus import messages as m
 from raftudp.consensus.vocabulary import (
@@ -315,7 +316,7 @@ parts = st.builds(
     values,
 )
 parts_received = st.builds(
-    w.PartsReceived,
+    old_wire.PartsReceived,
     integers,
     st.integers(0, PARTS_MAXIMUM),
     tuples_of(part_numbers, PARTS_MISSING_MAXIMUM),
@@ -326,7 +327,7 @@ parts_arrived = st.builds(
 requests = st.one_of(
     parts_arrived,
     st.builds(
-        w.ListPages,
+        old_wire.ListPages,
         integers,
         st.booleans(),
         keys,
@@ -338,7 +339,7 @@ requests = st.one_of(
     st.builds(w.Write, identifiers, integers, tuples_of(values)),
     st.builds(w.Read, st.booleans(), tuples_of(st.builds(w.GetRequest, integers, keys))),
     st.builds(
-        w.List,
+        old_wire.List,
         integers,
         st.booleans(),
         keys,
@@ -347,14 +348,20 @@ requests = st.one_of(
     ),
     st.builds(w.Backup, integers, identifiers, integers),
     st.builds(w.AddressRequest, integers, addresses),
-    st.builds(w.WatchRequest, integers, keys, integers, st.integers(0, WATCH_WAIT_MS_MAXIMUM)),
-    st.builds(w.ContinueWatch, integers, keys, places, st.integers(0, WATCH_WAIT_MS_MAXIMUM)),
+    st.builds(
+        old_wire.WatchRequest, integers, keys, integers, st.integers(0, WATCH_WAIT_MS_MAXIMUM)
+    ),
+    st.builds(
+        old_wire.ContinueWatch, integers, keys, places, st.integers(0, WATCH_WAIT_MS_MAXIMUM)
+    ),
     st.builds(w.DiagnosisRequest, integers),
     st.builds(w.DigestRequest, integers, integers),
     st.builds(w.HistoryRequest, integers, integers, st.integers(0, LOG_ENTRIES_MAXIMUM)),
     st.builds(w.Ask, integers, st.booleans(), values),
     st.builds(w.LifetimeRequest, integers, keys),
-    st.builds(w.RangeRequest, integers, st.booleans(), fetches, integers, st.none() | integers),
+    st.builds(
+        old_wire.RangeRequest, integers, st.booleans(), fetches, integers, st.none() | integers
+    ),
     st.builds(
         w.RangePages,
         integers,
@@ -369,7 +376,14 @@ requests = st.one_of(
     st.builds(w.LeaseRequest, integers, signed.filter(bool), st.none() | keys),
     st.builds(w.LeasesRequest, integers, st.none() | signed),
     st.builds(
-        w.EventsRequest, integers, keys, keys, places, st.booleans(), st.booleans(), st.just(9)
+        old_wire.EventsRequest,
+        integers,
+        keys,
+        keys,
+        places,
+        st.booleans(),
+        st.booleans(),
+        st.just(9),
     ),
     st.builds(w.Status, integers),
     st.builds(w.ChallengeRequest, integers),
@@ -404,7 +418,7 @@ answers = st.one_of(
         ),
     ),
     st.builds(
-        w.ListAnswer,
+        old_wire.ListAnswer,
         integers,
         integers,
         tuples_of(st.builds(Item, keys, values, integers)),
@@ -412,7 +426,7 @@ answers = st.one_of(
     ),
     parts_arrived,
     st.builds(
-        w.ListPage,
+        old_wire.ListPage,
         integers,
         integers,
         tuples_of(st.builds(Item, keys, values, integers)),
@@ -422,11 +436,11 @@ answers = st.one_of(
     ),
     st.builds(w.BackupBlock, integers, integers, integers, integers, values),
     st.builds(w.AddressAnswer, integers, st.just("") | addresses),
-    st.builds(w.WatchAnswer, integers, integers, integers, st.booleans(), values),
+    st.builds(old_wire.WatchAnswer, integers, integers, integers, st.booleans(), values),
     st.builds(w.WatchPage, integers, st.sampled_from(Loss), integers, places, values),
     st.builds(w.LockTurn, integers),
     st.builds(
-        w.RangeAnswer,
+        old_wire.RangeAnswer,
         integers,
         failures,
         integers,

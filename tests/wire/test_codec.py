@@ -12,6 +12,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from raftudp.compat.clients import messages as old_wire
 from raftudp.compat.peers import PackedResponse
 from raftudp.consensus import messages as m
 from raftudp.consensus.vocabulary import Entry, EntryKind, Member, Membership, MembershipPosition
@@ -262,8 +263,8 @@ def read_answer(value_bytes: int) -> w.ReadAnswer:
     return w.ReadAnswer(1, (w.GetResult(1, bytes(value_bytes), 1),))
 
 
-def listed(key_bytes: int, value_bytes: int) -> w.ListAnswer:
-    return w.ListAnswer(1, 1, (Item(bytes(key_bytes), bytes(value_bytes), 1),), False)
+def listed(key_bytes: int, value_bytes: int) -> old_wire.ListAnswer:
+    return old_wire.ListAnswer(1, 1, (Item(bytes(key_bytes), bytes(value_bytes), 1),), False)
 
 
 LIMITS = {
@@ -319,9 +320,9 @@ LIMITS = {
         COMMANDS_PER_REQUEST_MAXIMUM,
     ),
     "key of a get": (lambda n: w.Read(False, (w.GetRequest(1, bytes(n)),)), KEY_BYTES_MAXIMUM),
-    "prefix": (lambda n: w.List(1, False, bytes(n), None, 1), KEY_BYTES_MAXIMUM),
-    "after": (lambda n: w.List(1, False, b"", bytes(n), 1), KEY_BYTES_MAXIMUM),
-    "limit of a list": (lambda n: w.List(1, False, b"", None, n), LIST_ITEMS_MAXIMUM),
+    "prefix": (lambda n: old_wire.List(1, False, bytes(n), None, 1), KEY_BYTES_MAXIMUM),
+    "after": (lambda n: old_wire.List(1, False, b"", bytes(n), 1), KEY_BYTES_MAXIMUM),
+    "limit of a list": (lambda n: old_wire.List(1, False, b"", None, n), LIST_ITEMS_MAXIMUM),
     "results": (
         lambda n: w.WriteAnswer(ID, (w.WriteResult(1, Outcome.DONE, 1),) * n),
         COMMANDS_PER_REQUEST_MAXIMUM,
@@ -340,7 +341,7 @@ LIMITS = {
         COMMANDS_PER_REQUEST_MAXIMUM,
     ),
     "items": (
-        lambda n: w.ListAnswer(1, 1, (Item(b"", b"", 1),) * n, False),
+        lambda n: old_wire.ListAnswer(1, 1, (Item(b"", b"", 1),) * n, False),
         LIST_ITEMS_MAXIMUM,
     ),
     "listed key": (lambda n: listed(n, 0), KEY_BYTES_MAXIMUM),
@@ -349,9 +350,9 @@ LIMITS = {
     "parts": (lambda n: w.Part(1, 0, n, 1, b""), PARTS_MAXIMUM),
     "bytes in parts": (lambda n: w.Part(1, 0, 1, n, b""), MESSAGE_BYTES_MAXIMUM),
     "data of a part": (lambda n: w.Part(1, 0, 1, 1, bytes(n)), 65_000),
-    "received parts": (lambda n: w.PartsReceived(1, n, ()), PARTS_MAXIMUM),
-    "missing parts": (lambda n: w.PartsReceived(1, 0, (1,) * n), PARTS_MISSING_MAXIMUM),
-    "missing part": (lambda n: w.PartsReceived(1, 0, (n,)), PARTS_MAXIMUM - 1),
+    "received parts": (lambda n: old_wire.PartsReceived(1, n, ()), PARTS_MAXIMUM),
+    "missing parts": (lambda n: old_wire.PartsReceived(1, 0, (1,) * n), PARTS_MISSING_MAXIMUM),
+    "missing part": (lambda n: old_wire.PartsReceived(1, 0, (n,)), PARTS_MAXIMUM - 1),
 }
 
 

@@ -9,6 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftudp.compat.clients.messages import PACED, PartsReceived
+from raftudp.compat.clients.parts import PartReceiver
 from raftudp.congestion.path import NEVER
 from raftudp.congestion.runs import Run, cut_runs
 from raftudp.errors import DecodeError
@@ -24,10 +26,10 @@ from raftudp.limits import (
     TRANSFERS_MAXIMUM,
 )
 from raftudp.wire.batches import join_runs
-from raftudp.wire.client_messages import PACED, ArrivedParts, Part, PartsArrived, PartsReceived
+from raftudp.wire.client_messages import ArrivedParts, Part, PartsArrived
 from raftudp.wire.codec import decode_answer, encode_answer
 from raftudp.wire.part_sender import OutgoingParts, PartSender
-from raftudp.wire.parts import PartReceiver, ranges_in
+from raftudp.wire.parts import ranges_in
 from tests.wire import strategies
 from tests.wire.old_parts import OldIncoming
 

@@ -6,6 +6,7 @@ import os
 
 import pytest
 
+from raftudp.compat.clients import messages as old_wire
 from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.consensus.log import entry_bytes
 from raftudp.consensus.messages import (
@@ -209,7 +210,7 @@ def test_the_largest_answers():
     value = bytes(LIST_BYTES_MAXIMUM // items)
     page = (Item(b"", value, GREATEST),) * items
     last = Item(bytes(KEY_BYTES_MAXIMUM), b"", GREATEST)
-    listed = w.ListAnswer(GREATEST, GREATEST, (*page, last), True)
+    listed = old_wire.ListAnswer(GREATEST, GREATEST, (*page, last), True)
     assert len(encode_answer(listed)) <= MESSAGE_BYTES_MAXIMUM
     result = w.GetResult(GREATEST, bytes(VALUE_BYTES_MAXIMUM), GREATEST)
     assert len(encode_answer(w.ReadAnswer(GREATEST, (result,)))) <= MESSAGE_BYTES_MAXIMUM

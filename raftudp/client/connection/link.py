@@ -41,12 +41,13 @@ from raftudp.wire.client_messages import (
     PROBE,
     Part,
     PartsArrived,
-    PartsReceived,
     RefusalReason,
     Request,
+    probe_arrived,
 )
 from raftudp.wire.envelope import (
     ANY_SERVER,
+    CLIENT_NAME,
     DatagramDecryptor,
     DatagramEncryptor,
     DecryptedDatagram,
@@ -111,7 +112,7 @@ class Link:
         self._fork_count = fork_count()
         self.servers = parse_servers(servers)
         process = os.urandom(IDENTIFIER_BYTES)
-        self._identity = ServerId("", process)
+        self._identity = ServerId(CLIENT_NAME, process)
         self._encryptor = DatagramEncryptor(self._keys.ring, process)
         self._decryptor = DatagramDecryptor(self._keys.ring)
         self._overhead_bytes = self._encryptor.overhead(self._identity, ANY_SERVER)
@@ -255,19 +256,19 @@ class Link:
     def _take(self, opened: DecryptedDatagram, address: SocketAddress, time_us: int) -> bool:
         """Process a datagram. Returns whether it completed the operation of the fast path."""
         kind, sender, receiver, cluster, process, _, _, _, answer = opened
-        if kind is not Kind.ANSWER or receiver != self._identity or answer is None:
+        if kind is not Kind.ANSWER or receiver[1] != self._identity[1] or answer is None:
             return False  # the request is sent again
         session = self.session
         if session.take_usual_answer((sender, process, cluster), answer, time_us):
             return True
         server = self._addresses.server_of(address)
         if type(answer) is Part and answer.transfer >= PROBE:
-            requests = [((address, None), PartsReceived(answer.transfer, 1, ()))]
+            requests = [((address, None), probe_arrived(answer))]
             self.socket.send_batch(encrypt_requests(self._encryptor, self._identity, requests))
             return False
         if (
             self._paths is not None
-            and isinstance(answer, PartsArrived | PartsReceived)
+            and isinstance(answer, PartsArrived)
             and self._paths.acknowledge(address, answer, time_us)
         ):
             return False

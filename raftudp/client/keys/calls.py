@@ -433,7 +433,7 @@ class Keyspace:
 
         An urgent check may miss keys that the leader has not applied yet. It is only for renewals.
         """
-        first = wire.LOWEST_KEY if is_urgent else b""
+        first = b""
         while first != ABOVE_ALL_KEYS:
             page, more = await self.lease_page(lease, first, timeout=timeout)
             if not all(key.startswith(within) for key in page.keys):

@@ -22,7 +22,7 @@ from typing import Final
 from raftudp.client.requests import START_AGAIN, ReadChanges
 from raftudp.client.results import Changes
 from raftudp.client.session.pending import PendingRequest, PendingRequests, Submission
-from raftudp.client.session.refusals import overloaded, refusal_text
+from raftudp.client.session.refusals import PERMANENT, overloaded, refusal_text
 from raftudp.client.session.request_table import REQUESTS
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.client.session.timers import Deadlines
@@ -34,18 +34,17 @@ from raftudp.limits import INTEGER_MAXIMUM, WATCH_WAIT_MS_MAXIMUM
 from raftudp.store.keys.changes import KeyChange, Loss, Place, change_of
 from raftudp.store.keys.commands import Failure
 from raftudp.wire.client_messages import (
-    WAITS_FOR_LOCK,
     Answer,
     ChangesRequest,
-    ContinueWatch,
     EventsAnswer,
-    EventsRequest,
     LockTurn,
+    LockWait,
     RefusalReason,
     RequestRefused,
     Status,
+    Watch,
     WatchPage,
-    WatchRequest,
+    watch_of,
 )
 
 MARGIN_US: Final = 150_000
@@ -136,8 +135,7 @@ class PendingChanges(PendingRequest):
         watched: WatchedServers,
         deadlines: Deadlines,
     ) -> None:
-        number = next(submission.requests.numbers) + WAITS_FOR_LOCK * wanted.is_for_lock
-        super().__init__(submission, REQUESTS[WatchRequest], number=number, window=watched.window)
+        super().__init__(submission, REQUESTS[Watch], window=watched.window)
         self.wanted = wanted
         self._watched = watched
         self._deadlines = deadlines
@@ -200,10 +198,10 @@ class PendingChanges(PendingRequest):
         if wanted.range is not None:
             key, end, with_previous, is_new = wanted.range
             is_new = is_new and not self._held
-            return EventsRequest(number, key, end, place, with_previous, is_new, wait_ms)
-        if self._held:
-            return ContinueWatch(number, wanted.prefix, place, wait_ms)
-        return WatchRequest(number, wanted.prefix, wanted.after, wait_ms)
+            return Watch(number, key, end, place, True, with_previous, is_new, wait_ms)
+        if wanted.is_for_lock and not self._held:
+            return LockWait(number, wanted.prefix, wanted.after, wait_ms)
+        return watch_of(number, wanted.prefix, place, wait_ms)
 
     def _wait_ms(self, now_us: int) -> int:
         """How long the replica may wait for a change. A lock needs exactly what it asked for."""
@@ -357,7 +355,7 @@ class PendingChanges(PendingRequest):
         if server is None:
             return
         is_other_epoch = answer.reason is RefusalReason.OTHER_EPOCH
-        if answer.reason is RefusalReason.FORBIDDEN:
+        if answer.reason in PERMANENT:
             self.finish(NotDone(refusal_text(server, answer.reason)))
         elif is_other_epoch and theirs is not None and not _is_later(self.wanted.cluster, theirs):
             self._lose(theirs)

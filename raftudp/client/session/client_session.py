@@ -50,6 +50,7 @@ from raftudp.client.session.roster import KnownServer, Roster, Source
 from raftudp.client.session.timers import Deadlines, Timers
 from raftudp.client.session.writes import RECOVERED, RENEWALS, PendingWrite, Writes
 from raftudp.common.quick import new_tuple
+from raftudp.compat.clients import previous_replicas
 from raftudp.congestion.runs import Run
 from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.errors import ClientError, NoAnswer, NotDone
@@ -57,7 +58,6 @@ from raftudp.limits import CLIENT_ID_BYTES_SHOWN, IDENTIFIER_BYTES
 from raftudp.store.commands import Put
 from raftudp.store.keys.commands import PlainPut
 from raftudp.wire.client_messages import (
-    NEW_CLIENT,
     AddressAnswer,
     Answer,
     Ask,
@@ -65,10 +65,10 @@ from raftudp.wire.client_messages import (
     HelloAnswer,
     Part,
     PartsArrived,
-    PartsReceived,
     ReadAnswer,
     Request,
     RequestRefused,
+    SessionOpened,
     StatusAnswer,
     WriteAnswer,
     WriteRefused,
@@ -114,12 +114,13 @@ class Session:
         self._completions: list[Completion] = []
         self._timers = Timers()
         self.roster = Roster(tuple(dict.fromkeys(servers)), places)
-        self._numbers = count(NEW_CLIENT + 1)
+        self._numbers = count(previous_replicas.FIRST_NUMBER)
         self._on_recovery = on_recovery
         self._encode = encode
         self._transport = RequestTransport(
             self._timers, random, body_bytes, self.roster.cluster_at, encode
         )
+        self._transport.is_current = self.roster.is_current
         self._search = LeaderSearch(
             roster=self.roster,
             timers=self._timers,
@@ -224,6 +225,8 @@ class Session:
 
     def receive_answer(self, source: Source, answer: Answer, now_us: int) -> None:
         """Process an authentic answer that is already decoded."""
+        if type(answer) in previous_replicas.CHANGED_ANSWERS:
+            answer = previous_replicas.current_answer(answer)
         server = self._server_of(source, answer)
         if isinstance(answer, HelloAnswer) and answer.is_open:
             self.roster.note_open(source.cluster)
@@ -256,7 +259,13 @@ class Session:
                 if body is not None:
                     self._receive_whole(source, decode_answer(body), now_us)
             case WriteAnswer():
-                self._writes_of(answer.client_id).receive_results(source, answer)
+                writes = self._writes_of(answer.client_id)
+                if server is None or not server.checked_process:
+                    if opened := previous_replicas.opened_session(answer):
+                        writes.receive_session(source, opened)
+                writes.receive_results(source, answer)
+            case SessionOpened():
+                self._writes_of(answer.client_id).receive_session(source, answer)
             case Called():
                 self._writes_of(answer.client_id).receive_call(source, answer)
             case WriteRefused():
@@ -266,7 +275,7 @@ class Session:
                     get = self._requests.by_number.get(result.request)
                     if type(get) is PendingGet:
                         get.receive_value(server, result, applied_index, is_first=place == 0)
-            case PartsArrived() | PartsReceived():
+            case PartsArrived():
                 self._transport.receive_acknowledgement(answer, now_us)
             case RequestRefused():
                 self._receive_refusal(source, answer, now_us)
@@ -282,6 +291,9 @@ class Session:
         self, server: KnownServer | None, source: Source, answer: Answer, now_us: int
     ) -> None:
         """Record what an answer shows about the servers, also if no request waits for it."""
+        if server is not None and isinstance(answer, HelloAnswer | StatusAnswer):
+            if previous_replicas.knows_new_requests(answer):
+                server.checked_process = source.process
         if isinstance(answer, HelloAnswer):
             self._receive_hello(server, source, answer, now_us)
         elif isinstance(answer, AddressAnswer):
@@ -330,14 +342,12 @@ class Session:
 
     def _receive_whole(self, source: Source, answer: Answer, now_us: int) -> None:
         """Process an answer that was received in parts. Parts inside it are ignored."""
-        if not isinstance(answer, Part | PartsArrived | PartsReceived):
+        if not isinstance(answer, Part | PartsArrived):
             self.receive_answer(source, answer, now_us)
 
     def _receive_hello(
         self, server: KnownServer | None, source: Source, answer: HelloAnswer, now_us: int
     ) -> None:
-        if server is not None and getattr(answer, "protocol", 0):
-            server.checked_process = source.process
         if self._search.asked(answer.request) is None or server is None:
             return
         if answer.is_open:

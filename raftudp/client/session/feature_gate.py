@@ -19,12 +19,10 @@ from raftudp.errors import ClientError, NoAnswer, NotDone
 from raftudp.feature_level import FLOOR
 from raftudp.store.commands import Call, Operation, RestoreMachine, level_of
 from raftudp.wire.client_messages import (
-    LEVEL_SEQUENCE,
-    MACHINE_SEQUENCE,
     Action,
     RaiseLevel,
+    SessionOpened,
     StartMachine,
-    WriteResult,
 )
 
 
@@ -42,12 +40,10 @@ class FeatureGate:
         self.has_machine = False
         self._asked: dict[Action, FeatureRequest] = {}
 
-    def learn(self, result: WriteResult) -> None:
-        """Process a result that belongs to no write. It may be the report of the leader."""
-        if result.sequence == LEVEL_SEQUENCE:
-            self.level = max(self.level, result.revision)
-        elif result.sequence == MACHINE_SEQUENCE:
-            self.has_machine = True
+    def learn(self, opened: SessionOpened) -> None:
+        """Process the report of the leader."""
+        self.level = max(self.level, opened.level)
+        self.has_machine |= opened.machine_version is not None
 
     def request_for(self, operation: Operation, submitted_us: int) -> FeatureRequest | None:
         """The request that this write must wait for. None if it can be sent."""

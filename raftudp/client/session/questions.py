@@ -33,7 +33,6 @@ from raftudp.wire.client_messages import (
     BackupBlock,
     GetRequest,
     GetResult,
-    LeaseRequest,
     LongGetResult,
     Read,
     RefusalReason,
@@ -67,8 +66,7 @@ class PendingQuestion(PendingRequest):
         kind, window = REQUESTS[type(message)], None
         if kind.scope is Scope.STORE and server is None:
             # Renewals and their checks have their own windows, so they never wait for others.
-            urgency = type(message) is LeaseRequest and (message.is_renewal, message.is_check)
-            name = (type(message), stale, urgency)
+            name = (type(message), stale)
             window = submission.requests.window_for(name, QUESTIONS_AT_A_TIME)
         super().__init__(submission, kind, server, stale=stale, window=window)
         self._message: Any = message

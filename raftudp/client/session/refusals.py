@@ -17,7 +17,13 @@ RETRY_LATER: Final = frozenset(
     }
 )
 PERMANENT: Final = frozenset(
-    {RefusalReason.INVALID, RefusalReason.TOO_LARGE, RefusalReason.FORBIDDEN}
+    {
+        RefusalReason.INVALID,
+        RefusalReason.TOO_LARGE,
+        RefusalReason.FORBIDDEN,
+        RefusalReason.UNKNOWN_REQUEST,
+        RefusalReason.UNKNOWN,
+    }
 )
 DATA_LOST: Final = frozenset({RefusalReason.QUORUM_LOST, RefusalReason.TOTAL_LOSS})
 NOT_THE_LEADER: Final = frozenset(
@@ -39,8 +45,10 @@ OF_VERSIONS: Final = frozenset(
         RefusalReason.OTHER_MACHINE,
     }
 )
-"""These refusals name a member instead of the leader, and so do their texts."""
+"""These refusals name a member, and so do their texts."""
 TEXTS: Final = {
+    RefusalReason.UNKNOWN: "this client is too old to know the reason. Upgrade it to see why",
+    RefusalReason.UNKNOWN_REQUEST: "its version does not have this request: finish the update",
     RefusalReason.NOT_LEADER: "it is not the leader",
     RefusalReason.NOT_OPEN: (
         "the cluster is not open to clients yet ('status' shows what to do if that lasts)"

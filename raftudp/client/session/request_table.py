@@ -41,20 +41,22 @@ class RequestKind(NamedTuple):
 
 
 REQUESTS: Final[dict[type[wire.Request], RequestKind]] = {
-    wire.Write: RequestKind((wire.WriteAnswer, wire.Called), Receiver.LEADER, Scope.STORE),
+    wire.Write: RequestKind(
+        (wire.WriteAnswer, wire.SessionOpened, wire.Called), Receiver.LEADER, Scope.STORE
+    ),
     wire.Read: RequestKind((wire.ReadAnswer,), Receiver.LEADER, Scope.STORE),
     wire.Ask: RequestKind((wire.AskAnswer,), Receiver.LEADER, Scope.STORE),
     wire.LifetimeRequest: RequestKind((wire.LifetimeAnswer,), Receiver.LEADER, Scope.STORE),
     wire.Backup: RequestKind((wire.BackupBlock,), Receiver.LEADER, Scope.STORE),
-    wire.WatchRequest: RequestKind((wire.WatchPage, wire.LockTurn), Receiver.ANY, Scope.STORE),
-    wire.ContinueWatch: RequestKind((wire.WatchPage,), Receiver.ANY, Scope.STORE),
+    wire.BackupSaved: RequestKind((wire.BackupNoted,), Receiver.LEADER, Scope.STORE),
+    wire.Watch: RequestKind((wire.WatchPage, wire.EventsAnswer), Receiver.ANY, Scope.STORE),
+    wire.LockWait: RequestKind((wire.LockTurn, wire.WatchPage), Receiver.ANY, Scope.STORE),
     wire.RangePages: RequestKind((wire.RangePage,), Receiver.LEADER, Scope.STORE),
     wire.TxnRequest: RequestKind((wire.TxnAnswer,), Receiver.LEADER, Scope.STORE),
-    wire.LeaseRequest: RequestKind(
-        (wire.LeaseAnswer, wire.RenewalAnswer), Receiver.LEADER, Scope.STORE
-    ),
+    wire.LeaseRequest: RequestKind((wire.LeaseAnswer,), Receiver.LEADER, Scope.STORE),
+    wire.LeaseCheck: RequestKind((wire.LeaseAnswer,), Receiver.LEADER, Scope.STORE),
+    wire.RenewLeases: RequestKind((wire.RenewalAnswer,), Receiver.LEADER, Scope.STORE),
     wire.LeasesRequest: RequestKind((wire.LeasesAnswer,), Receiver.LEADER, Scope.STORE),
-    wire.EventsRequest: RequestKind((wire.EventsAnswer,), Receiver.ANY, Scope.STORE),
     wire.Hello: RequestKind((wire.HelloAnswer,), Receiver.ANY, Scope.MEMBER),
     wire.AddressRequest: RequestKind((wire.AddressAnswer,), Receiver.ANY, Scope.MEMBER),
     wire.DigestRequest: RequestKind((wire.DigestAnswer,), Receiver.ANY, Scope.MEMBER),

@@ -10,14 +10,16 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raftudp.client.session.request_table import SCOPES, Scope
 from raftudp.client.session.timers import Timer, Timers
+from raftudp.compat.clients import previous_replicas
+from raftudp.compat.clients.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged
 from raftudp.congestion.path import NEVER
 from raftudp.congestion.runs import Run
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.limits import TRANSFER_BYTES_PER_PEER_MAXIMUM, TRANSFER_SILENCE_US
-from raftudp.wire.client_messages import PACED, Part, PartsArrived, PartsReceived, Request
+from raftudp.wire.client_messages import Part, PartsArrived, Request
 from raftudp.wire.codec import encode_request
 from raftudp.wire.part_sender import OutgoingParts, PartSender
-from raftudp.wire.parts import PartReceiver, Unacknowledged, first_part
+from raftudp.wire.parts import first_part
 
 if TYPE_CHECKING:
     from raftudp.compat.replicas.pulled_parts import PulledParts
@@ -123,11 +125,13 @@ class RequestTransport:
         `cluster_at` returns the cluster that a request to this server must name.
         """
         self._encode = encode
+        self.is_current: Callable[[str], bool] = lambda _server: False
+        """Whether a server is known to have all requests of this version. The session sets it."""
         self._timers = timers
         self._random = random
         self.body_bytes = body_bytes
         self._cluster_at = cluster_at
-        self._numbers: Iterator[int] = count(PACED + 1)
+        self._numbers: Iterator[int] = count(FIRST_TRANSFER + 1)
         self._out: list[Outgoing] = []
         self._senders: dict[str, PartSender] = {}
         """By server. They are kept when they are idle, because they know the path."""
@@ -138,7 +142,7 @@ class RequestTransport:
         self._unacknowledged: Unacknowledged[tuple[str, bytes]] = Unacknowledged()
         """By server and process."""
         self._latest_parts: dict[str, tuple[int, bool]] = {}
-        """By server: when its latest part arrived, and whether that was `PACED`."""
+        """By server: when its latest part arrived, and whether that was paced."""
 
     def take_outgoing(self, now_us: int) -> list[Outgoing]:
         """The messages to send now: small requests, acknowledgements, and then parts."""
@@ -168,10 +172,12 @@ class RequestTransport:
 
         `cluster` is the cluster in the envelope, if it is not the session's own cluster.
         """
-        body = self._encode(request)
         budget = self.body_bytes(server)
         if cluster is None and SCOPES[type(request)] is Scope.STORE:
             cluster = self._cluster_at(server)
+        if type(request) in previous_replicas.NEW_REQUESTS and not self.is_current(server):
+            request = previous_replicas.previous_request(request)
+        body = self._encode(request)
         if len(body) <= budget:
             self._out.append(Outgoing(server, body, cluster, request))
             return Delivery(now_us)
@@ -188,7 +194,7 @@ class RequestTransport:
             for old, new in sender.resize(body_bytes, self._numbers.__next__, now_us).items():
                 self._clusters[new] = self._clusters.pop(old)
 
-    def receive_acknowledgement(self, answer: PartsArrived | PartsReceived, now_us: int) -> None:
+    def receive_acknowledgement(self, answer: PartsArrived, now_us: int) -> None:
         """Process an acknowledgement of parts. A server may be known at several addresses, but only
         one sender has each transfer.
         """
@@ -235,7 +241,7 @@ class RequestTransport:
         Raises DecodeError if they contradict earlier ones.
         """
         body, part = self._receiver.receive(process, parts, now_us), first_part(parts)
-        is_paced = part.transfer >= PACED
+        is_paced = part.transfer >= FIRST_TRANSFER
         self._latest_parts[server] = (now_us, is_paced)
         if is_paced:
             self._unacknowledged.add((server, process), part.transfer, len(part.data), now_us)

@@ -116,6 +116,8 @@ class Roster:
             server.unanswered_count = 0
             server.told_cluster = source.cluster
             server.name = source.identity.name
+            if server.checked_process != source.process:
+                server.checked_process = None
             if refusal is not None:
                 self._note(server, refusal)
         return refusal is None
@@ -166,6 +168,11 @@ class Roster:
         """
         server = self.servers.get(address)
         return self.cluster or (None if server is None else server.told_cluster)
+
+    def is_current(self, address: str) -> bool:
+        """Whether the server has all requests of this version. A silent one may have gone back."""
+        server = self.servers.get(address)
+        return bool(server and server.checked_process and not server.unanswered_count)
 
     def handle_hello(self, server: KnownServer, source: Source, answer: HelloAnswer) -> bool:
         """Process the answer to a Hello. Returns True if the server's process is a new one."""

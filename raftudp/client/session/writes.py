@@ -603,8 +603,13 @@ class Writes:
                 if place == 0 and server is not None:  # the others waited as long
                     self._note_round_trip(write, server)
                 self._take_result(write, result)
-            elif session is self._current:
-                self._gate.learn(result)
+
+    def receive_session(self, source: Source, answer: messages.SessionOpened) -> None:
+        """Process the result of an OpenSession."""
+        if answer.client_id == self._current.client_id:
+            self._gate.learn(answer)
+        result = WriteResult(0, Outcome.DONE, answer.opened_at)
+        self.receive_results(source, messages.WriteAnswer(answer.client_id, (result,)))
 
     def _note_round_trip(self, write: PendingWrite, server: KnownServer) -> None:
         """Record the round-trip time, if no other server was asked."""

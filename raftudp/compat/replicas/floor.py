@@ -100,7 +100,7 @@ class _Raise(FeatureRequest):
     """It waits for a member that is down, until its writes end."""
 
     def _act_on_refusal(self, server: KnownServer, answer: RequestRefused, now_us: int) -> None:
-        member = answer.leader.name
+        member = answer.member.name if answer.member else ""
         if answer.reason is RefusalReason.NOT_SUPPORTED:
             self._fail(too_old_text(member or "a member"))
         elif answer.reason is RefusalReason.VERSION_UNKNOWN:

@@ -78,4 +78,7 @@ class OldReplicas:
 def _works_anywhere(request: PendingRequest) -> bool:
     if isinstance(request, PendingAction):
         return not isinstance(request.action, wire.RaiseLevel | wire.StartMachine)
-    return request.kind.scope is not Scope.STORE or request.kind is REQUESTS[wire.Backup]
+    return request.kind.scope is not Scope.STORE or request.kind in (
+        REQUESTS[wire.Backup],
+        REQUESTS[wire.BackupSaved],
+    )

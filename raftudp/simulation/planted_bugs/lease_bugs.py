@@ -20,7 +20,7 @@ from raftudp.store.commands import Delete, ExpireLease, Operation, Outcome
 from raftudp.store.keys.executor import KeyspaceExecutor
 from raftudp.store.short_commands import ShortCommand
 from raftudp.store.work import Steps
-from raftudp.wire.client_messages import LeaseRequest, LeasesRequest, LifetimeRequest
+from raftudp.wire.client_messages import LeaseRequest, LeasesRequest, LifetimeRequest, RenewLeases
 
 _begin = LeaseExpiry._begin
 _receive = LockProgress.receive
@@ -109,14 +109,14 @@ def _renew_anyway(self: SharedLeaseExpiry, name: bytes, now_us: int) -> int | No
 def _answer_at_once(
     self: Reads,
     origin: Origin,
-    request: LifetimeRequest | LeaseRequest | LeasesRequest,
+    request: LifetimeRequest | LeaseRequest | LeasesRequest | RenewLeases,
     now_us: int,
 ) -> None:
     """A leader answers a renewal at once. It does not step down without a majority either, so it
     goes on while its successor counts. The successor adds no extra second, which would hide most
     of that.
     """
-    if isinstance(request, LeaseRequest) and request.is_renewal:
+    if isinstance(request, RenewLeases):
         expiry = self._keyspace.expiry
         if answer := expiry.finish_renewal(expiry.begin_renewal(request, now_us), now_us):
             self._responses.add(origin, answer)

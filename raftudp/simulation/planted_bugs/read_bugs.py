@@ -14,7 +14,7 @@ from raftudp.consensus.vocabulary import Role, ServerId
 from raftudp.replica.read_requests import Reads
 from raftudp.replica.received import Origin
 from raftudp.simulation.planted_bugs.planting import SHORT, also, bug, replaces
-from raftudp.wire.client_messages import List, Read
+from raftudp.wire.client_messages import RangePages, Read
 
 _confirmed = reading.confirmed
 _take_response = replication.handle_response
@@ -108,7 +108,7 @@ def _check_term_unless_leader(self: Server, term: int, now_us: int, or_lower: bo
 @bug("stale-answer", ["stale read"])
 @replaces(Reads, "receive")
 def _receive_as_stale(
-    self: Reads, origin: Origin, request: Read | List, is_empty: bool, now_us: int
+    self: Reads, origin: Origin, request: Read | RangePages, is_empty: bool, now_us: int
 ) -> None:
     """A replica answers linearizable reads from its own store at once."""
     _receive(self, origin, request._replace(stale=True), is_empty, now_us)
