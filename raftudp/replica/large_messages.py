@@ -11,7 +11,6 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from raftudp.common.quick import new_tuple
-from raftudp.compat.clients.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged
 from raftudp.congestion.path import NEVER
 from raftudp.congestion.runs import Run, piece_of
 from raftudp.congestion.shared_uplink import SharedUplink
@@ -29,7 +28,7 @@ from raftudp.store.work import BYTES_PER_KEY, work_of
 from raftudp.wire.client_messages import Part, PartsArrived, RequestRefused
 from raftudp.wire.codec import encode_answer
 from raftudp.wire.part_sender import PartSender
-from raftudp.wire.parts import first_part
+from raftudp.wire.parts import PartReceiver, Unacknowledged, first_part
 
 ANSWERED_US: Final = 1_000_000
 """For so long after a large answer has arrived, the same request gets no second one. The client has
@@ -98,14 +97,22 @@ class LargeMessages:
     """All messages that one replica sends and receives in parts."""
 
     def __init__(
-        self, responses: ResponseBatcher, body_bytes: Callable[[Origin], int], budget: WorkBudget
+        self,
+        responses: ResponseBatcher,
+        body_bytes: Callable[[Origin], int],
+        budget: WorkBudget,
+        *,
+        receiver: PartReceiver,
+        unacknowledged: Unacknowledged[Origin],
+        first_transfer: int,
     ) -> None:
         """`body_bytes` returns the largest encoded message in a datagram to a client."""
         self._responses = responses
         self._budget = budget
         self._body_bytes = body_bytes
-        self._receiver = PartReceiver()
-        self._unacknowledged: Unacknowledged[Origin] = Unacknowledged()
+        self._receiver = receiver
+        self._unacknowledged = unacknowledged
+        self._first_transfer = first_transfer
         self._clients: OrderedDict[bytes, _Client] = OrderedDict()
         """By process. The one that was used last comes last."""
         self._timers: list[tuple[int, bytes]] = []
@@ -261,7 +268,7 @@ class LargeMessages:
         """The number of a new transfer. The time keeps it unique when this process starts another
         instance.
         """
-        self._transfer = max(self._transfer + 1, FIRST_TRANSFER + now_us)
+        self._transfer = max(self._transfer + 1, self._first_transfer + now_us)
         return self._transfer
 
     def _add(self, client: _Client, requests: Sequence[int], body: bytes, now_us: int) -> None:

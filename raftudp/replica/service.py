@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from typing import Final, TypeAlias, assert_never
 
 from raftudp.compat.clients.door import TRANSLATED, Door, translate_answers, with_plain_number
+from raftudp.compat.clients.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged
 from raftudp.congestion.runs import Run
 from raftudp.consensus.inputs import Input
 from raftudp.consensus.outputs import Proposal, ReadGrant, ServerStatus
@@ -148,7 +149,14 @@ class ClientService:
         self._responses = ResponseBatcher(body_bytes)
         self.reports: list[RequestReport] = []
         """Failed and slow requests, for the log. The caller empties the list."""
-        self.large_messages = LargeMessages(self._responses, body_bytes, budget)
+        self.large_messages = LargeMessages(
+            self._responses,
+            body_bytes,
+            budget,
+            receiver=PartReceiver(),
+            unacknowledged=Unacknowledged(),
+            first_transfer=FIRST_TRANSFER,
+        )
         self._make_handlers(backups, data_limit, time_of_day_us)
         self.administration = Administration(
             random_bytes, state_machine, self._responses, self.reports, self._keyspace.advance_for

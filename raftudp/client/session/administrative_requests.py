@@ -207,8 +207,8 @@ class PendingAction(PendingRequest):
 
     def _act_on_refusal(self, server: KnownServer, answer: RequestRefused, now_us: int) -> None:
         """Ask again if that can help."""
-        _, reason, hint = answer
-        text = refusal_text(server, reason, hint.name)
+        _, reason, hint, member = answer
+        text = refusal_text(server, reason, member.name if member else "")
         self.renumber()
         if not self._may_repeat():
             self._fail(text)

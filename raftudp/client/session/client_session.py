@@ -248,7 +248,7 @@ class Session:
             self._served(source)
         self._dispatch(server, source, answer, now_us)
 
-    def _dispatch(
+    def _dispatch(  # noqa: C901, PLR0912  # one case for each answer
         self, server: KnownServer | None, source: Source, answer: Answer, now_us: int
     ) -> None:
         """Give an answer to its request. Only answers without a number in `pending` have a case."""
