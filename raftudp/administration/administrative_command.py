@@ -18,12 +18,11 @@ from raftudp.diagnosis.environment import places_of, programs_directory
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Case
 from raftudp.diagnosis.judgement import judge
-from raftudp.diagnosis.level_figure import outdated
 from raftudp.diagnosis.plans import Plan
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.errors import ClientError, NameNotResolved, OutcomeUnknown
 from raftudp.marker.content import Marker, MarkerContent, MarkerState
-from raftudp.wire.client_messages import DiagnosisAnswer, StatusAnswer
+from raftudp.wire.client_messages import StatusAnswer
 
 TIMEOUT_S: Final = 60.0
 OPEN_AGAIN_TIMEOUT_S: Final = 5.0
@@ -31,8 +30,6 @@ OPEN_AGAIN_TIMEOUT_S: Final = 5.0
 ASK_TIMEOUT_S: Final = 1.5
 """Enough for a round trip of one second."""
 PAUSE_S: Final = 0.1
-_VERY_OLD: Final = ("0.1.", "0.2.")
-"""These versions may not answer the question for a diagnosis."""
 
 Confirm: TypeAlias = Callable[[bytes, Sequence[str]], None]
 """Shows lines that say what will be done, and returns only if the administrator confirms it with
@@ -55,11 +52,6 @@ class Replicas(Protocol):
 
     def recover_epoch(self, server: str, cluster: Cluster, *, timeout: float) -> Administered:
         """Make a surviving server continue alone, in a new recovery epoch."""
-
-    def ask_diagnosis(
-        self, servers: Iterable[str], *, timeout: float
-    ) -> Mapping[str, DiagnosisAnswer]:
-        """What these servers know about themselves; those that are silent are left out."""
 
     def raise_feature_level(self, *, timeout: float) -> Administered:
         """Make the leader raise the log's feature level to the newest one."""
@@ -203,29 +195,18 @@ class AdministrativeCommand:
         # Another run was faster, and the leader may have written the members already.
         return found is not None and found._replace(current_members=()) == changed
 
-    def _outdated(self) -> list[str]:
-        """The names of the servers that answer, and don't support the newest feature level."""
-        answers, expected = self._ask(self._expected), dict(self._expected)
-        names = {one.address: one.name for a in answers.values() for one in a.membership.members}
-        names |= {address: name for name, address in self._expected}
-        answering = [at for at, name in names.items() if name in answers or name not in expected]
-        diagnoses = self._replicas.ask_diagnosis(answering, timeout=ASK_TIMEOUT_S)
-        old = {name for name, answer in answers.items() if answer.version.startswith(_VERY_OLD)}
-        return sorted(old | {names[address] for address in outdated(diagnoses)})
-
-    def _keep_revisions_rising(self, cluster: Cluster, reached: str) -> tuple[str, ...]:
+    def _keep_revisions_rising(self, cluster: Cluster, reached: str) -> None:
         """Raise the feature level of a cluster that has lost writes, before it is opened. Its
-        leader then gives out no revision again. Returns a notice if that would shut out a server.
+        leader then gives out no revision again. A leader of the previous release must be asked.
         """
-        while not (old := self._outdated()):
+        while True:
             try:
                 self._replicas.raise_feature_level(timeout=ASK_TIMEOUT_S)
             except ClientError as error:
                 if not self._pause():
                     raise self._not_open(cluster, reached, "is not", error) from None
             else:
-                return ()
-        return (str(advice.REVISIONS_REPEAT.found(servers=old)),)
+                return
 
     def _not_open(
         self, cluster: Cluster, reached: str, state: str, error: ClientError

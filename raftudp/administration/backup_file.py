@@ -10,33 +10,28 @@ from __future__ import annotations
 import codecs
 import json
 import zlib
-from bisect import bisect_right
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from types import MappingProxyType
 from typing import BinaryIO, Final, NamedTuple, Protocol
 
 from raftudp.administration.backup_places import BackupSource, Destination
-from raftudp.compat.levels import KEYSPACE, ONE_REVISION
-from raftudp.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
+from raftudp.compat.data import backups
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.snapshots import SnapshotDecoder
 from raftudp.errors import BackupError, DecodeError
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import KIB, RESERVED_PREFIX
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.leases import lease_from
-from raftudp.store.keys.records import KeyValue, head_bytes, key_value_of
+from raftudp.store.keys.records import KeyValue, key_value_of
 from raftudp.store.keys.shared_leases import lease_id
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
 from raftudp.store.slices import MachineSlice, RevisionsSlice, SharedLeasesSlice, Slice
 from raftudp.version import __version__
 
-_FORMAT_LEVELS: Final = (0, KEYSPACE, ONE_REVISION)
-"""The feature levels at which the formats 1, 2 and 3 begin. So older versions can restore a backup
-while its cluster could still go back to them, and else say clearly why they can't.
-"""
-FORMAT: Final = len(_FORMAT_LEVELS)
-"""The highest one that this version reads."""
+FORMAT: Final = backups.format_at(LEVEL_SUPPORTED)
+"""The highest format that this version reads."""
 _NAME: Final = "raftudp_backup"
 FIRST_BYTES: Final = f'{{"{_NAME}":'.encode()
 """Every backup begins with these."""
@@ -111,15 +106,13 @@ class BackupFacts(NamedTuple):
     level: int = 0
     """The feature level of the cluster."""
     revision: int = 0
-    """The cluster's current revision. Below the feature level `KEYSPACE` it is `index`."""
+    """The cluster's current revision."""
     ttls_ms: Mapping[bytes, int] = MappingProxyType({})
     """The keys that have a time to live of their own."""
     leases: Mapping[int, int] = MappingProxyType({})
     """The time to live of each lease in milliseconds, by its ID."""
     latest_token: int = 0
     """The latest fencing token; 0 if there is none."""
-    has_large_keys: bool = False
-    """Whether a key or value exceeds the limits of version 0.5.0."""
     etcd: EtcdFacts | None = None
     """For a snapshot of etcd. It has no `made_at`, `cluster`, `index` and `term`."""
 
@@ -221,7 +214,7 @@ class BackupWriter:
 
     def _write_line(self, level: int) -> None:
         facts: dict[str, object] = {
-            _NAME: bisect_right(_FORMAT_LEVELS, level),
+            _NAME: backups.format_at(level),
             "made_at": self._made_at,
             "made_by": __version__,
         }
@@ -268,13 +261,11 @@ class _Contents:
         self._revision = 0
         self._ttls_ms: dict[bytes, int] = {}
         self._leases: dict[int, int] = {}
-        self._has_large_keys = False
 
     def add(self, taken: Slice) -> None:
         """Add the next slice."""
         if isinstance(taken, RecordsSlice):
             self._keys += len(taken.keys)
-            self._has_large_keys |= _has_large_keys(taken)
         elif isinstance(taken, LeasesSlice):
             for key, record in zip(taken.keys, taken.records, strict=True):
                 self._ttls_ms[key] = lease_from(record).ttl_ms
@@ -306,19 +297,11 @@ class _Contents:
             size_bytes,
             self._machine,
             head.level,
-            self._revision if head.level >= KEYSPACE else head.index,
+            backups.revision_at(head.level, head.index, self._revision),
             self._ttls_ms,
             self._leases,
             self._latest_token,
-            self._has_large_keys,
         )
-
-
-def _has_large_keys(taken: RecordsSlice) -> bool:
-    return max(map(len, taken.keys), default=0) > KEY_BYTES_OLD or (
-        max(map(len, taken.records), default=0) > VALUE_BYTES_OLD
-        and any(len(record) - head_bytes(record) > VALUE_BYTES_OLD for record in taken.records)
-    )
 
 
 def verify(path: BackupSource) -> BackupFacts:

@@ -136,13 +136,12 @@ class _Creation(AdministrativeCommand):
         if content.state is not MarkerState.CREATING:
             return self._reopen(content)
         self._join_members(content)
-        notices: tuple[str, ...] = ()
         if content.cluster.epoch > FIRST_EPOCH:
-            notices = self._keep_revisions_rising(content.cluster, "created")
+            self._keep_revisions_rising(content.cluster, "created")
         self._mark_created(content)
         self._say("the cluster is created; opening it to clients")
         self._open(content.cluster, "created")
-        notices += self._risks()
+        notices = self._risks()
         if self._replaces_lost:
             notices += (OTHER_CLIENTS, str(advice.REPLACED.found(self._site)))
         return CreatedCluster(content.cluster, is_new=True, notices=notices)
@@ -265,7 +264,6 @@ class _Creation(AdministrativeCommand):
         confirm(lost, self._confirmation_lines(content))
         # In a later recovery epoch than the first, revisions begin above those of the lost cluster.
         epoch = content.cluster.epoch + (content.state is not MarkerState.CREATING)
-        epoch = FIRST_EPOCH if self._outdated() else epoch
         fresh = self._new_content(self._require_all_empty(content), epoch)
         if not self._marker.replace(content, fresh):
             return self._earlier()

@@ -18,8 +18,7 @@ from raftudp.administration.backup_file import BackupFacts, SavedKey
 from raftudp.client.requests import ConditionalChange
 from raftudp.client.results import Administered, Found
 from raftudp.common.login_record import decode_logins, encode_logins
-from raftudp.compat.levels import KEYSPACE, ONE_REVISION
-from raftudp.errors import BackupError, ClientError, NotDone
+from raftudp.errors import BackupError, ClientError
 from raftudp.limits import ACCESS_PREFIX, LOGIN_RECORD_PREFIX
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.records import KeyValue, checksum_with
@@ -100,8 +99,7 @@ class Loader:
         self._revision_minimum: Final = 0 if self.is_same_cluster else facts.revision + lead
         self._target = target
         self._settings = settings
-        self._level: int | None = None
-        """A feature level that the cluster is known to have. None before `raise_revisions`."""
+        self._has_raised = False
         self._checksum = 0
         """Of the keys of etcd's snapshot, when `_changes` has seen them all."""
 
@@ -120,19 +118,21 @@ class Loader:
         """Let revisions continue above all that the backup's cluster gave out. This can't be
         undone. A second call does nothing.
 
-        Raises BackupError if a member is too old for the keys of the backup.
+        Raises BackupError if the cluster can't get the feature level.
         """
-        if self._level is not None:
+        if self._has_raised:
             return
         target, timeout_s = self._target, self._settings.timeout_s
         try:
             target.raise_feature_level(timeout=min(timeout_s, LEVEL_TIMEOUT_S))
         except ClientError as error:
-            self._level = self._use_older_level(error)
-        else:
-            if self._revision_minimum:
-                self._advance(timeout_s)
-            self._level = ONE_REVISION
+            raise BackupError(
+                "No key was restored: the cluster can't get the feature level that a restore needs"
+                f" ({error.without_advice}). Run the same command again when that is solved."
+            ) from None
+        if self._revision_minimum:
+            self._advance(timeout_s)
+        self._has_raised = True
 
     def _advance(self, timeout_s: float) -> None:
         """The old cluster may have been recovered after the backup. That puts revisions ahead of
@@ -141,34 +141,6 @@ class Loader:
         reached = self._target.advance_revision(self._revision_minimum, timeout=timeout_s)
         ahead = STEP * (self.facts.cluster.epoch + 1)
         self._target.advance_revision(reached + ahead, timeout=timeout_s)
-
-    def _use_older_level(self, why: ClientError) -> int:
-        """Do what the members support. Returns that level."""
-        facts, timeout_s = self.facts, min(self._settings.timeout_s, LEVEL_TIMEOUT_S)
-        if facts.etcd is not None:
-            raise BackupError(
-                f"No key was restored: keys can keep etcd's revisions only from feature level"
-                f" {ONE_REVISION} on, and the cluster can't get it yet ({why.without_advice}). Run"
-                " the same command again when all members are up and run this version."
-            )
-        if facts.has_large_keys:
-            raise _too_old("keys or values that are too large for version 0.5.0", why)
-        if self.is_same_cluster:
-            return min(facts.level, KEYSPACE)
-        try:
-            self._advance(timeout_s)
-        except NotDone as error:
-            if facts.leases:
-                raise _too_old("leases", error) from None
-            level, where = 0, ""
-        else:
-            level, where = KEYSPACE, " outside of etcd's API"
-        self._settings.progress(
-            f"Revisions{where} may be lower than in the old cluster, and keys may lose their"
-            f" versions ({why.without_advice}). To avoid that, run the same command again when all"
-            " members run this version."
-        )
-        return level
 
     def write(self, pairs: Callable[[], Iterable[Pair]]) -> Iterator[bytes]:
         """Give each key what the backup has. `pairs` may be called twice. Yields the keys that were
@@ -239,9 +211,7 @@ class Loader:
         )
 
     def _change(self, present: SavedKey | None, wanted: SavedKey | None) -> ConditionalChange:
-        change = change_of(present, wanted)._replace(keeps_revision=self.facts.etcd is not None)
-        level = ONE_REVISION if change.ttl_ms else KEYSPACE
-        return change if (self._level or 0) >= level else change._replace(restored=None)
+        return change_of(present, wanted)._replace(keeps_revision=self.facts.etcd is not None)
 
 
 def _merges(conflicts: Iterable[tuple[ConditionalChange, Found]]) -> Iterator[ConditionalChange]:
@@ -251,10 +221,3 @@ def _merges(conflicts: Iterable[tuple[ConditionalChange, Found]]) -> Iterator[Co
             present = instead.item.value
             if (merged := merged_access(change.key, present, change.after)) != present:
                 yield ConditionalChange(change.key, present, merged)
-
-
-def _too_old(what: str, why: ClientError) -> BackupError:
-    return BackupError(
-        f"No key was restored: the backup has {what}, and the cluster can't store them yet"
-        f" ({why.without_advice}). Run the same command again when all members run this version."
-    )

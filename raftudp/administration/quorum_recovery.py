@@ -265,7 +265,7 @@ class _Recovery(AdministrativeCommand):
                 epoch = content.cluster.epoch
                 raise self._refusal(advice.RECOVERY_TIMEOUT, survivor=member.name, epoch=epoch)
         try:
-            notices = self._keep_revisions_rising(content.cluster, "recovered")
+            self._keep_revisions_rising(content.cluster, "recovered")
         except ClientError:
             # If the new epoch has lost its quorum too, it can never be opened. Only a new recovery
             # helps then, and the marker file must not demand that this one is finished first.
@@ -276,7 +276,7 @@ class _Recovery(AdministrativeCommand):
             raise self._marker_changed()
         self._say("opening the cluster to clients")
         self._open(content.cluster, "recovered")
-        notices += self._notices(member.name)
+        notices = self._notices(member.name)
         return Recovered(content.cluster, member.name, is_new=True, notices=notices)
 
     def _notices(self, survivor: str) -> tuple[str, ...]:

@@ -89,9 +89,6 @@ def etcd(
     The server keeps no data, and any number of them can run. The name of a token and the token are
     etcd's user and password: `administrator` with the token in --token-file, or one from `raftudp
     access add`. The server reads its files again when they change.
-
-    The server raises the feature level of the cluster. After that, replicas can't go back to
-    version 0.4.
     """
     if tls_client_ca_file is not None and options["tls_certificate_file"] is None:
         raise WrongSettings("--tls-client-ca-file needs --tls-certificate-file and --tls-key-file")

@@ -9,7 +9,7 @@ Reading order:
 - `pending`: requests that wait for an answer. Their kinds are in `questions`, `range_reads`,
   `change_requests` and `administrative_requests`
 - `window`: when requests are sent and repeated while replicas are busy
-- `writes`: each write runs exactly once; `feature_gate`: writes that older versions do not know
+- `writes`: each write runs exactly once; `feature_gate`: writes that need a feature level
 - `request_transport`: sends requests and receives answers, also those that are too large for one
   datagram
 - `fast_path`: a shorter way for one small request

@@ -232,7 +232,7 @@ class AsyncClient(ClientBase):
         """The value and revision of `key`; None if it is absent. See `Client.get`."""
         if revision is not None:
             wanted = calls.get_at(key, revision, stale=stale)
-            return calls.item_at(wanted, await self._call(wanted, Listing, timeout))
+            return calls.item_at(await self._call(wanted, Listing, timeout))
         return (await self._call(calls.get(key, stale=stale), Found, timeout)).item
 
     async def delete(

@@ -69,7 +69,7 @@ LOCK_TTL_S: Final = 10.0
 TIMEOUT_S_MAXIMUM: Final = 1e9
 """Infinity means the same: 30 years."""
 DIAGNOSIS_TIMEOUT_S: Final = 0.3
-"""Older versions don't answer. The others do at once."""
+"""A running replica answers at once."""
 STATUS_TIMEOUT_S: Final = 1.0
 """`status` is mostly called when a server is down, so it must not wait long."""
 MEMBER_TIMEOUT_S: Final = 20.0
@@ -212,9 +212,9 @@ def get_at(key: str | bytes, revision: int, *, stale: bool) -> ListKeys:
     return ListKeys(wanted.key, None, 1, stale, revision=_revision(revision), is_one_key=True)
 
 
-def item_at(wanted: ListKeys, listing: Listing) -> Item | None:
+def item_at(listing: Listing) -> Item | None:
     """The result of that request."""
-    return next((item for item in listing.items if item.key == wanted.prefix), None)
+    return next(iter(listing.items), None)
 
 
 def _revision(revision: object) -> int:

@@ -251,7 +251,7 @@ class Client(ClientBase):
         """
         if revision is not None:
             wanted = calls.get_at(key, revision, stale=stale)
-            return calls.item_at(wanted, self._call(wanted, Listing, timeout))
+            return calls.item_at(self._call(wanted, Listing, timeout))
         return self._call(calls.get(key, stale=stale), Found, timeout).item
 
     def delete(
@@ -560,8 +560,7 @@ class Client(ClientBase):
         long distance, that is much faster than asking for each one.
 
         To page through one moment, pass the `revision` of the first page with each later `after`.
-        That raises Compacted if the history has lost it. A replica of version 0.5.0 or older gives
-        its present keys instead, so the page has another revision.
+        That raises Compacted if the history has lost it.
         """
         return self._call(
             calls.read_page(prefix, after, server, limit, size_bytes, revision=revision),
@@ -661,7 +660,7 @@ class Client(ClientBase):
         self, servers: Iterable[str], *, timeout: float = DIAGNOSIS_TIMEOUT_S
     ) -> Mapping[str, DiagnosisAnswer]:
         """What these servers, given as `HOST:PORT`, know about their machines and connections.
-        Older versions don't answer.
+        Servers that don't answer are left out.
         """
         questions = calls.to_each(servers, DiagnosisRequest(0), timeout)
         return calls.answers(self._ask_servers(questions), DiagnosisAnswer)
@@ -675,7 +674,7 @@ class Client(ClientBase):
         timeout: float = DIAGNOSIS_TIMEOUT_S,
     ) -> Mapping[str, HistoryAnswer]:
         """The latest events of these servers, by `HOST:PORT`, and their log entries up to
-        `last_index`. Older versions don't answer.
+        `last_index`. Servers that don't answer are left out.
         """
         questions = calls.to_each(servers, HistoryRequest(0, last_index, entries_maximum), timeout)
         return calls.answers(self._ask_servers(questions), HistoryAnswer)
@@ -814,7 +813,7 @@ class Client(ClientBase):
         return self._call(operation, Administered, timeout)
 
     found_cluster = create_cluster
-    """The name of `create_cluster` up to version 0.3."""
+    """The earlier name of `create_cluster`."""
 
     def recover_epoch(self, server: str, cluster: Cluster, *, timeout: float) -> Administered:
         """Tell one server, by `HOST:PORT`, to continue alone in a new recovery epoch. Use

@@ -40,7 +40,7 @@ class RunningUp(NamedTuple):
 
     connection: Connection
     gateway_url: str = ""
-    """Empty if it has no gateway, or is of version 0.6.0 or older."""
+    """Empty if it has no gateway, or its file does not say."""
     token_file: str = ""
 
 

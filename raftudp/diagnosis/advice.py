@@ -102,7 +102,22 @@ REMOVED = Case(
 CATCHING_UP = Case(
     "catching-up", "{servers} is not ready, because it is catching up: it can't vote yet."
 )
-TOO_OLD = Case(
+ROLLOUT_STOPPED = Case(
+    "peers-too-old",
+    "The upgrade has stopped: {servers} can't join, because other members run a version before"
+    " {previous}.",
+    "Don't restart the others now. Install {previous} first: on {servers}, and then on the others,"
+    " one at a time. See raftudp/docs/upgrading.md#from-an-older-release.",
+    is_urgent=True,
+)
+CLUSTER_OUTDATED = Case(
+    "",
+    "This version of raftudp can't read or write keys, because {servers} {servers:runs|run} a"
+    " version before {previous}.",
+    "Install {previous} on all replicas first. See"
+    " raftudp/docs/upgrading.md#from-an-older-release.",
+)
+MEMBER_OUTDATED = Case(
     "catching-up",
     "{servers} runs version {version}, and the leader {newer}.",
     "If {servers} does not become ready, it is too old for the data of this cluster: update it.",
@@ -429,11 +444,10 @@ INIT_OTHER_CLUSTER = Case(
 OPEN_TIMEOUT = Case(
     "", "The cluster {ours} is {reached}, but {state} open to clients yet ({why}).", RUN_AGAIN
 )
-REVISIONS_REPEAT = Case(
+EPOCH_NEEDS_FLOOR = Case(
     "",
-    "New writes can get the revisions of lost ones, because {servers} {servers:runs|run} version"
-    " 0.5.0 or older.",
-    "Restart the programs that remember revisions.",
+    "Nothing was changed: {servers} {servers:runs|run} a version before {previous}.",
+    "Run this command with raftudp {previous}, or with the version of {servers}.",
 )
 
 # -- why `recover` refuses -------------------------------------------------------------------------

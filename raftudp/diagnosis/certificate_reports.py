@@ -30,7 +30,7 @@ class CertificateReport(NamedTuple):
 
 
 class RefusedFile(NamedTuple):
-    """A file that a running server can't use. Version 0.6.0 ignores these reports."""
+    """A file that a running server can't use."""
 
     file: str
     """The label of the metric, such as `users_file`."""

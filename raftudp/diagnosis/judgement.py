@@ -10,7 +10,7 @@ from typing import Final, assert_never, overload
 from raftudp.common.sentences import Names
 from raftudp.common.sizes import size_text
 from raftudp.consensus.vocabulary import FIRST_EPOCH, ServerId
-from raftudp.diagnosis import advice, plans
+from raftudp.diagnosis import advice, plans, versions
 from raftudp.diagnosis.certificate_reports import CertificateReport
 from raftudp.diagnosis.commands import UNKNOWN_ADDRESS, UNKNOWN_NAME, Prompt, Site, start_command
 from raftudp.diagnosis.evidence import (
@@ -55,10 +55,13 @@ def judge(
         return _replica(evidence)
     if isinstance(evidence, FailedRequest):
         return _request(evidence)
-    return _cluster(evidence) if plan is None else _objection(evidence, plan)
+    return _with_versions(evidence) if plan is None else _objection(evidence, plan)
 
 
 def _objection(evidence: Evidence, plan: plans.Plan) -> Finding | None:
+    if isinstance(plan, plans.InitAfterLoss | plans.Recover | plans.FinishRecovery):
+        if found := versions.objection_to_new_epoch(evidence.answers.values()):
+            return found
     match plan:
         case plans.Init(site):
             return _init(evidence, site)
@@ -118,6 +121,17 @@ class Voters:
 
 
 # -- what is wrong with a cluster ------------------------------------------------------------------
+
+
+def _with_versions(evidence: Evidence) -> Finding:
+    """A replica that waits for its peers to be upgraded looks as if it were cut off or empty."""
+    answers = evidence.answers.values()
+    if stopped := versions.stopped_rollout(answers):
+        return stopped
+    found = _cluster(evidence)
+    if unusable := versions.unusable_cluster(answers):
+        return found._replace(footnote=f"{found.footnote}\n{unusable}".strip())
+    return found
 
 
 def _cluster(evidence: Evidence) -> Finding:
@@ -266,7 +280,7 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
     for name, answer in answers.items():
         version, _ = parse_reported_version(answer.version)
         if answer.state == replica_states.CATCHING_UP and _numbers(version) < _numbers(newer):
-            yield advice.TOO_OLD.found(servers=[name], version=version, newer=newer)
+            yield advice.MEMBER_OUTDATED.found(servers=[name], version=version, newer=newer)
     yield _full_store(evidence, leader.name)
     if missing := [name for name in evidence.silent if name in members]:
         has_spare = len(Voters(evidence).answering) > _majority_of(len(members))

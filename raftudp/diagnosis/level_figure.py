@@ -11,9 +11,7 @@ if TYPE_CHECKING:
     from raftudp.wire.client_messages import DiagnosisAnswer
 
 _LEVELS: Final = "levels"
-"""Older clients accept only 16 figures, so one has both the supported level and that of the log.
-Version 0.5.0 and older ones don't tell it.
-"""
+"""A diagnosis has few figures, so one has both the supported level and that of the log."""
 _BASE: Final = 1_000
 
 

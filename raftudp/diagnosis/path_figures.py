@@ -20,7 +20,7 @@ LAG_BYTES: Final = "lag_bytes"
 """What the slowest follower lacks. It is only told above `LAG_BYTES_MAXIMUM`."""
 LAG_BYTES_MAXIMUM: Final = 8 * MIB
 _LOSSES: Final = "follower_losses"
-"""Older clients accept only 16 figures, so one has the losses of the first six followers. Each has
+"""A diagnosis has few figures, so one has the losses of the first six followers. Each has
 ten bits: its loss in thousandths, plus 1.
 """
 _FOLLOWERS_MAXIMUM: Final = 6

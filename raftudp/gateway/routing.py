@@ -93,15 +93,15 @@ def caller_of(request: Request, identity: ValidToken) -> Caller:
     return Caller(gateway_of(request), identity, address_of(request), request.scope[CONNECTION])
 
 
-def cookie_names(request: Request) -> tuple[str, str]:
-    """The name of the cookie, and the one that it had in version 0.4.
+def cookie_name(request: Request) -> str:
+    """The name of the cookie.
 
     Browsers share cookies between the ports and paths of a host. So the name has the port, and
     differs between gateways that don't accept each other's cookies.
     """
     port = (header(request, b"host") or "").rpartition(":")[2]
-    earlier = f"raftudp_{port}" if port.isascii() and port.isdecimal() else "raftudp"
-    return f"{earlier}_{gateway_of(request).sign_in.cookie_suffix}", earlier
+    start = f"raftudp_{port}" if port.isascii() and port.isdecimal() else "raftudp"
+    return f"{start}_{gateway_of(request).sign_in.cookie_suffix}"
 
 
 async def identify(request: Request) -> ValidToken:
@@ -109,9 +109,8 @@ async def identify(request: Request) -> ValidToken:
     gateway = gateway_of(request)
     if (identity := await identify_by_header(request)) is not None:
         return identity
-    for name in cookie_names(request):
-        if cookie := request.cookies.get(name):
-            return await gateway.sign_in.identify(cookie)
+    if cookie := request.cookies.get(cookie_name(request)):
+        return await gateway.sign_in.identify(cookie)
     advice = "add the header 'Authorization: Bearer TOKEN'"
     if gateway.server.authenticator.has_users_file:
         advice += ", or send a user and password, as with `curl --user NAME`"

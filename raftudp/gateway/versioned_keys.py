@@ -1,7 +1,7 @@
 """Reads and changes keys together with their versions, which HTTP calls ETags.
 
 A version is a `Position`: cluster, recovery epoch and revision. The revision alone is not enough:
-another cluster may have the same one, and below the level `ONE_REVISION` a recovery repeats them.
+another cluster may have the same one.
 A version gets the epoch from *before* its request. If the epoch changes meanwhile, the version
 matches nothing, which is safe.
 """
@@ -15,10 +15,9 @@ from raftudp.client.async_client import AsyncClient
 from raftudp.client.calls import NO_CONDITION, Expected, NoCondition
 from raftudp.client.keys.watches import Position
 from raftudp.client.results import Swapped
-from raftudp.compat.limits import KEY_BYTES_OLD
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import Compacted, NoAnswer
-from raftudp.limits import LEASE_MS_MAXIMUM, LIST_BYTES_MAXIMUM
+from raftudp.limits import KEY_BYTES_MAXIMUM, LEASE_MS_MAXIMUM, LIST_BYTES_MAXIMUM
 from raftudp.replica.lease_expiry import MARGIN_DIVISOR
 from raftudp.serving.access.rights import KeySet
 from raftudp.serving.shared_reads import SharedReads
@@ -29,8 +28,8 @@ Expectation: TypeAlias = bytes | int | Position | None
 """A value, a revision, a version, or None: the key is absent."""
 STARTS_MAXIMUM: Final = 3
 """How often a page begins, if its revision is lost meanwhile."""
-_LAST_KEY: Final = b"\xff" * KEY_BYTES_OLD
-"""Replicas of all versions accept it. Hardly any key is above it."""
+_LAST_KEY: Final = b"\xff" * KEY_BYTES_MAXIMUM
+"""No key is above it."""
 
 
 class Versioned(NamedTuple):
@@ -123,8 +122,8 @@ class VersionedKeys:
         """The keys of a set from `KeySet.below` in order, in pages of up to `limit`. Each page has
         the position at which it was read.
 
-        All have the same revision, unless the leader runs version 0.5.0 or earlier. Raises
-        Compacted if the history loses it, or if the cluster is recovered or replaced.
+        All have the same revision. Raises Compacted if the history loses it, or if the cluster is
+        recovered or replaced.
         """
         cluster = None
         for prefix in keys.prefixes:
@@ -142,7 +141,7 @@ class VersionedKeys:
                 cluster, revision, after = listing.cluster, listing.revision, after or b""
                 more = bool(listing.items) and (listing.more or len(listing.items) == limit)
                 if more and (start := listing.items[-1].key) not in keys:
-                    last = (keys.excluded + _LAST_KEY)[:KEY_BYTES_OLD]
+                    last = (keys.excluded + _LAST_KEY)[:KEY_BYTES_MAXIMUM]
                     start = max(listing.items[-1].key, last)  # skip them
 
     async def put(self, key: bytes, value: bytes, lifetime: Lifetime, within: Prefixes) -> Position:

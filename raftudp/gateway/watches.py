@@ -226,7 +226,7 @@ class SharedWatches:
 
     async def _encode_contents(self, keys: KeySet) -> tuple[bytes, Position]:
         for _ in range(CONTENTS_ATTEMPTS_MAXIMUM):
-            with suppress(ChangesLost, Compacted):
+            with suppress(Compacted):
                 contents, position = await self._read_contents(keys)
                 break
         else:
@@ -250,17 +250,7 @@ class SharedWatches:
                 for item in items
             }
             positions.append(read_at)
-        (cluster, revision), last = positions[0], positions[-1]
-        # Replicas up to version 0.5.0 read each page at a revision of its own.
-        source = _Source(self._client, keys, cluster, revision)
-        while revision < last.revision:
-            changes, revision, _, _ = await source.read()
-            for change in changes:
-                if change.value is None:
-                    contents.pop(change.key, None)
-                else:
-                    contents[change.key] = change
-        return contents, Position(cluster, revision)
+        return contents, positions[0]
 
 
 def position_event(name: str, position: Position) -> bytes:

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.consensus.vocabulary import Cluster
+from raftudp.diagnosis.versions import stopped_rollout, unusable_cluster
 from raftudp.limits import (
     HTTP_BUFFER_BYTES_MAXIMUM,
 )
@@ -63,7 +64,11 @@ class ApiServer:
         """By the name of the token, since the start. It shows who has filled the store."""
         self.stopping = asyncio.Event()
         self.is_ready = False
-        """Whether any replica answers. Without a quorum, the server still says what is wrong."""
+        """Whether any replica answers, and there is no `version_problem`. Without a quorum, the
+        server still says what is wrong.
+        """
+        self.version_problem = ""
+        """What to do, if the replicas are too old for this server."""
         self.readiness_changed = asyncio.Event()
         self.statuses: dict[str, StatusAnswer] = {}
         """Of the replicas that have answered the latest check, by address."""
@@ -135,8 +140,12 @@ class ApiServer:
         self.statuses = {one.server: one.answer for one in await self.client.status() if one.answer}
         answers = self.statuses.values()
         self.cluster = next((one.cluster for one in answers if one.role == "leader"), self.cluster)
-        if self.is_ready != bool(answers):
-            self.is_ready = bool(answers)
+        problem = str(unusable_cluster(answers) or stopped_rollout(answers) or "")
+        if problem and problem != self.version_problem:
+            self.log.warning("replicas_too_old", message=problem)
+        self.version_problem = problem
+        if self.is_ready != (is_ready := bool(answers) and not problem):
+            self.is_ready = is_ready
             self.readiness_changed.set()
             self.readiness_changed.clear()
         found = {answer.cluster.cluster_id for answer in answers if answer.cluster}

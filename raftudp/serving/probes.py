@@ -179,6 +179,10 @@ class Probes:
     async def _ready(self, _request: Request) -> Response:
         if self._server.is_ready:
             return PlainTextResponse("ready\n")
+        if self._server.version_problem:  # its text names servers
+            return PlainTextResponse(
+                "the replicas are too old: the log says what to install\n", 503
+            )
         return PlainTextResponse(
             "no replica answers: check that they run, and check --servers and --key-file\n", 503
         )

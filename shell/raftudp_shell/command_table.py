@@ -276,7 +276,7 @@ _MORE = (
     ShellCommand(
         ("level", "raise"),
         (),
-        "allow the newest features; older versions can't run then",
+        "allow the newest features; replicas can't go back then",
         "level:raise_level",
         options=(_YES,),
         changes_state=True,

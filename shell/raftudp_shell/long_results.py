@@ -47,7 +47,6 @@ class KeyPages:
         self._first = client.read_page(prefix, revision=revision, server=server)
         self._is_one_moment = is_one_moment
         self.revision: Final = self._first.revision
-        self._last_revision = self.revision
 
     def __iter__(self) -> Iterator[Item]:
         page = self._first
@@ -56,7 +55,6 @@ class KeyPages:
             if not page.more:
                 return
             page = self._page_after(page.items[-1].key)
-            self._last_revision = page.revision
 
     def _page_after(self, key: bytes) -> Listing:
         try:
@@ -74,16 +72,6 @@ class KeyPages:
                 " replicas no longer have it. Try again with a longer prefix, or write to a file"
                 " and not to a slow program. `raftudp backup` needs no history"
             ) from error
-
-    @property
-    def warning(self) -> str | None:
-        """After the last page: whether the pages were not all of one revision."""
-        if self._last_revision == self.revision:
-            return None
-        return (
-            f"Warning: the keys are from revisions {self.revision} to {self._last_revision},"
-            " because a replica of version 0.5.0 or older has answered. It can't show one moment."
-        )
 
 
 def full_fields(item: Item | Change) -> JsonObject:

@@ -17,7 +17,7 @@ from raftudp.client.requests import ConditionalChange
 from raftudp.limits import KEY_MEMORY_BYTES, KIB, MIB
 
 _BATCH_ROWS: Final = 256
-"""Older versions of SQLite allow 999 values in a statement."""
+"""SQLite before 3.32 allows 999 values in a statement."""
 _BATCH_BYTES: Final = 256 * KIB
 _FILTER_BYTES: Final = 2 * MIB
 _TABLES: Final = """

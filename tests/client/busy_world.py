@@ -8,14 +8,14 @@ from typing import Final
 
 from raftudp.client.requests import Operation
 from raftudp.client.results import Written
-from raftudp.compat.clients.messages import List, WatchAnswer, WatchRequest
+from raftudp.compat.clients.messages import WatchRequest
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.records import decode_command
 from raftudp.errors import ClientError
 from raftudp.store.commands import Put
-from raftudp.wire.client_messages import Answer, Read, Request, Write
+from raftudp.wire.client_messages import Answer, RangePages, Read, Request, Write
 from raftudp.wire.codec import encode_answer
-from tests.client.world import MS, SECOND, Replica, World
+from tests.client.world import MS, SECOND, Replica, World, watch_page
 
 KEPT_US: Final = 2_500 * MS
 """A request that waits this long without being repeated is dropped."""
@@ -35,7 +35,7 @@ class BusyWorld(World):
         self.rate = rate
         self.sent: list[tuple[int, str]] = []
         """The time and the receiver of each datagram."""
-        self.on_list: Callable[[List], object] | None = None
+        self.on_list: Callable[[RangePages], object] | None = None
         """If set, pages of lists wait in the queue too, and are shown to it."""
         self.ended_us: dict[int, int] = {}
         self._queues: dict[str, dict[object, tuple[int, Request]]] = {}
@@ -59,7 +59,7 @@ class BusyWorld(World):
                 queue[get.request] = (self.now_us, request._replace(gets=(get,)))
         elif isinstance(request, WatchRequest):
             queue[request.request] = (self.now_us, request)
-        elif isinstance(request, List) and self.on_list is not None:
+        elif isinstance(request, RangePages) and self.on_list is not None:
             self.on_list(request)
             queue[request.request] = (self.now_us, request)
         else:
@@ -85,7 +85,7 @@ class BusyWorld(World):
         for one in answers:
             answer(one)
         if isinstance(request, WatchRequest) and not answers:
-            quiet = WatchAnswer(request.request, 0, replica.applied, False, b"")
+            quiet = watch_page(request.request, (), replica.applied, replica.applied)
             self._at(self.now_us + request.wait_ms * MS, lambda: answer(quiet))
 
     def _send(self, server: str, body: bytes, cluster: Cluster | None) -> None:

@@ -20,7 +20,7 @@ from raftudp.client.requests import (
 )
 from raftudp.client.results import Changes, Listing, Renewed, Transacted, Written
 from raftudp.client.session.writes import LONG_WRITES_MINIMUM
-from raftudp.compat.clients.messages import List, WatchRequest
+from raftudp.compat.clients.messages import WatchRequest
 from raftudp.encoding.records import decode_command
 from raftudp.errors import ClientError, NoAnswer, NotDone
 from raftudp.limits import LIST_ITEMS_MAXIMUM, LONG_CALLS_AT_A_TIME
@@ -29,6 +29,7 @@ from raftudp.wire.client_messages import (
     Answer,
     Hello,
     LeaseRequest,
+    RangePages,
     Read,
     RefusalReason,
     Request,
@@ -121,7 +122,7 @@ def test_a_stalled_leader_gets_few_repetitions(operation: Operation) -> None:
         world.submit(operation)
     world.run_for(8 * SECOND)
     asked = sum(len(write.commands) for write in world.received(Write))
-    asked += sum(len(read.gets) for read in world.received(Read)) + len(world.received(List))
+    asked += sum(len(read.gets) for read in world.received(Read)) + len(world.received(RangePages))
     first = 256 if isinstance(operation, ListKeys) else 1_024
     assert first < asked < first + 600
     assert all(isinstance(request, Hello) for request in world["ss-1"].received)
@@ -140,7 +141,7 @@ def test_a_call_that_was_never_sent_names_the_overload(operation: Operation, kin
 def test_the_pause_after_a_refusal_for_overload_grows(operation: Operation) -> None:
     """The pauses are random. The error names the overload."""
     world = BusyWorld(0)
-    world.change(script=refuses(RefusalReason.OVERLOADED, Write, Read, List, WatchRequest))
+    world.change(script=refuses(RefusalReason.OVERLOADED, Write, Read, RangePages, WatchRequest))
     expect(world.ask(operation), ClientError, "is overloaded, and refused the request")
     times_us = sorted({time_us for time_us, _ in world.sent})
     pauses_us = [after - before for before, after in pairwise(times_us)]
@@ -318,7 +319,7 @@ def test_watches_fail_if_no_replica_answers() -> None:
         expect(world.completed[handle], NoAnswer, reason="silent")
 
 
-def world_with_slow_lists() -> tuple[BusyWorld, list[List]]:
+def world_with_slow_lists() -> tuple[BusyWorld, list[RangePages]]:
     """2,500 keys, and replicas that answer 100 pages in a second. Also gives the requests."""
     world, asked = BusyWorld(100), []
     puts = tuple((b"many/%04d" % number, b"") for number in range(2_500))

@@ -42,7 +42,7 @@ def test_a_get_replaces_a_range_only_if_it_tells_the_same(is_upgraded: bool) -> 
         async with client:
             keys = client.keys
             await keys.put(PutKey(b"twice", b"1"))
-            await keys.put(PutKey(b"twice", b"2", (await keys.grant(10)).id))
+            await keys.put(PutKey(b"twice", b"2", 0 if is_upgraded else (await keys.grant(10)).id))
             for key in (b"old", b"twice", b"absent", b"raftudp/locks/a", b"", b"k" * 100_000):
                 assert await keys.range(Range(key)) == await keys.range(Range(key), stale=True)
             assert kinds.count(Get) == (0 if is_upgraded else 3)

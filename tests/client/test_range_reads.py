@@ -1,4 +1,4 @@
-"""Lists and ranges show one revision, with replicas of this version and of earlier ones."""
+"""Lists and ranges show one revision."""
 
 from __future__ import annotations
 
@@ -8,14 +8,12 @@ from random import Random
 
 import pytest
 
-from raftudp.client.requests import Get, ListKeys, Question, ReadRange
-from raftudp.client.results import Found, Listing, RangeKeys
+from raftudp.client.requests import ListKeys, ReadRange
+from raftudp.client.results import Listing, RangeKeys
 from raftudp.client.session.range_reads import STARTS_MAXIMUM, VERY_LONG_READS_MAXIMUM
-from raftudp.compat.clients import messages as old_wire
 from raftudp.compat.levels import KEYSPACE, LEASES, ONE_REVISION
-from raftudp.compat.limits import KEY_BYTES_OLD
 from raftudp.encoding.records import decode_command
-from raftudp.errors import Compacted, FutureRevision, NoAnswer, NotDone
+from raftudp.errors import Compacted, FutureRevision, NoAnswer
 from raftudp.limits import KEY_BYTES_MAXIMUM
 from raftudp.store.commands import Command, Operation, Put, Transaction
 from raftudp.store.keys.commands import AdvanceEpoch, AdvanceRevision, Compact, Failure, Page, Range
@@ -24,27 +22,23 @@ from raftudp.store.keys.items import Item
 from raftudp.store.keys.range_reads import WINDOW_KEYS
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire import client_messages as wire
-from tests.client.world import MS, SECOND, World, expect, for_kind, ignores
+from tests.client.world import MS, World, expect, for_kind
 from tests.store.applying import CLIENT, SHORT_HISTORY, apply, opening, write
 
-NEW, OLD = "0.6.0", "0.5.0"
 KEYS = [b"k%02d" % number for number in range(20)]
 ALL = Range(b"k", b"l", None, False)
-READS = (old_wire.List, old_wire.RangeRequest, wire.RangePages)
+READS = wire.RangePages
 
 
 class Changing(World):
     """Its pages have three keys. A test can change the keys before each request for a range."""
 
-    def __init__(
-        self, version: str, level: int = KEYSPACE, history: HistoryLimits | None = None
-    ) -> None:
+    def __init__(self, level: int = KEYSPACE, history: HistoryLimits | None = None) -> None:
         super().__init__()
         self.machine = ReplicatedState(decode_command, history or HistoryLimits())
         self.state.machine, self.machine.page_keys = self.machine, 3
         apply(self.machine, opening(CLIENT))
         self.machine.apply_level(2, level)
-        self.change(version=version)
         self._sequences, self._choices = count(1), Random(1)
         self.moments: dict[int, list[Item]] = {}
         """All keys, by revision."""
@@ -79,9 +73,7 @@ class Changing(World):
         return listing
 
 
-@pytest.mark.parametrize(
-    ("version", "level"), [(NEW, LEASES), (NEW, KEYSPACE), (NEW, ONE_REVISION), (OLD, LEASES)]
-)
+@pytest.mark.parametrize("level", [LEASES, KEYSPACE, ONE_REVISION])
 @pytest.mark.parametrize(
     "wanted",
     [
@@ -92,20 +84,18 @@ class Changing(World):
         ListKeys(b"k", b"a", 11, is_one_page=True, page_bytes=30),
     ],
 )
-def test_a_list_shows_one_moment(version: str, level: int, wanted: ListKeys) -> None:
+def test_a_list_shows_one_moment(level: int, wanted: ListKeys) -> None:
     """Transactions run between its pages. It raises no level."""
-    world = Changing(version, level)
+    world = Changing(level)
     world.before_each_read(world.shuffle)
     for _ in range(8):
         world.listing(wanted)
-    assert world.machine.level == level
+    assert not world.received(wire.Admin)
 
 
-@pytest.mark.parametrize("versions", [(NEW, NEW), (NEW, OLD), (OLD, NEW), (OLD, OLD)])
-def test_a_list_continues_at_the_next_leader(versions: tuple[str, str]) -> None:
-    """Also in the middle of an update, and on the way back."""
-    world, reads = Changing(versions[1]), count()
-    world["ss-0"].version = versions[0]
+def test_a_list_continues_at_the_next_leader() -> None:
+    """It reads at the same revision."""
+    world, reads = Changing(), count()
 
     def change() -> None:
         world.shuffle()
@@ -118,33 +108,18 @@ def test_a_list_continues_at_the_next_leader(versions: tuple[str, str]) -> None:
 
 def test_later_pages_need_no_requests() -> None:
     """On a distant link each one would take a round trip."""
-    world = Changing(NEW)
+    world = Changing()
     world.listing(ListKeys(b"k"))
     assert len(world.received(READS)) == 2
-
-
-@pytest.mark.parametrize("is_alone", [True, False], ids=["silent", "answering others"])
-def test_a_server_may_go_back_to_an_earlier_version(is_alone: bool) -> None:
-    """It no longer answers the request that it knew before."""
-    world, wanted = Changing(NEW), ListKeys(b"k", stale=True, server="host-1:6000")
-    world.listing(wanted)
-    world["ss-1"].restart()
-    world["ss-1"].version = OLD
-    if not is_alone:
-        world.ask(Question(wire.Status(0), "host-1:6000"))
-    world.listing(wanted)
-    assert len(world.received(wire.RangePages)) == (3 if is_alone else 1)
 
 
 @pytest.mark.parametrize("level", [LEASES, KEYSPACE, ONE_REVISION])
 def test_pages_that_pass_the_revision_on_show_one_moment(level: int) -> None:
     """Each may be read by a new client, as in a gateway."""
-    world = Changing(NEW, level)
+    world = Changing(level)
     world.before_each_read(world.shuffle)
     page = first = world.listing(ListKeys(b"k", is_one_page=True))
     while page.more:
-        for server in world.session.roster.servers.values():
-            server.range_process = None
         wanted = ListKeys(b"k", page.items[-1].key, is_one_page=True, revision=first.revision)
         page = world.listing(wanted)
         assert page.revision == first.revision
@@ -153,7 +128,7 @@ def test_pages_that_pass_the_revision_on_show_one_moment(level: int) -> None:
 @pytest.mark.parametrize("level", [KEYSPACE, ONE_REVISION])
 def test_a_compaction_stops_only_new_reads(level: int) -> None:
     """Kubernetes compacts every five minutes, whatever else is running."""
-    world = Changing(NEW, level)
+    world = Changing(level)
 
     def compact() -> None:
         world.shuffle()
@@ -169,7 +144,7 @@ def test_a_compaction_stops_only_new_reads(level: int) -> None:
 
 def test_a_list_continues_while_the_level_rises() -> None:
     """After a restore by 0.5.0, log indexes and revisions differ. A list keeps its kind."""
-    world = Changing(NEW)
+    world = Changing()
     world.execute(AdvanceRevision(10**9))
     world.shuffle()
     first = world.listing(ListKeys(b"k", is_one_page=True))
@@ -185,7 +160,7 @@ def test_a_list_continues_while_the_level_rises() -> None:
 
 def test_a_list_of_log_indexes_does_not_continue_after_a_recovery() -> None:
     """The recovery raises the level. The index of the first page may be that of a lost entry."""
-    world = Changing(NEW)
+    world = Changing()
     first = world.listing(ListKeys(b"k", is_one_page=True))
     world.machine.apply_level(first.revision + 1, ONE_REVISION)
     apply(world.machine, Command(CLIENT, 0, 0, 0, AdvanceEpoch(10**9, 2)))
@@ -195,18 +170,17 @@ def test_a_list_of_log_indexes_does_not_continue_after_a_recovery() -> None:
 
 def test_writes_to_other_keys_do_not_end_a_list() -> None:
     """They push its revision out of the history, but its own keys are known to be unchanged."""
-    world = Changing(NEW, history=SHORT_HISTORY)
+    world = Changing(history=SHORT_HISTORY)
     world.before_each_read(lambda: [world.execute(Put(b"other", b"")) for _ in range(30)])
     assert world.listing(ListKeys(b"k")).revision < world.machine.history.begins_after
 
 
-@pytest.mark.parametrize("version", [NEW, OLD])
 @pytest.mark.parametrize(
     "change", [Put(KEYS[-1], b"1"), Transaction((), (), (KEYS[-1],))], ids=["put", "deletion"]
 )
-def test_a_list_begins_again_if_its_revision_is_lost(version: str, change: Operation) -> None:
+def test_a_list_begins_again_if_its_revision_is_lost(change: Operation) -> None:
     """One of its keys has changed, and the history has forgotten how."""
-    world, reads = Changing(version, history=SHORT_HISTORY), count()
+    world, reads = Changing(history=SHORT_HISTORY), count()
 
     def forget() -> None:
         if next(reads) == 1:
@@ -220,7 +194,7 @@ def test_a_list_begins_again_if_its_revision_is_lost(version: str, change: Opera
 @pytest.mark.parametrize("wanted", [ListKeys(b"k"), ReadRange(ALL)], ids=["list", "range"])
 def test_a_read_does_not_begin_again_for_ever(wanted: ListKeys | ReadRange) -> None:
     """The error says what to do."""
-    world = Changing(NEW, history=SHORT_HISTORY)
+    world = Changing(history=SHORT_HISTORY)
     world.before_each_read(lambda: [world.shuffle() for _ in range(3)])
     expect(world.ask(wanted), NoAnswer, "Read a smaller range", "--history-bytes-maximum")
     assert len(world.received(READS)) == 2 * STARTS_MAXIMUM
@@ -231,7 +205,7 @@ def test_a_read_does_not_begin_again_for_ever(wanted: ListKeys | ReadRange) -> N
 @pytest.mark.parametrize("is_one_page", [False, True], ids=["list", "long page"])
 def test_a_read_at_a_lost_revision_does_not_begin_again(is_one_page: bool) -> None:
     """Its first keys are unchanged, so only a later page shows that the revision is lost."""
-    world = Changing(NEW, history=SHORT_HISTORY)
+    world = Changing(history=SHORT_HISTORY)
     world.machine.page_keys = WINDOW_KEYS // 2
     more = tuple((b"k-%04d" % number, b"") for number in range(2 * WINDOW_KEYS))
     revision = world.execute(Transaction((), more, ()))
@@ -243,29 +217,9 @@ def test_a_read_at_a_lost_revision_does_not_begin_again(is_one_page: bool) -> No
     assert len(world.received(READS)) < STARTS_MAXIMUM
 
 
-def test_an_old_replica_has_no_earlier_revisions() -> None:
-    """Only a list that has begun gets its present keys instead, and can tell."""
-    world = Changing(OLD)
-    revision = world.machine.revision
-    assert world.listing(ListKeys(b"k", revision=revision)).revision == revision
-    world.shuffle()
-    refused = world.ask(ListKeys(b"k", revision=revision))
-    expect(refused, NotDone, "ss-0 runs 0.5.0 or older", "finish the update")
-    page = world.listing(ListKeys(b"k", b"k02", is_one_page=True, revision=revision))
-    assert page.revision > revision
-
-
-def test_a_replica_without_watches_still_gives_a_list() -> None:
-    """Version 0.1.0 can't tell what has changed between the pages."""
-    world = Changing("0.1.0")
-    world.change(script=lambda one: [] if type(one) is old_wire.WatchRequest else world.shuffle())
-    listing = expect(world.ask(ListKeys(b"k")), Listing)
-    assert listing.first_applied_index < listing.revision
-
-
 def test_pages_of_another_revision_are_not_used() -> None:
     """A repeated first request starts a second series."""
-    world = Changing(NEW)
+    world = Changing()
 
     def page(number: int, revision: int, start: bytes, key: bytes) -> wire.RangePage:
         keys = Page(1 if key == b"b" else 2, (key,), (revision.to_bytes(8),))
@@ -278,10 +232,9 @@ def test_pages_of_another_revision_are_not_used() -> None:
     expect(listing, Listing, items=(Item(b"a", b"", 7), Item(b"b", b"", 7)))
 
 
-@pytest.mark.parametrize("version", [NEW, OLD])
-def test_a_range_of_etcd_is_counted_at_its_revision(version: str) -> None:
-    """Replicas of 0.5.0 can read at a revision too, one page for each request."""
-    world = Changing(version)
+def test_a_range_of_etcd_is_counted_at_its_revision() -> None:
+    """Also if only its first keys are read."""
+    world = Changing()
     world.before_each_read(world.shuffle)
     for limit in (None, 0, 7):
         found = expect(world.ask(ReadRange(ALL._replace(limit=limit))), RangeKeys)
@@ -292,7 +245,7 @@ def test_a_range_of_etcd_is_counted_at_its_revision(version: str) -> None:
 
 def test_very_long_ranges_wait_for_each_other() -> None:
     """Each keeps all its keys in memory."""
-    world = Changing(NEW)
+    world = Changing()
     world.machine.page_keys = 2
     world.change(script=lambda one: [] if getattr(one, "size_bytes", 0) else None)
     handles = [world.submit(ReadRange(ALL)) for _ in range(5)]
@@ -303,11 +256,10 @@ def test_very_long_ranges_wait_for_each_other() -> None:
     assert {len(world.outcome(handle).items) for handle in handles} == {len(KEYS)}
 
 
-@pytest.mark.parametrize(("version", "size"), [(NEW, KEY_BYTES_MAXIMUM), (OLD, KEY_BYTES_OLD)])
-def test_pages_end_with_keys_of_the_largest_size(version: str, size: int) -> None:
+def test_pages_end_with_keys_of_the_largest_size() -> None:
     """The next page then begins with a bound that is one byte longer."""
-    world = Changing(version, ONE_REVISION)
-    keys = [b"\xff" * (size - 1) + bytes([last]) for last in range(249, 256)]
+    world = Changing(ONE_REVISION)
+    keys = [b"\xff" * (KEY_BYTES_MAXIMUM - 1) + bytes([last]) for last in range(249, 256)]
     world.machine.page_keys = 1
     for key in keys:
         world.execute(Put(key, b""))
@@ -315,15 +267,3 @@ def test_pages_end_with_keys_of_the_largest_size(version: str, size: int) -> Non
     assert not world.listing(ListKeys(b"", keys[-1])).items
     found = expect(world.ask(ReadRange(Range(b"\xff", b"\0", None, False))), RangeKeys)
     assert [item.key for item in found.items] == keys
-
-
-@pytest.mark.parametrize("read", [Get, ListKeys])
-def test_a_busy_replica_is_not_taken_for_an_old_one(read: type[Get | ListKeys]) -> None:
-    """An old one never answers a read of a long key. That is named only when the time is over."""
-    world, wanted = Changing(NEW), read(bytes(KEY_BYTES_OLD + 1))
-    world.change(script=ignores((wire.Read, *READS)))
-    expect(world.ask(wanted, 5 * SECOND), NoAnswer, "over 1,024 bytes", "If ss-0 runs 0.5.0")
-    handle = world.submit(wanted)
-    world.run_for(5 * SECOND)
-    world.change(script=lambda _: None)
-    assert isinstance(world.outcome(handle), Found | Listing)

@@ -22,8 +22,7 @@ ABSENT, EXPIRING = 404, 405
 class Leader:
     """In place of a client. It answers while `is_answering` is set."""
 
-    def __init__(self, *, is_old: bool = False) -> None:
-        self.is_old = is_old
+    def __init__(self) -> None:
         self.error: NoAnswer | None = None
         self.is_answering = asyncio.Event()
         self.is_answering.set()
@@ -43,8 +42,6 @@ class Leader:
         leases = [lease_id(names[at : at + 8]) for at in range(0, len(names), 8)]
         self.requests.append(leases)
         await self.is_answering.wait()
-        if self.is_old:
-            return w.LeaseAnswer(0, Failure.LEASE_NOT_FOUND, 1, 0, 0, (), False)
         ttls_ms = tuple({ABSENT: 0, EXPIRING: None}.get(lease, 10_000) for lease in leases)
         return self.error or w.RenewalAnswer(0, 1, ttls_ms)
 
@@ -71,17 +68,6 @@ def test_renewals_that_arrive_together_share_requests() -> None:
         assert (await first)[0] == {1: 10, 2: 10} and await later == {most + 1: 10}
         assert leader.requests == [[*range(1, most + 1)], [most + 1], [most + 1]]
         assert not leader.logged
-
-    asyncio.run(main())
-
-
-def test_the_log_is_used_if_the_leader_cannot_renew() -> None:
-    """It runs version 0.5.0."""
-
-    async def main() -> None:
-        leader = Leader(is_old=True)
-        assert await leader.renew(1, ABSENT, EXPIRING) == {1: 10, ABSENT: 0, EXPIRING: 10}
-        assert leader.logged == [1, ABSENT, EXPIRING]
 
     asyncio.run(main())
 

@@ -13,11 +13,10 @@ from raftudp.compat.clients.messages import (
     WAITS_FOR_LOCK,
     ContinueWatch,
     EventsRequest,
-    WatchAnswer,
     WatchRequest,
 )
 from raftudp.encoding.changes import encode_page
-from raftudp.errors import ChangesLost, DecodeError, NoAnswer, NotDone
+from raftudp.errors import ChangesLost, DecodeError, NoAnswer
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp.store.commands import Delete, Put
 from raftudp.store.keys.changes import KeyChange, Loss, Place
@@ -149,19 +148,6 @@ def test_a_replica_that_is_down_may_have_the_changes() -> None:
     assert isinstance(world.ask(read()), ChangesLost)
 
 
-def test_an_older_version_is_named() -> None:
-    """It answers everything except requests for changes. The call does not wait for its timeout."""
-    world = changed()
-    world.change(script=ignores(WatchRequest), version="0.1.0")
-    began_us = world.now_us
-    refused = world.ask(read(), 60 * SECOND)
-    expect(refused, NotDone, "which does not support watches: finish the update")
-    assert world.now_us - began_us < 10 * SECOND
-    world.change("ss-1", script=lambda _: None, version="0.2.0")
-    for _ in range(3):
-        assert isinstance(world.ask(read()), Changes)
-
-
 def test_a_recovery_loses_changes() -> None:
     """Earlier changes may have been undone. This holds for a request under way and for later ones,
     also those of a session that does not know the cluster yet.
@@ -203,7 +189,7 @@ def test_changes_that_are_not_valid_are_ignored() -> None:
 
     def spoil(request: Request) -> list[Answer] | None:
         if isinstance(request, WatchRequest) and spoilt:
-            return [WatchAnswer(request.request, 0, 3, False, spoilt.pop())]
+            return [WatchPage(request.request, Loss.NONE, 3, Place(3), spoilt.pop())]
         return None
 
     world.change(script=spoil)

@@ -11,18 +11,17 @@ from raftudp.client.keys.transactions import put_with_lease
 from raftudp.client.locks.lock_progress import key_of
 from raftudp.client.requests import Get, ListKeys, Operation, Question
 from raftudp.client.results import Found, Listing, Swapped, Transacted, Written
-from raftudp.compat.clients.messages import List, ListAnswer
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.records import decode_command
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.store.commands import Put, PutLeased
 from raftudp.store.keys.commands import Compare, DeleteRange, Relation, Target, Txn
-from raftudp.store.keys.items import Item
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import (
     Admin,
     Answer,
     Hello,
+    RangePages,
     Read,
     RefusalReason,
     Request,
@@ -40,6 +39,7 @@ from tests.client.world import (
     expect,
     ignores,
     opened,
+    range_page,
     refuses,
 )
 
@@ -63,7 +63,7 @@ def test_requests_on_the_store_name_the_epoch() -> None:
     world = opened()
     world.ask(Get(b"first"))
     world.ask(ListKeys())
-    for kind in (Write, Read, List):
+    for kind in (Write, Read, RangePages):
         assert named(world, kind) == {CLUSTER}
     assert named(world, Hello) == {None}
     assert world.session.epoch == 1
@@ -116,10 +116,10 @@ def test_a_list_does_not_mix_two_epochs() -> None:
     world = opened()
     for number in range(3):
         world.ask(Put(f"k{number}".encode(), bytes(400_000)))
-    pages: list[List] = []
+    pages: list[RangePages] = []
 
     def recover_after_a_page(request: Request) -> list[Answer] | None:
-        if isinstance(request, List):
+        if isinstance(request, RangePages):
             pages.append(request)
             if len(pages) == 2:
                 world.change(cluster=RECOVERED)
@@ -129,8 +129,8 @@ def test_a_list_does_not_mix_two_epochs() -> None:
     world["ss-0"].script = recover_after_a_page
     outcome = expect(world.ask(ListKeys(b"k"), 20 * SECOND), Listing)
     assert [item.key for item in outcome.items] == [b"k0", b"k1", b"k2"]
-    assert pages[1].after is not None
-    assert [page for page in pages[2:] if page.after is None]
+    assert pages[1].fetch.key != b"k"
+    assert [page for page in pages[2:] if page.fetch.key == b"k"]
 
 
 def test_a_list_that_waits_for_a_leader_does_not_mix_two_epochs() -> None:
@@ -145,12 +145,12 @@ def test_a_list_that_waits_for_a_leader_does_not_mix_two_epochs() -> None:
         if isinstance(request, Read):
             gets.extend(get.request for get in request.gets)
             return []
-        if isinstance(request, List):
+        if isinstance(request, RangePages):
             world.state.leader = None
             world["ss-0"].script = lambda _: None
             return [
                 RequestRefused(tuple(gets), RefusalReason.NOT_LEADER, NOBODY),
-                ListAnswer(request.request, 9, (Item(b"k", b"lost", 9),), True),
+                range_page(request.request, b"k", (b"k",), more=True),
             ]
         return None
 
@@ -421,6 +421,7 @@ def test_a_revision_is_not_used_in_a_later_epoch(operation: Operation) -> None:
     world = opened()
     found = world.ask(Get(b"first"))
     assert isinstance(found, Found) and found.item is not None and found.item.revision == 2
+    world.session._writes._gate.level = 0
     world["ss-0"].script = ignores(Admin)
     others = [calls.put("other", "1", 5), calls.transact(put={"another": "1"})]
     handles = [world.submit(each) for each in (operation, *others)]
@@ -464,7 +465,8 @@ def test_a_change_that_was_never_sent_is_made_in_the_new_epoch() -> None:
 
 def test_nothing_is_asked_for_a_change_that_a_recovery_ended() -> None:
     """Otherwise the session would look for a leader until there is one."""
-    world = opened()
+    world = World()
+    world.state.level = 0
     world["ss-0"].script = ignores(Admin)
     handle = world.submit(calls.renew("first", 2, 5))
     world.run_for(10 * MS)

@@ -6,7 +6,6 @@ import pytest
 
 from raftudp.client.requests import Administer, Get, ListKeys, Question
 from raftudp.client.results import Administered, Found, Listing
-from raftudp.compat.clients.messages import List, ListPage
 from raftudp.errors import ClientError, DecodeError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.limits import KEY_BYTES_MAXIMUM, LIST_ITEMS_MAXIMUM
 from raftudp.store.commands import Put
@@ -18,6 +17,7 @@ from raftudp.wire.client_messages import (
     DigestAnswer,
     DigestRequest,
     GetResult,
+    RangePages,
     ReadAnswer,
     RefusalReason,
     Status,
@@ -25,7 +25,17 @@ from raftudp.wire.client_messages import (
     Stop,
 )
 from raftudp.wire.codec import encode_answer
-from tests.client.world import MS, SECOND, World, expect, for_kind, ignores, once, refuses
+from tests.client.world import (
+    MS,
+    SECOND,
+    World,
+    expect,
+    for_kind,
+    ignores,
+    once,
+    range_page,
+    refuses,
+)
 
 
 def filled(count: int, value: bytes = b"v", **options: float) -> World:
@@ -38,7 +48,7 @@ def filled(count: int, value: bytes = b"v", **options: float) -> World:
 
 def test_an_absent_key_is_found_to_be_absent() -> None:
     """This is a result, not an error."""
-    assert World().ask(Get(b"none")) == Found(None, 0)
+    assert World().ask(Get(b"none")) == Found(None, 1)
 
 
 def test_the_digest_of_one_server() -> None:
@@ -86,13 +96,13 @@ def test_a_long_list_can_be_read_page_by_page() -> None:
 
 
 def test_pages_of_two_series_can_exceed_the_limit_together() -> None:
-    """They were read at different times. The keys that are cut off count as more."""
+    """The keys that are cut off count as more."""
     world, (a, b, c) = World(), [Item(key, b"", 1) for key in (b"a", b"b", b"c")]
     world["ss-0"].script = for_kind(
-        List,
+        RangePages,
         lambda asked: [
-            ListPage(asked.request, 5, (b, c), False, b"a", True),
-            ListPage(asked.request, 6, (a,), True, None, False),
+            range_page(asked.request, b"a\0", (b.key, c.key), more=False),
+            range_page(asked.request, b"", (a.key,), more=True, is_last=False),
         ],
     )
     listing = world.ask(ListKeys(limit=2, is_one_page=True, page_bytes=100))
@@ -103,6 +113,8 @@ def test_pages_of_two_series_can_exceed_the_limit_together() -> None:
 def test_the_timeout_of_a_list_applies_to_each_page() -> None:
     """So a large store can be listed, however long it takes in total."""
     world = filled(20 * LIST_ITEMS_MAXIMUM)
+    leader = world["ss-0"]
+    leader.script = for_kind(RangePages, lambda one: leader._range(one._replace(size_bytes=0)))
     before_us = world.now_us
     assert isinstance(world.ask(ListKeys(b"k", limit=1)), Listing)
     page_us = world.now_us - before_us
@@ -132,7 +144,7 @@ def test_requests_with_the_longest_keys_travel_in_parts() -> None:
     """The key does not fit into a datagram."""
     world = World(loss=0.1)
     key = b"k" * KEY_BYTES_MAXIMUM
-    assert world.ask(Get(key), 20 * SECOND) == Found(None, 0)
+    assert world.ask(Get(key), 20 * SECOND) == Found(None, 1)
     assert isinstance(world.ask(ListKeys(key, after=key), 20 * SECOND), Listing)
 
 

@@ -5,15 +5,13 @@ from __future__ import annotations
 import pytest
 
 from raftudp.client.keys.watches import Position, WatchProgress, new_watch
-from raftudp.client.requests import WAIT_MS, Administer, ListKeys, ReadChanges, ReadRange
-from raftudp.client.results import Administered, Change, Changes, Listing, RangeKeys
-from raftudp.compat.levels import ONE_REVISION
+from raftudp.client.requests import WAIT_MS, ListKeys, ReadChanges, ReadRange
+from raftudp.client.results import Change, Changes, Listing, RangeKeys
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, FutureRevision, InvalidRequest
 from raftudp.store.keys.changes import KeyChange
 from raftudp.store.keys.commands import Failure
 from raftudp.store.keys.items import Item
-from raftudp.wire.client_messages import RaiseLevel
 
 CLUSTER = Cluster(b"c" * 16, 3, b"e" * 16)
 A, B = Item(b"a", b"1", 4), Item(b"b", b"2", 6)
@@ -47,9 +45,13 @@ def test_empty_contents_have_a_position_at_once() -> None:
 
 
 def test_a_change_has_the_numbers_of_its_key() -> None:
-    """It still unpacks into four. From an old replica, a key looks like a new one."""
+    """It still unpacks into four."""
     progress = started(Item(b"a", b"1", 4).with_numbers((2, 3, 77)))
-    changes = KeyChange(b"a", b"", 10, 2, 4, 0), KeyChange(b"a", None, 11), KeyChange(b"b", b"", 12)
+    changes = (
+        KeyChange(b"a", b"", 10, 2, 4, 0),
+        KeyChange(b"a", None, 11),
+        KeyChange(b"b", b"", 12, 12, 1),
+    )
     progress.receive(Changes(changes, 20, more=False))
     taken = list(iter(progress.next_change, None))
     numbers = [(one.create_revision, one.version, one.lease) for one in taken]
@@ -101,11 +103,8 @@ def test_an_invalid_start_is_refused(after: object) -> None:
 
 
 def checking_revision() -> WatchProgress:
-    """A watch after the revision 7, which waits for the last answer of its start."""
+    """A watch after the revision 7, which waits for the answer to its start."""
     progress = new_watch(b"a", 7)
-    assert progress.next_request(10) == Administer(None, RaiseLevel(ONE_REVISION))
-    progress.receive(Administered(""))
-    progress.receive(Listing((A,), 9, 9, CLUSTER))
     assert isinstance(progress.next_request(10), ReadRange)
     assert (progress.position, progress.revision) == (None, 7)
     return progress
@@ -114,7 +113,7 @@ def checking_revision() -> WatchProgress:
 def test_a_watch_after_a_revision_has_no_contents() -> None:
     """The revision becomes a position of the cluster that has confirmed it."""
     progress = checking_revision()
-    progress.receive(RangeKeys(Failure.NONE, 7, 9, (), 0))
+    progress.receive(RangeKeys(Failure.NONE, 7, 9, (), 0, CLUSTER))
     assert (progress.position, progress.next_change()) == (Position(CLUSTER, 7), None)
     assert progress.next_request(10)[:3] == (b"a", CLUSTER, 7)
 

@@ -34,6 +34,7 @@ from raftudp.replica import range_requests
 from raftudp.replica.received import Origin
 from raftudp.store.commands import Command, Outcome, Put, UseMachine
 from raftudp.store.keys.changes import Loss, Place
+from raftudp.store.keys.commands import Failure, Page
 from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import finish
@@ -63,6 +64,7 @@ from raftudp.wire.client_messages import (
     Part,
     PartsArrived,
     RaiseLevel,
+    RangePage,
     RangeRead,
     Read,
     ReadAnswer,
@@ -112,6 +114,14 @@ def refusal_of(
 def watch_page(number: int, changes: Sequence[Any], revision: int, current: int) -> WatchPage:
     """An answer with all changes up to a revision."""
     return WatchPage(number, Loss.NONE, current, Place(revision), encode_page(changes))
+
+
+def range_page(
+    number: int, start: bytes, keys: tuple[bytes, ...], *, more: bool, is_last: bool = True
+) -> RangePage:
+    """An answer with keys that have the revision 1, and empty values."""
+    page = Page(len(keys) + more, keys, ((1).to_bytes(8),) * len(keys))
+    return RangePage(number, Failure.NONE, 9, 9, start, page, False, is_last)
 
 
 def for_kind(kind: type | tuple[type, ...], script: Script) -> Script:
@@ -194,6 +204,7 @@ class State:
 
     def __post_init__(self) -> None:
         self.machine.apply_level(1, FLOOR)
+        self.machine.last_applied = 0  # so the first command has the index 1
 
     def commit(self, data: bytes) -> WriteResult:
         """Append, commit and apply a command."""

@@ -147,7 +147,6 @@ def test_backups_of_each_format(number: int) -> None:
     assert {key: (*item[-2:], ttl_ms) for key, (item, ttl_ms) in saved.items()} == expected
     assert facts.keys == len(expected) + 1
     assert facts.leases == ({7: 3_600_000} if number > 1 else {})
-    assert facts.has_large_keys == (number > 2)
     assert facts.revision >= max(one.item.mod_revision for one in saved.values())
 
 

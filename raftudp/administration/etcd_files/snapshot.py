@@ -18,9 +18,9 @@ from raftudp.administration.backup_file import BackupFacts, EtcdFacts, SavedKey,
 from raftudp.administration.etcd_files import records
 from raftudp.administration.etcd_files.bolt import BoltFile, Extent
 from raftudp.common.sizes import size_text
-from raftudp.compat.levels import ONE_REVISION
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import BackupError, DecodeError
+from raftudp.feature_level import FLOOR
 from raftudp.limits import (
     BACKUP_BLOCK_BYTES,
     DIGEST_BYTES,
@@ -230,7 +230,7 @@ class EtcdSnapshot:
             term=0,
             keys=keys,
             size_bytes=self._bolt.size_bytes,
-            level=ONE_REVISION,
+            level=FLOOR,
             revision=revision,
             leases=leases,
             etcd=etcd,

@@ -20,7 +20,7 @@ from raftudp.version import parse_reported_version
 from raftudp.wire.client_messages import DigestAnswer, DigestRequest
 
 ANSWER_TIMEOUT_S: Final = 1.0
-"""Older versions don't answer. The others do at once."""
+"""A running replica answers at once."""
 PAUSE_S: Final = 0.02
 """Between two questions for a digest that is not computed yet."""
 FIRST_LEAD: Final = 16

@@ -121,7 +121,7 @@ def gather(
 
 
 def _list_certificates(list_keys: Callable[..., _Result]) -> _Result:
-    """Any replica can answer this, also one of an older version."""
+    """Any replica can answer this, also without a quorum."""
     return list_keys(
         CERTIFICATE_REPORT_PREFIX,
         limit=CERTIFICATE_REPORTS_MAXIMUM,

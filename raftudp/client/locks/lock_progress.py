@@ -46,8 +46,8 @@ SPREAD_US_MINIMUM: Final = 20_000
 SPREAD_SHARE: Final = 10
 """The time shrinks by this part of the time waited."""
 KNOWS_QUEUES: Final = 1
-"""The least fencing token that a client asks for. Leaders raise it to their time of day. Version
-0.3.0 asks for 0, which tells a leader that the client does not wait in its queue.
+"""The least fencing token that a client asks for. Leaders raise it to their time of day. With 0,
+it would tell a leader that the client does not wait in its queue.
 """
 
 LockRequest: TypeAlias = PutLeased | Get | ReadChanges | RenewLease

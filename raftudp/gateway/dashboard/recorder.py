@@ -178,7 +178,7 @@ class _ServerRecord:
         return self._absence is not None and self._absence.name in ENDS_PROCESS
 
     def _set_role(self, answer: StatusAnswer, at_us: int) -> None:
-        """Correct the lane by the status. A history is short, and old versions have none."""
+        """Correct the lane by the status. A history is short, and may not arrive."""
         role = (
             answer.role if answer.role in {LEADER, CANDIDATE, PRE_CANDIDATE, FOLLOWER} else JOINING
         )

@@ -63,9 +63,7 @@ async def _cluster(monitor: Monitor, _request: Request, caller: Caller) -> Respo
 
 
 async def _time_to_live(gateway: Gateway, request: Request, caller: Caller) -> Response:
-    """The `ttl` with which a write lets the key end when it would end now. `keep_lease` would do
-    too, but it raises the feature level of an upgraded cluster.
-    """
+    """The `ttl` with which a write lets the key end when it would end now."""
     key = Query(request, "key").get("key")
     if not key:
         raise HttpError(400, "name one key: /page/time-to-live?key=KEY")

@@ -13,7 +13,7 @@ from raftudp.gateway.request_input import Query, json_body, require_known
 from raftudp.gateway.routing import (
     WithoutToken,
     caller_of,
-    cookie_names,
+    cookie_name,
     gateway_of,
     identify,
     route,
@@ -56,7 +56,7 @@ async def _sign_in(request: Request) -> Response:
     caller.audit("sign-in")
     response = await _describe(request, caller)
     response.set_cookie(
-        cookie_names(request)[0],
+        cookie_name(request),
         cookie,
         max_age=SESSION_S,
         path=public_path(request) or "/",
@@ -84,12 +84,12 @@ async def _describe(request: Request, caller: Caller) -> Response:
 
 async def _sign_out(request: Request) -> Response:
     response = json_response({"outcome": DONE})
-    for cookie in filter(None, map(request.cookies.get, cookie_names(request))):
+    if cookie := request.cookies.get(cookie_name(request)):
         if not await gateway_of(request).sign_in.sign_out(cookie):
             response = json_response({"outcome": DONE, "warning": _COPIES_STAY})
-    for name, path in zip(cookie_names(request), (public_path(request) or "/", "/"), strict=True):
-        if name in request.cookies:  # the name depends on the token file, so strangers don't get it
-            response.delete_cookie(name, path, httponly=True, samesite="strict")
+    name, path = cookie_name(request), public_path(request) or "/"
+    if name in request.cookies:  # the name depends on the token file, so strangers don't get it
+        response.delete_cookie(name, path, httponly=True, samesite="strict")
     return response
 
 

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from raftudp.client.inspection.json_fields import JsonObject, lock_fields, text_or_base64
 from raftudp.client.locks.lock_progress import LOCK_PREFIX, Holder, holder_of, key_of
-from raftudp.errors import NoAnswer, NotDone
+from raftudp.errors import NotDone
 from raftudp_shell.arguments import CommandCall
 from raftudp_shell.command_results import (
     DONE,
@@ -74,12 +74,8 @@ def run(context: CommandContext) -> CommandResult:
 def _with_times(
     context: CommandContext, holders: Iterator[tuple[bytes, Holder]]
 ) -> Iterator[_HeldLock]:
-    is_answered = True
     while some := dict(islice(holders, LOCKS_AT_A_TIME)):
-        try:
-            times = dict(context.client.lifetimes(some)) if is_answered else {}
-        except NoAnswer:  # a leader of version 0.3.0 does not know the question
-            times, is_answered = {}, False
+        times = dict(context.client.lifetimes(some))
         for key, holder in some.items():
             yield _HeldLock(key.removeprefix(LOCK_PREFIX), holder, times.get(key))
 

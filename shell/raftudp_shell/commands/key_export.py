@@ -83,7 +83,7 @@ def run(
     _warn_of_times_to_live(context, without_lease, warnings)
     for line in warnings.lines():
         context.say(line)
-    context.say(pages.warning or revision_note(pages.revision))
+    context.say(revision_note(pages.revision))
     if hint := star_hint(context, start, "export", "export"):
         return result._replace(hint=hint)
     if prefix and not count and file == STANDARD_INPUT and not warnings.lines():

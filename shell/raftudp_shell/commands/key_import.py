@@ -17,7 +17,7 @@ from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.sizes import size_text
 from raftudp.common.sqlite import NO_SQLITE, has_sqlite
 from raftudp.common.user_text import decode_chunks, is_encoding
-from raftudp.errors import ClientError, NoAnswer, NotDone, TextError
+from raftudp.errors import ClientError, NotDone, TextError
 from raftudp.limits import (
     IMPORT_BYTES_MAXIMUM,
     KEY_BYTES_MAXIMUM,
@@ -229,14 +229,11 @@ def _compare(
             staged.add_question(key)
     if left_out:
         context.say(f"Left out: {counted(left_out)} of locks or tokens. --system imports them too.")
-    try:
-        asked = (key for key in staged.questions() if not is_protected(key, b""))
-        for key, left_s in context.client.lifetimes(asked):
-            if left_s is not None:
-                comparison.add_expiring(key)
-                staged.add_rewrite(key)
-    except NoAnswer:  # a leader of version 0.3.0 does not know the question
-        context.say("Warning: the leader did not tell times to live. Unchanged keys keep theirs.")
+    asked = (key for key in staged.questions() if not is_protected(key, b""))
+    for key, left_s in context.client.lifetimes(asked):
+        if left_s is not None:
+            comparison.add_expiring(key)
+            staged.add_rewrite(key)
     return comparison
 
 

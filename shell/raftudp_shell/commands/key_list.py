@@ -54,9 +54,7 @@ def run(
             item_texts, start, items, revision=items.revision, has_details=bool(details)
         )
         context.show(LongResult(texts, with_items(fields, map(full_fields, items), outcome)))
-    if items.warning:
-        context.say(items.warning)
-    is_named = items.warning or (context.is_terminal and not (keys or values or count))
+    is_named = context.is_terminal and not (keys or values or count)
     return result._replace(hint=star or (None if is_named else revision_note(items.revision)))
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import FeatureLevel
 from raftudp.common.sentences import listed
-from raftudp.compat.levels import VERSIONS_WITHOUT
 from raftudp.errors import NotDone
 from raftudp_shell.arguments import CommandCall
 from raftudp_shell.command_results import DONE, CommandResult, FailedCommand
@@ -17,7 +16,7 @@ def run(context: CommandContext) -> CommandResult:
     """`level`."""
     found = _read(context)
     if found.level is None:
-        lines = ["The feature level is not known: servers of version 0.5.0 or older don't tell it."]
+        lines = ["The feature level is not known: no server has told it."]
     elif found.level >= found.newest:
         lines = [f"The cluster has the feature level {found.level}, which is the newest."]
     else:
@@ -37,7 +36,7 @@ def raise_level(context: CommandContext, *, yes: str = "") -> CommandResult:
     # Only the leader knows which of the servers are members, so it has the last word.
     warning = (
         f"This raises the feature level to {level}, and can't be undone. Afterwards no replica can"
-        f" run version {VERSIONS_WITHOUT[level]}."
+        " go back to a version without that level."
     )
     context.confirm("\n".join((warning, *_obstacles(found))), "level raise", is_given=bool(yes))
     context.client.raise_feature_level()

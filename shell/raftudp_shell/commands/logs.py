@@ -21,7 +21,7 @@ from raftudp_shell.servers import named_error
 from raftudp_shell.texts import visible
 
 ENTRIES_SHOWN: Final = 12
-TOO_OLD: Final = "does not tell its log: its version is too old"
+NOT_TOLD: Final = "does not tell its log: its version is too old"
 OTHER_ENTRY, ABSENT, IN_SNAPSHOT = "!", "-", "*"
 LOG_MARKS = {
     OTHER_ENTRY: "another entry than that of {}; it will be replaced on one of them",
@@ -46,10 +46,10 @@ def run(context: CommandContext, letters: str, *, count: str = str(ENTRIES_SHOWN
     servers = [report.server for report in reports if report.answer is not None]
     answers = context.client.ask_history(servers, last_index=last_index, entries_maximum=wanted)
     if reports[0].server not in answers:
-        raise NotDone(f"{name} {TOO_OLD}")
+        raise NotDone(f"{name} {NOT_TOLD}")
     logs = [(r.name or r.server, answers[r.server]) for r in reports if r.server in answers]
     errors = [
-        named_error(report) if report.answer is None else f"{report.name}: {TOO_OLD}"
+        named_error(report) if report.answer is None else f"{report.name}: {NOT_TOLD}"
         for report in reports
         if report.server not in answers
     ]
@@ -99,7 +99,7 @@ def _entry_at(log: HistoryAnswer, index: int) -> LogEntry | str:
 
 def _fields(report: ServerReport, log: HistoryAnswer | None) -> JsonObject:
     if log is None:
-        error = report.error or TOO_OLD
+        error = report.error or NOT_TOLD
         return {"name": report.name, "commit_index": None, "entries": None, "error": error}
     entries = [
         {"index": index, "term": entry.term, "kind": entry.kind}

@@ -1,6 +1,6 @@
 // The keys below a prefix, as folders or as the result of a search, and their changes.
 
-const PAGE_KEYS = 200, SEARCH_PAGE_KEYS = 1000, CHANGES_SHOWN = 50, KEY_BYTES_OLD = 1024, KEY_BYTES_MAXIMUM = 4096;
+const PAGE_KEYS = 200, SEARCH_PAGE_KEYS = 1000, CHANGES_SHOWN = 50, SHORT_KEY_BYTES = 1024, KEY_BYTES_MAXIMUM = 4096;
 
 /** The rows for one prefix and search text. It reads pages, and a watch keeps it current. */
 class Listing {
@@ -46,9 +46,9 @@ class Listing {
     if (items.length) this.#continueAfter(bytesOf(items.at(-1).key));
   }
 
-  /** The rest of a folder is skipped. Older replicas refuse a longer key than `KEY_BYTES_OLD`. */
+  /** The rest of a folder is skipped. Proxies limit the length of a URL, so a short key is tried first. */
   #continueAfter(key) {
-    const end = this.#folderOf(key)?.padEnd(key.length > KEY_BYTES_OLD ? KEY_BYTES_MAXIMUM : KEY_BYTES_OLD, "\xff");
+    const end = this.#folderOf(key)?.padEnd(key.length > SHORT_KEY_BYTES ? KEY_BYTES_MAXIMUM : SHORT_KEY_BYTES, "\xff");
     this.#after = end ?? key;
   }
 

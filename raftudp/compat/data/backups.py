@@ -1,0 +1,23 @@
+"""The formats of backup files. The feature level of the cluster decides which one is written."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from typing import Final
+
+from raftudp.compat.levels import KEYSPACE, ONE_REVISION
+
+_FORMAT_LEVELS: Final = (0, KEYSPACE, ONE_REVISION)
+"""The feature levels at which the formats 1, 2 and 3 begin. So older versions can restore a backup
+while its cluster could still go back to them, and else say clearly why they can't.
+"""
+
+
+def format_at(level: int) -> int:
+    """The format of the backup of a cluster with this level."""
+    return bisect_right(_FORMAT_LEVELS, level)
+
+
+def revision_at(level: int, index: int, revision: int) -> int:
+    """The revision of a backup. Format 1 has none, and its clients knew the log index."""
+    return revision if level >= KEYSPACE else index
