@@ -15,7 +15,8 @@ from raftudp.client.locks.own_locks import PAUSE_US, TURN_US, OwnLocks
 from raftudp.client.requests import Get, Operation, ReadChanges
 from raftudp.client.results import Changes, Found, Swapped, Value
 from raftudp.compat.clients.changes import decode_changes
-from raftudp.compat.clients.messages import WatchAnswer, WatchRequest
+from raftudp.compat.clients.door import Door, translate_answers
+from raftudp.compat.clients.messages import WAITS_FOR_LOCK, WatchAnswer, WatchRequest
 from raftudp.compat.levels import LEASES
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.replica.budget import WorkBudget
@@ -63,6 +64,7 @@ class Leader:
         self._turns = Turns(self._budget, 1_000)
         self._watches = Watches(self._machine, self._responses, self._turns, self._budget)
         self._queues = LockQueues(self._machine, self._responses, self._budget)
+        self._door = Door(self._machine, self._responses)
         self._waiting: dict[int, Looper] = {}
         """Who asked for changes, by the number of the request."""
         self._numbers = count()
@@ -73,7 +75,7 @@ class Leader:
 
     def forget_old_clients(self) -> None:
         """As if this leader were a new one."""
-        self._queues._old_clients.clear()
+        self._door.locks._tried_us.clear()
 
     def ask(self, client: Looper, request: Operation) -> None:
         """A client sends a request."""
@@ -84,7 +86,7 @@ class Leader:
         match request:
             case PutLeased(key, token_minimum=minimum):
                 if client.is_old or minimum == 0:
-                    self._queues.note_old_client(key, now_us)
+                    self._door.locks.note_attempt(key, now_us)
                 self.schedule.at(now_us + COMMIT_US, self._write, client, request)
             case Transaction():
                 self._queues.expect_releases(request.deletes, now_us)
@@ -94,14 +96,14 @@ class Leader:
                 self.schedule.at(now_us + MS, client.take, answer)
             case ReadChanges(key, _, after, wait_ms, is_for_lock):
                 number = next(self._numbers)
-                self._waiting[number] = client
                 is_known = is_for_lock and self.versions is not Versions.OLD_LEADER
-                has_queue = is_known and not client.is_old and self._queues.has_queue(key, now_us)
-                (self._queues if has_queue else self._watches).receive(
-                    Origin(("10.0.0.9", 1), bytes(16)),
-                    WatchRequest(number, key, after, wait_ms),
-                    now_us,
-                )
+                if is_known and not client.is_old and self._door.locks.has_queue(key, now_us):
+                    number += WAITS_FOR_LOCK
+                self._waiting[number] = client
+                origin = Origin(("10.0.0.9", 1), id(client).to_bytes(16))
+                asked = WatchRequest(number, key, after, wait_ms)
+                handler = self._queues if number & WAITS_FOR_LOCK else self._watches
+                handler.receive(*self._door.translate(origin, asked, now_us), now_us)
             case _:
                 raise AssertionError(request)
         self._answer()
@@ -128,7 +130,7 @@ class Leader:
         self._watches.find_due(now_us, None)
         self._turns.run(self._budget.share, now_us)
         self._queues.answer(now_us)
-        for _, answer in self._responses.take_answers(LeaderHint("", "")):
+        for _, answer in translate_answers(self._responses.take_answers(LeaderHint("", ""))):
             assert isinstance(answer, WatchAnswer | LockTurn)
             client = self._waiting.pop(answer.request)
             if isinstance(answer, LockTurn):
@@ -245,8 +247,8 @@ def test_dead_clients_delay_others_only_shortly() -> None:
 
 
 def test_a_leader_need_not_know_of_an_old_client() -> None:
-    """It may have become the leader after the client's attempt. Now and then it leaves the lock
-    free for a moment.
+    """It may have become the leader after the client's attempt. Now and then the client is
+    prompted to try.
     """
     leader = Leader(EventQueue(), Versions.OLD_CLIENTS)
     loopers = [Looper(number, leader) for number in range(3)]

@@ -40,6 +40,7 @@ from raftudp.wire.client_messages import (
     Read,
     ReadAnswer,
     Request,
+    SessionOpened,
     Write,
     WriteAnswer,
     WriteResult,
@@ -311,7 +312,7 @@ class InMemoryClient:
     def open_session(self, node: Node) -> None:
         """Start a session."""
         write = Write(node.process, self.request(), (encode_command(opening(self.client_id)),))
-        self.opened_at = self.ask(node, write, WriteAnswer).results[0].revision
+        self.opened_at = self.ask(node, write, SessionOpened).opened_at
 
     def encoded(self, sequence: int, operation: Operation) -> bytes:
         """A command under this client's session."""

@@ -5,21 +5,27 @@ from __future__ import annotations
 import pytest
 
 from raftudp.compat.clients.changes import decode_changes
+from raftudp.compat.clients.locks import OLD_CLIENT_US, OldLocks
 from raftudp.compat.clients.messages import WAITS_FOR_LOCK, WatchAnswer, WatchRequest
 from raftudp.limits import WATCHES_MAXIMUM
 from raftudp.replica.lock_queues import (
     ATTEMPT_US,
     KEPT_US,
-    OLD_CLIENT_US,
-    PAUSE_INTERVAL_US,
-    PAUSE_US,
     LockQueues,
 )
-from raftudp.replica.received import Origin
+from raftudp.replica.received import Origin, UnversionedOrigin
 from raftudp.replica.watch_requests import NEVER_US, TICK_US
 from raftudp.store.commands import Delete, Put, PutLeased
+from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.history import HistoryLimits
-from raftudp.wire.client_messages import Answer, LockTurn, RefusalReason, RequestRefused
+from raftudp.wire.client_messages import (
+    Answer,
+    LockTurn,
+    LockWait,
+    RefusalReason,
+    RequestRefused,
+    WatchPage,
+)
 from tests.replica.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node, only
 from tests.replica.watched_store import SECOND, WatchedStore
 from tests.store.applying import SHORT_HISTORY
@@ -38,7 +44,7 @@ class Leader(WatchedStore):
 
     def wait(self, number: int, after: int, wait_ms: int = 1_000) -> list[Answer]:
         """A client, known by the number, waits since this revision."""
-        return self.watch(number, KEY, after, wait_ms)
+        return self.ask(LockWait(number, KEY, after, wait_ms))
 
     def _answer_requests(self) -> None:
         self.queues.answer(self.now_us)
@@ -98,7 +104,7 @@ def test_waiting_ends(wait_ms: int) -> None:
     """The client learns that it is not its turn yet. A client that disappears leaves nothing."""
     leader = Leader()
     answers = leader.wait(1, 7, wait_ms) or leader.run_for(SECOND + TICK_US)
-    assert answers == [WatchAnswer(1, 0, 7, False, b"")]
+    assert answers == [WatchPage(1, Loss.NONE, 7, Place(7), b"")]
     assert leader.change(FREE) == []
     leader.run_for(KEPT_US + TICK_US)
     assert not leader.queues.is_active and leader.queues.next_deadline_us == NEVER_US
@@ -115,24 +121,22 @@ def test_a_repeated_request_has_one_answer() -> None:
 
 def test_old_clients_have_the_same_chance() -> None:
     """While one tries to get a lock, this lock has no queue."""
-    queues = Leader().queues
-    queues.note_old_client(KEY, SECOND)
+    queues = OldLocks()
+    queues.note_attempt(KEY, SECOND)
     assert not queues.has_queue(KEY, SECOND)
     assert queues.has_queue(b"raftudp/lock/b", SECOND)
     assert queues.has_queue(KEY, SECOND + OLD_CLIENT_US)
-    queues.note_old_client(b"raftudp/lock/b", SECOND + OLD_CLIENT_US)
-    assert len(queues._old_clients) == 1
+    queues.note_attempt(b"raftudp/lock/b", SECOND + OLD_CLIENT_US)
+    assert len(queues._tried_us) == 1
 
 
-def test_the_lock_is_left_free_now_and_then() -> None:
-    """An old client that the leader does not know of gets it then."""
+def test_the_lock_is_never_left_free() -> None:
+    """The next client is told at once, however long the lock has been wanted."""
     leader = Leader()
     for number in range(8):
         leader.wait(number, 1, 10_000)
-    leader.run_for(PAUSE_INTERVAL_US)
-    assert leader.change(FREE) == []
-    assert leader.run_for(PAUSE_US - 1) == []
-    assert leader.run_for(TICK_US) == [LockTurn(0)]
+    leader.run_for(6 * SECOND)
+    assert leader.change(FREE) == [LockTurn(0)]
     leader.change(TAKEN)
     leader.run_for(ATTEMPT_US)
     assert leader.change(FREE) == [LockTurn(1)]
@@ -142,7 +146,7 @@ def test_a_leader_has_room_for_a_limited_number_of_clients() -> None:
     """Further ones are refused."""
     leader = Leader()
     for number in range(WATCHES_MAXIMUM):
-        leader.queues.receive(Origin(("a", 1), number.to_bytes(16)), WatchRequest(1, KEY, 1, 1), 0)
+        leader.queues.receive(Origin(("a", 1), number.to_bytes(16)), LockWait(1, KEY, 1, 1), 0)
     refused = only(leader.wait(WATCHES_MAXIMUM, 1)[-1:], RequestRefused)
     assert refused.reason is RefusalReason.OVERLOADED
 
@@ -173,7 +177,8 @@ def test_the_version_of_a_client_is_seen_in_its_attempt(
     cluster: InMemoryCluster, client: InMemoryClient, leader: Node
 ) -> None:
     """Version 0.3.0 asks for a fencing token from 0 on, later ones from 1 on."""
-    queues = leader.replica.service.lock_queues
+    queues = leader.replica.service.door.locks
+    client.origin = UnversionedOrigin(*client.origin)
     for minimum, has_queue in ((None, True), (1, True), (0, False)):
         attempt = PutLeased(KEY, b"me", 10_000, 0, minimum)
         client.execute(attempt)
@@ -194,8 +199,8 @@ def test_the_deadline_of_a_removed_queue_does_not_disturb_another_lock() -> None
     """The client has repeated its request with a shorter time."""
     leader = Leader()
     leader.change(Put(KEY + b"2", b"1 me"))
-    leader.watch(2, KEY + b"2", 1, 5_000)
+    leader.ask(LockWait(2, KEY + b"2", 1, 5_000))
     leader.wait(1, 1, 3_000)
     leader.wait(1, 1, 100)
-    assert leader.run_for(4 * SECOND) == [WatchAnswer(1, 0, 1, False, b"")]
-    assert leader.run_for(2 * SECOND) == [WatchAnswer(2, 0, 1, False, b"")]
+    assert leader.run_for(4 * SECOND) == [WatchPage(1, Loss.NONE, 1, Place(1), b"")]
+    assert leader.run_for(2 * SECOND) == [WatchPage(2, Loss.NONE, 1, Place(1), b"")]

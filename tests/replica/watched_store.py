@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from raftudp.compat.clients.door import Door, translate_answers
 from raftudp.compat.clients.messages import WatchRequest
 from raftudp.limits import PENDING_READS_MAXIMUM
 from raftudp.replica.budget import WorkBudget
@@ -26,6 +27,7 @@ class WatchedStore:
         self.budget = WorkBudget(0)
         self.turns = Turns(self.budget, PENDING_READS_MAXIMUM)
         self.watches = Watches(self.machine, self.responses, self.turns, self.budget)
+        self.door = Door(self.machine, self.responses)
         self.now_us = SECOND
         self.unable: RefusalReason | None = None
 
@@ -41,7 +43,8 @@ class WatchedStore:
     def ask(self, request: ChangesRequest, *, is_application: bool = False) -> list[Answer]:
         """The same for any kind of request."""
         process = request.request.to_bytes(16) + b"key" * is_application
-        self.watches.receive(Origin(("10.0.0.9", 1), process), request, self.now_us)
+        translated = self.door.translate(Origin(("10.0.0.9", 1), process), request, self.now_us)
+        self.watches.receive(*translated, self.now_us)
         return self.answer()
 
     def answer(self) -> list[Answer]:
@@ -49,7 +52,8 @@ class WatchedStore:
         self.budget.begin_iteration()
         if self.watches.is_active:
             self._answer_requests()
-        return [answer for _, answer in self.responses.take_answers(LeaderHint("", ""))]
+        taken = self.responses.take_answers(LeaderHint("", ""))
+        return [answer for _, answer in translate_answers(taken)]
 
     def _answer_requests(self) -> None:
         self.watches.find_due(self.now_us, self.unable)

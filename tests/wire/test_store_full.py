@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from raftudp.compat.clients.answers import BY_TYPE
+from raftudp.compat.clients.previous_replicas import current_answer
 from raftudp.encoding import cbor
 from raftudp.wire.client_messages import LeaderHint, RefusalReason, WriteRefused
 from raftudp.wire.codec import decode_answer, encode_answer
@@ -18,7 +20,9 @@ def test_older_clients_read_that_the_write_is_too_large() -> None:
     """They know this reason and report that the write was not done. They ignore the sequence number
     that no write has.
     """
-    _, _, attempt, reason, _, sequences = cbor.decode(encode_answer(REFUSED))  # type: ignore[misc]  # an array
+    old = BY_TYPE[WriteRefused](REFUSED)
+    assert current_answer(old) == REFUSED
+    _, _, attempt, reason, _, sequences = cbor.decode(encode_answer(old))  # type: ignore[misc]  # an array
     assert (attempt, reason) == (7, 7)
     assert sequences[:2] == (3, 4)
     assert min(sequences[2:]) > 2**60
@@ -27,4 +31,4 @@ def test_older_clients_read_that_the_write_is_too_large() -> None:
 def test_a_write_that_is_too_large_stays_so() -> None:
     """The real TOO_LARGE has no such number."""
     too_large = REFUSED._replace(reason=RefusalReason.TOO_LARGE)
-    assert decode_answer(encode_answer(too_large)) == too_large
+    assert current_answer(BY_TYPE[WriteRefused](too_large)) == too_large
