@@ -37,6 +37,30 @@ check_upgrade_keeps_data() {
   kubectl scale$in_namespace statefulset ss --replicas=3"
 }
 
+# The release that a command reports with --version, such as 1.2. Nothing if it can't be run.
+release_of() { # release_of COMMAND...
+  "$@" --version 2>/dev/null | sed -En 's/.*, version ([0-9]+\.[0-9]+)\..*/\1/p' || true
+}
+
+is_older() { # is_older RELEASE OTHER
+  [[ -n $1 && -n $2 ]] && ((${1%.*} * 1000 + ${1#*.} < ${2%.*} * 1000 + ${2#*.}))
+}
+
+# Replicas run only beside the previous release. A rollout replaces the first pod last, so that one is asked.
+check_no_release_is_skipped() { # check_no_release_is_skipped PODS
+  local previous running
+  [[ -z $force && $1 == *'|True|'* ]] || return 0
+  doing='asking for the version of the replicas'
+  previous=$(sed -n 's|^ *raftudp/upgrades-from: \([0-9.]*\).*|\1|p' "$here/chart/Chart.yaml")
+  running=$(release_of kubectl_here exec "$(pod_for_commands "$1")" -c servidor -- raftudp)
+  is_older "$running" "${previous%.*}" || return 0
+  # A published image can have any version.
+  [[ -n $build ]] \
+    || is_older "${previous%.*}" "$(release_of docker run --rm --pull always --network none "$registry/servidor:$tag")" \
+    || return 0
+  die "the replicas run version $running, and the new ones can't run beside it; nothing was changed. Upgrade to $previous first: see 'From an older release' in raftudp/docs/upgrading.md"
+}
+
 # A member leaves only while it runs. One that never starts again counts as a failure for ever.
 check_all_members_start() {
   local marker last

@@ -117,8 +117,7 @@ services:
     command: [raftudp, http, --listen, "0.0.0.0:8080"]
     ports: ["127.0.0.1:${GATEWAY_PORT-8080}:8080"]
 
-  # etcd's API, for the same callers. It starts only on request, because an etcd may have the port,
-  # and because it raises the feature level of the cluster.
+  # etcd's API, for the same callers. It starts only on request, because an etcd may have the port.
   raftudp-etcd:
     <<: *server
     profiles: [etcd]

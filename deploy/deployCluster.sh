@@ -29,7 +29,8 @@ again to apply changes, one replica after the other. Key, marker, scale and data
   --force             deploy although replicas are not Ready: the last that has the data may be replaced.
                       It then waits for you to recover the others, and 'kubectl describe pod' says how.
                       Also upgrade one or two replicas without volumes, which lose their data,
-                      and start fewer replicas than the cluster on the volumes has members
+                      start fewer replicas than the cluster on the volumes has members,
+                      and skip the check of the version that the replicas run
   --timeout SECONDS   how long to wait for the cluster (default: $timeout)
   --help              this
 
@@ -252,6 +253,7 @@ elif [[ -n $volumes ]]; then
 fi
 [[ -n $volumes || -z $claims ]] || die "the volumes of an earlier deployment are there, and replicas without them would take all data for lost: give --volumes, or remove them with deploy/undeploy.sh --namespace $namespace --purge"
 check_all_members_start
+check_no_release_is_skipped "$pods"
 
 [[ -z $build ]] || command -v docker >/dev/null || die 'docker is not installed; --no-build takes images that are published'
 for image in servidor cliente; do

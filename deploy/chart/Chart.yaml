@@ -6,3 +6,6 @@ version: 0.7.0
 appVersion: 0.7.0
 kubeVersion: ">=1.20.0-0"
 keywords: [key-value, raft, locks, leader-election]
+annotations:
+  # The oldest release whose running replicas can be upgraded. deployCluster.sh reads it too.
+  raftudp/upgrades-from: 0.6.0

@@ -265,8 +265,8 @@ networkPolicy:
   extraIngress: []
 
 # Upgrade although that can lose data: there are no volumes, and replicas are not Ready, fewer than three
-# would restart, or none would run. It also allows an existingSecret with another key, and fewer pods
-# than the cluster on the volumes has members.
+# would restart, or none would run. It also allows an existingSecret with another key, fewer pods
+# than the cluster on the volumes has members, and an upgrade from a chart before the previous release.
 force: false
 
 # Use the names of deployCluster.sh: ss, ss-service, c1, raftudp-... and the label app=rep.

@@ -14,6 +14,7 @@ import pytest
 
 from tests.deployment.manifests import run
 from tests.deployment.test_chart import CHART, by_name, parent_chart, templated
+from tests.released.sources import PREVIOUS, TOO_OLD
 
 pytestmark = pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not installed")
 KINDS = ("StatefulSet", "PersistentVolumeClaim", "ConfigMap", "Secret", "Pod")
@@ -158,3 +159,18 @@ def test_two_aliases_can_be_upgraded(tmp_path: Path) -> None:
     for one in both:
         del one["metadata"]["annotations"]  # the released chart wrote none
     assert not refusal(values, *both, as_aliases=True)
+
+
+def test_an_upgrade_skips_no_release() -> None:
+    """Unless the cluster is stopped. A version that is not known is no obstacle."""
+
+    def refusal_from(version: str, values: str = "", ready: int = 3) -> str:
+        replicas = running("persistence.enabled=true", ready)
+        replicas["metadata"]["labels"]["app.kubernetes.io/version"] = version
+        return refusal(f"persistence.enabled=true,{values}", replicas)
+
+    assert f"Upgrade to {PREVIOUS} first" in refusal_from(TOO_OLD)
+    assert "is 0.4.0" in refusal_from("")
+    assert not refusal_from(TOO_OLD, "force=true") and not refusal_from(TOO_OLD, ready=0)
+    for version in (PREVIOUS, "0.100.0", "main"):
+        assert not refusal_from(version)

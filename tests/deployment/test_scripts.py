@@ -12,6 +12,7 @@ import yaml
 
 from tests.deployment.manifests import DEPLOY, ROOT, run
 from tests.deployment.stand_ins import StandIns
+from tests.released.sources import PREVIOUS, TOO_OLD
 
 SCRIPTS = sorted(path.name for path in DEPLOY.glob("*.sh"))
 KIND = "kind-with-registry.sh"
@@ -216,6 +217,32 @@ def test_an_upgrade_that_loses_the_data_is_refused(
     assert done.returncode == int(is_refused), done.stderr
     assert ("kubectl scale statefulset ss --replicas=3" in done.stderr) == is_refused
     assert cluster.called("kubectl apply") != is_refused
+
+
+@pytest.mark.parametrize(
+    ("running", "option", "image", "is_refused"),
+    [
+        (TOO_OLD, "", "", True),
+        (TOO_OLD, "--no-build", "0.100.0", True),
+        (TOO_OLD, "--no-build", PREVIOUS, False),
+        (TOO_OLD, "--force", "", False),
+        (PREVIOUS, "", "", False),
+        ("0+unknown", "", "", False),
+    ],
+)
+def test_an_upgrade_skips_no_release(
+    cluster: StandIns, running: str, option: str, image: str, is_refused: bool
+) -> None:
+    """It is refused before the push, because a pod that restarts may pull the same tag."""
+    here = "kubectl --namespace default"
+    cluster.answer(f"{here} get statefulset ss", "ss/raftudp-replica|3|3||")
+    cluster.answer(f"{here} get pods --selector app=rep", "ss-0|True|today\n")
+    cluster.answer(f"{here} exec ss-0 -c servidor", f"raftudp, version {running} (native module)")
+    cluster.answer("docker run", f"raftudp, version {image}")
+    done = cluster.run("deployCluster.sh", *option.split())
+    assert done.returncode == int(is_refused), done.stderr
+    assert (f"Upgrade to {PREVIOUS} first" in done.stderr) == is_refused
+    assert (cluster.called("kubectl apply") or cluster.called("docker push")) != is_refused
 
 
 def test_only_the_clients_pod_is_created_again(cluster: StandIns) -> None:

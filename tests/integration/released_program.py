@@ -104,7 +104,7 @@ def use_keys(client: Client) -> None:
     asyncio.run(put_many())
     assert [one.key for one in client.list("many/")] == MANY
     assert [one.key for one in client.list("many/", after=MANY[4], limit=2)] == MANY[5:7]
-    (leader,) = {one.answer.leader for one in client.status(timeout=30)}
+    (leader,) = {one.answer.leader.name for one in client.status(timeout=30)}
     assert {one.key for one in client.store(leader).items} >= {b"large", *MANY}
 
 

@@ -61,7 +61,8 @@ def use_servers(release: str, cluster: RealCluster) -> None:
                 assert renewals.ask(ID=lease).TTL == 600
             assert etcd("LeaseTimeToLive", ID=lease, keys=True).keys == [b"s/b"]
             assert [one.ID for one in etcd("LeaseLeases").leases] == [lease]
-            etcd("Unlock", key=etcd("Lock", name=b"lock", lease=lease).key)
+            if release != "0.5.0":
+                etcd("Unlock", key=etcd("Lock", name=b"lock", lease=lease).key)
             last = etcd("LeaseRevoke", ID=lease).header.revision
             assert [one.kv.value for one in watch.events(3)] == [b"1", large, b""]
         etcd("Compact", revision=last)

@@ -16,7 +16,7 @@ from tests.kubernetes.cluster import REGISTRY, ROOT, TAG, TIMEOUT_S, Cluster, ru
 BURIAL_INTERVAL_S = 1.0
 LONGEST_FIRST = (
     *("mistakes", "helm_changes", "volumes", "helm", "operations"),
-    *("changes", "losses", "clients"),
+    *("upgrades", "changes", "losses", "clients"),
 )
 """These files run first, so that all workers end at about the same time."""
 

@@ -22,16 +22,21 @@ class Release(Cluster):
         self.name = f"{release}-raftudp"
         self.client = f"{self.name}-0"
         self.label = f"app={self.name}"
+        self.chart = "deploy/chart"
 
     def install(self, *options: str) -> str:
         """Install it with small requests, so that many fit on a node. Returns the notes."""
         values = f"image.repository={REGISTRY}/servidor,image.tag={TAG},resources.requests.cpu=30m"
-        told = self._helm("install", "deploy/chart", "--set", values, *options)
+        told = self._helm("install", self.chart, "--set", values, *options)
         return told.partition("NOTES:\n")[2]
 
     def upgrade(self, *options: str) -> None:
         """Change some values, and keep the others."""
-        self._helm("upgrade", "deploy/chart", "--reset-then-reuse-values", *options)
+        self._helm("upgrade", self.chart, "--reset-then-reuse-values", *options)
+
+    def roll_back(self) -> None:
+        """Go back to the revision before."""
+        self._helm("rollback")
 
     def uninstall(self) -> None:
         """Remove it, and wait until the replicas are gone."""

@@ -52,6 +52,18 @@ that would replace the clusters of existing releases. .Release is all that such 
 {{- end }}
 {{- end }}
 
+{{- /* The label has the version of the last chart. A tag says nothing: users choose their own. */}}
+{{- $installedLabels := dig "metadata" "labels" dict $statefulSet }}
+{{- /* Only the first chart wrote the name without a version. */}}
+{{- $first := eq (get $installedLabels "app.kubernetes.io/name") "raftudp" | and (eq (get $installedLabels "app.kubernetes.io/managed-by") "Helm") | ternary "0.4.0" "" }}
+{{- $installed := get $installedLabels "app.kubernetes.io/version" | default $first | regexFind "^[0-9]+[.][0-9]+[.][0-9]+" }}
+{{- $previous := index .Chart.Annotations "raftudp/upgrades-from" }}
+{{- if and $installed (dig "status" "readyReplicas" 0 $statefulSet) (not .Values.force) }}
+{{- if semverCompare (print "<" $previous) $installed }}
+{{- fail (printf "The installed version is %s, and replicas of %s can't run beside it. Upgrade to %s first: see \"From an older release\" in raftudp/docs/upgrading.md. If only the chart is that old, and all replicas run %s, add --set force=true." $installed .Chart.AppVersion $previous $previous) }}
+{{- end }}
+{{- end }}
+
 {{- /* With another key, new pods can't reach the others, and applications are locked out. */}}
 {{- if and (dig "status" "readyReplicas" 0 $statefulSet) (not .Values.force) }}
 {{- range $statefulSet.spec.template.spec.volumes }}
