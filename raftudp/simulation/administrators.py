@@ -112,7 +112,8 @@ class Administrators:
 
     def raise_level(self) -> None:
         """Raise the feature level, if all members support it."""
-        self.start_operator(lambda operator: operator.raise_feature_level(timeout=TIMEOUT_S))
+        if not self.running:
+            self.start_operator(lambda operator: operator.raise_feature_level(timeout=TIMEOUT_S))
 
     def dismissed(self) -> tuple[str, ...]:
         """Names that were removed from the cluster."""

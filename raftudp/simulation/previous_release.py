@@ -2,10 +2,25 @@
 
 from __future__ import annotations
 
+from raftudp.compat.simulated import (
+    LEVEL_OF_REVISIONS,
+    LEVEL_OF_VERSIONS,
+    PART_BYTES,
+    PREVIOUS_VERSION,
+    level_needed,
+)
 from raftudp.disk.files import Files
 from raftudp.disk.manifest import read_manifest
 from raftudp.errors import DamageError
 from raftudp.feature_level import FLOOR
+
+__all__ = [
+    "LEVEL_OF_REVISIONS",
+    "LEVEL_OF_VERSIONS",
+    "PART_BYTES",
+    "PREVIOUS_VERSION",
+    "level_needed",
+]
 
 
 def can_start_on(files: Files) -> bool:

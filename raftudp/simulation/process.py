@@ -268,11 +268,14 @@ class Process:
         )
         assert isinstance(store, WatchedStateMachine)
         store.identity = self.identity
+        # Without this fault, the previous release has created the cluster, with its highest level.
+        keeps_level = self.runs_previous_release and "late-upgrade" in self._drawn.faults
         configuration = ServerConfiguration(
             self.identity,
             self.environment.peers(self.name),
             BODY_BYTES,
             level=FLOOR if self.runs_previous_release else LEVEL_SUPPORTED,
+            floor=0 if keeps_level else FLOOR,
             machine=0 if self._machine is None else self._machine.number,
         )
         checks = self.environment.checks

@@ -98,7 +98,7 @@ OF_PIECES: Final = ("bursts", "datagram-sizes", "interrupted-entries", "large-co
 WITHOUT_PIECES: Final = tuple(fault for fault in FAULTS if fault not in OF_PIECES)
 RARE: Final = {"disaster": 0.3, "disks": 0.3, "distance": 0.2, "full-stores": 0.2}
 RARE["slow-processors"] = 0.3
-RARE["late-upgrade"] = 0.4
+RARE["late-upgrade"] = 0.25
 RARE.update(dict.fromkeys(("datagram-sizes", "interrupted-entries", "large-commands"), 0.3))
 RARE.update(dict.fromkeys(HARMLESS, 0.15))
 """The probability that a seed draws a fault, if all faults are allowed. The default is one half."""
@@ -199,10 +199,10 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
         # share a disk.
         faults = tuple(fault for fault in faults if fault != "twins")
     exhaustive = settings.is_exhaustive
-    # In a full store, the keys of crowds and of etcd's clients would leave no room for the last
-    # writes of the other clients.
+    # In a full store, the keys of crowds, of etcd's clients and from before an upgrade would leave
+    # no room for the last writes of the other clients.
     if "full-stores" in faults:
-        faults = tuple(fault for fault in faults if fault != "crowds")
+        faults = tuple(fault for fault in faults if fault not in ("crowds", "late-upgrade"))
     is_slow = "slow-processors" in faults or "crowds" in faults
     is_large = "large-commands" in faults or "interrupted-entries" in faults
     is_keyspace_drawn = seed % 4 == 3 and "full-stores" not in faults

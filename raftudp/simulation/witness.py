@@ -29,6 +29,7 @@ from raftudp.simulation.checks.rising_revisions import Told
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import Done
 from raftudp.simulation.keyspace_model import KeyspaceModel
+from raftudp.simulation.previous_release import LEVEL_OF_REVISIONS, LEVEL_OF_VERSIONS, level_needed
 from raftudp.simulation.watchers import Watched
 from raftudp.store.commands import (
     Call,
@@ -49,17 +50,12 @@ from raftudp.store.commands import (
 )
 from raftudp.store.keys.changes import KeyChange
 from raftudp.store.keys.commands import (
-    KEYSPACE_OPERATIONS,
     AdvanceEpoch,
     ExpireSharedLease,
     is_keyspace_operation,
 )
 
 ABSENT = (0, None)
-LEVELS = {Transaction: 1, PutLeased: 2, RenewLease: 2, ExpireLease: 2}
-KEYSPACE_LEVEL = 5
-ONE_REVISION_LEVEL = 6
-LEVELS |= dict.fromkeys(KEYSPACE_OPERATIONS, KEYSPACE_LEVEL)
 
 
 class Model:
@@ -104,9 +100,9 @@ class Model:
                 self._apply(index, decode_command(b"".join([*parts, data])))
             elif kind is EntryKind.LEVEL:
                 assert isinstance(data, int)
-                if data >= KEYSPACE_LEVEL:
+                if data >= LEVEL_OF_VERSIONS:
                     self.keyspace.enable(index)
-                if self._level < ONE_REVISION_LEVEL <= data:
+                if self._level < LEVEL_OF_REVISIONS <= data:
                     self.unified_at = index
                     self.keyspace.note_moment(index)
                 self._level = max(self._level, data)
@@ -117,7 +113,7 @@ class Model:
         if isinstance(operation, OpenSession):
             self._sessions.setdefault(client, index)
             return
-        if self._level < LEVELS.get(type(operation), 0):
+        if self._level < level_needed(operation):
             return
         if isinstance(operation, UseMachine | CompareMachines):
             return
@@ -192,7 +188,7 @@ class Model:
         index, now = self._values.get(key, ABSENT)
         if isinstance(expected, bytes) or now is None:
             return expected == (0 if now is None else now)
-        if self._level < ONE_REVISION_LEVEL:
+        if self._level < LEVEL_OF_REVISIONS:
             return expected == index
         return expected == self.revision_of(index) or expected == index < self.unified_at
 

@@ -23,6 +23,7 @@ from raftudp.consensus.vocabulary import Cluster, EntryKind
 from raftudp.disk.recovery import StoredInstance
 from raftudp.encoding.records import decode_command
 from raftudp.errors import MachineError
+from raftudp.feature_level import FLOOR
 from raftudp.limits import VOTERS_MAXIMUM
 from raftudp.marker.content import MarkerState
 from raftudp.simulation import previous_release
@@ -42,6 +43,7 @@ from raftudp.simulation.keyspace_users import (
     LeaseKeeper,
     Observations,
 )
+from raftudp.simulation.late_upgrade import LateUpgrade
 from raftudp.simulation.links import Link, Links
 from raftudp.simulation.lockers import Locker, Resource
 from raftudp.simulation.machine_replay import MachineReplay
@@ -215,7 +217,9 @@ class World:
             pods=self.pods,
             start_operator=self._start_operator,
         )
-        if "updates" in self.drawn_faults.faults:
+        if "late-upgrade" in self.drawn_faults.faults:
+            self.pods.outdated.update(self.pods.wanted)
+        elif "updates" in self.drawn_faults.faults:
             self.pods.outdated.update(name for name in self.pods.wanted if random.random() < 0.6)
 
     def _environment_of_processes(self, random: Random) -> Environment:
@@ -262,10 +266,7 @@ class World:
             self.start_clients()
             if any(fault in HARMLESS for fault in self.drawn_faults.faults):
                 self._run_steady_phase(nemesis_random)
-            nemesis = self._start_nemesis(nemesis_random, FAULTS)
-            safety_us = self.settings.seconds * MILLION
-            self.schedule.run_until(self.schedule.now_us + safety_us)
-            nemesis.stop()
+            self._run_safety_phase(nemesis_random)
             self._heal()
             return self._judge()
         except Violation as violation:
@@ -278,6 +279,18 @@ class World:
             self.administrators.end_all()
             for user in self._keyspace_users:
                 user.end()
+
+    def _run_safety_phase(self, random: Random) -> None:
+        """Cause all faults that the seed drew."""
+        nemesis = self._start_nemesis(random, FAULTS)
+        safety_us = self.settings.seconds * MILLION
+        of_upgrade, may_advance = Random(f"upgrade {self.seed}"), self._observations.may_advance
+        upgrade = LateUpgrade(self.schedule, of_upgrade, self.pods, may_advance=may_advance)
+        if "late-upgrade" in self.drawn_faults.faults:
+            upgrade.start(safety_us // 3)
+        self.schedule.run_until(self.schedule.now_us + safety_us)
+        upgrade.stop()
+        nemesis.stop()
 
     def _run_steady_phase(self, random: Random) -> None:
         """Cause only harmless faults. The leader must stay."""
@@ -293,10 +306,11 @@ class World:
 
     def _run_crowded(self) -> None:
         """All crowds ask for the same, and nothing else happens. A bystander must be served in
-        time, unless slow storage or tiny shares are in its way.
+        time, unless a log below the floor, slow storage or tiny shares are in its way.
         """
         now_us, drawn = self.schedule.now_us, self.drawn_faults
-        if drawn.processor == SCALED_PROCESSOR and "slow-storage" not in drawn.faults:
+        is_hindered = "late-upgrade" in drawn.faults or "slow-storage" in drawn.faults
+        if drawn.processor == SCALED_PROCESSOR and not is_hindered:
             self.start_bystander(now_us + CROWDED_US)
         kind = self._random.choice(tuple(Rush))
         for crowd in self.crowds:
@@ -426,6 +440,8 @@ class World:
             for process in self.pods.running():
                 if process.runs_previous_release and process.shutdown is None:
                     process.stop(leaves=False)
+                elif process.has_stop_timed_out and process.state.log.level < FLOOR:
+                    self.administrators.raise_level()  # it can't be updated without a loss
             self.schedule.run_until(self.schedule.now_us + SLICE_US)
         if self.checks.recoveries > recoveries and not is_lost:
             if not self.checks.membership_checks.raced:

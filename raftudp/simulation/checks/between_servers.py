@@ -445,7 +445,11 @@ class Checks:
     def _check_level(self, state: State, outputs: Outputs) -> None:
         """A leader raises the feature level only if every member has supported it. A member that
         does not support it gets no data. A recovery does not wait for members that are not heard.
+
+        No leader's log is below its floor.
         """
+        if state.log.level < min(state.configuration.floor, state.configuration.level):
+            raise Violation("floor", f"{state.identity} leads at level {state.log.level}")
         is_recovering = not state.is_open and state.cluster is not None and state.cluster.epoch > 1
         for entry in outputs.entries:
             if entry.kind is not EntryKind.LEVEL:

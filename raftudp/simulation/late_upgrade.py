@@ -1,0 +1,119 @@
+"""The fault `late-upgrade`: a log that begins below the floor, and a rolling update.
+
+No replica serves clients below the floor. So the entries of that time are appended to the leader's
+log directly. They are replicated, stored, compacted and applied like all others.
+"""
+
+from __future__ import annotations
+
+from random import Random
+from typing import Final
+
+from raftudp.consensus import replication
+from raftudp.consensus.state import State
+from raftudp.consensus.vocabulary import Entry, EntryKind, Role
+from raftudp.encoding.records import encode_command
+from raftudp.feature_level import FLOOR
+from raftudp.limits import LEASE_MS_MINIMUM
+from raftudp.simulation.clients import LARGE_VALUE_BYTES, enlarged
+from raftudp.simulation.event_queue import EventQueue
+from raftudp.simulation.pods import Pods
+from raftudp.simulation.previous_release import PART_BYTES
+from raftudp.store.commands import (
+    Command,
+    Delete,
+    OpenSession,
+    Operation,
+    Put,
+    PutLeased,
+    Transaction,
+)
+from raftudp.store.keys.commands import AdvanceRevision, PutKey, Txn
+
+KEYS: Final = (b"c1", b"e1", b"e2", b"o")
+"""Watchers, crowds and etcd's clients read them later. The linearizability search has no answers
+that would explain them, so its keys are others.
+"""
+PAUSE_US: Final = 200_000
+UNCOMMITTED_MAXIMUM: Final = 40
+
+
+class LateUpgrade:
+    """Writes to each leader whose log is below the floor, until `stop`."""
+
+    def __init__(
+        self, schedule: EventQueue, random: Random, pods: Pods, *, may_advance: bool
+    ) -> None:
+        """`may_advance`: whether revisions may get an offset from the log's indexes."""
+        self._schedule = schedule
+        self._random = random
+        self._pods = pods
+        self._may_advance = may_advance
+        self._last_level = random.choice((FLOOR - 1, random.randrange(FLOOR)))
+        self._written = 0
+        self._is_active = True
+
+    def start(self, duration_us: int) -> None:
+        """Begin to write, and update each server at some moment of this time."""
+        self._write()
+        for name in self._pods.wanted:
+            self._schedule.after(self._random.randint(0, duration_us), self._update, name)
+
+    def stop(self) -> None:
+        """Write no more."""
+        self._is_active = False
+
+    def _update(self, name: str) -> None:
+        self._pods.outdated.discard(name)
+        self._pods.latest[name].stop(leaves=False)
+
+    def _write(self) -> None:
+        if not self._is_active:
+            return
+        for process in self._pods.running():
+            if not process.is_paused and _takes_entries(process.state):
+                self._append_session(process.state)
+        self._schedule.after(self._random.randrange(PAUSE_US), self._write)
+
+    def _append_session(self, state: State) -> None:
+        """Some of its commands need a higher level than the log has, and must have no effect."""
+        random = self._random
+        if state.log.level < self._last_level and random.random() < 0.5:
+            level = random.randint(state.log.level + 1, self._last_level)
+            replication.append(state, [Entry(state.current_term, EntryKind.LEVEL, level)])
+        client = random.randbytes(16)
+        opened_at = _append(state, Command(client, 0, 0, 0, OpenSession()))
+        key = random.choice(KEYS)
+        for sequence in range(1, random.randint(2, 6)):
+            operation = self._draw_operation(key, state.log.last_index)
+            _append(state, Command(client, opened_at, sequence, 1, operation))
+
+    def _draw_operation(self, key: bytes, last_index: int) -> Operation:
+        self._written += 1
+        value = b"early-%d" % self._written
+        if self._may_advance and self._random.random() < 0.05:
+            return AdvanceRevision(0)
+        operations: tuple[Operation, ...] = (
+            Put(key, value),
+            Put(key, enlarged(value, LARGE_VALUE_BYTES)),
+            Delete(key),
+            Transaction(((key, last_index),), ((key, value),), ()),
+            PutLeased(key, value, LEASE_MS_MINIMUM, None, None),
+            Txn((), (PutKey(key, value, 0, False, False),), ()),
+        )
+        return self._random.choice(operations)
+
+
+def _takes_entries(state: State) -> bool:
+    if state.role is not Role.LEADER or not state.is_open or state.transfer is not None:
+        return False
+    uncommitted = state.log.last_index - state.commit_index
+    return state.log.level < FLOOR and uncommitted < UNCOMMITTED_MAXIMUM
+
+
+def _append(state: State, command: Command) -> int:
+    """Append a command, in parts if it is large. Returns the index of its last entry."""
+    term, data = state.current_term, encode_command(command)
+    *parts, last = (data[at : at + PART_BYTES] for at in range(0, len(data), PART_BYTES))
+    entries = [Entry(term, EntryKind.COMMAND_PART, part) for part in parts]
+    return replication.append(state, [*entries, Entry(term, EntryKind.COMMAND, last)])
