@@ -65,7 +65,7 @@ STATUS_TEXT_BYTES_MAXIMUM = 64
 """A role, state or version in a status."""
 HEARD_MAXIMUM = 8
 """The servers in a diagnosis."""
-FIGURES_MAXIMUM = 16
+FIGURES_MAXIMUM = 22
 """The measured values in a diagnosis. Together with the servers they fit into one datagram."""
 VOTERS_MAXIMUM = 7
 """A leader adds members up to this number."""

@@ -1,4 +1,4 @@
-"""What a replica tells about feature levels, as a figure of a diagnosis."""
+"""What a replica tells about feature levels, as figures of a diagnosis."""
 
 from __future__ import annotations
 
@@ -10,20 +10,18 @@ from raftudp.feature_level import LEVEL_SUPPORTED
 if TYPE_CHECKING:
     from raftudp.wire.client_messages import DiagnosisAnswer
 
-_LEVELS: Final = "levels"
-"""A diagnosis has few figures, so one has both the supported level and that of the log."""
-_BASE: Final = 1_000
+LOG_LEVEL: Final = "level"
+SUPPORTED_LEVEL: Final = "level_supported"
 
 
 def level_figure(level: int) -> dict[str, int]:
-    """The figure of a replica whose log has this level."""
-    return {_LEVELS: LEVEL_SUPPORTED * _BASE + level}
+    """The figures of a replica whose log has this level."""
+    return {LOG_LEVEL: level, SUPPORTED_LEVEL: LEVEL_SUPPORTED}
 
 
 def log_level(diagnosis: DiagnosisAnswer) -> int | None:
     """The level of a replica's log. None if it is not told."""
-    told = dict(diagnosis.figures).get(_LEVELS)
-    return None if told is None else told % _BASE
+    return dict(diagnosis.figures).get(LOG_LEVEL)
 
 
 def outdated(diagnoses: Mapping[str, DiagnosisAnswer]) -> list[str]:
@@ -33,5 +31,5 @@ def outdated(diagnoses: Mapping[str, DiagnosisAnswer]) -> list[str]:
     return [
         server
         for server, told in figures.items()
-        if "pause_us" in told and told.get(_LEVELS, 0) // _BASE < LEVEL_SUPPORTED
+        if "pause_us" in told and told.get(SUPPORTED_LEVEL, 0) < LEVEL_SUPPORTED
     ]

@@ -19,12 +19,8 @@ DATAGRAM_BYTES: Final = "datagram_bytes"
 LAG_BYTES: Final = "lag_bytes"
 """What the slowest follower lacks. It is only told above `LAG_BYTES_MAXIMUM`."""
 LAG_BYTES_MAXIMUM: Final = 8 * MIB
-_LOSSES: Final = "follower_losses"
-"""A diagnosis has few figures, so one has the losses of the first six followers. Each has
-ten bits: its loss in thousandths, plus 1.
-"""
-_FOLLOWERS_MAXIMUM: Final = 6
-_BITS: Final = 10
+LOSSES: Final = tuple(f"loss:{place}" for place in range(6))
+"""The losses of the first six followers, in thousandths."""
 
 
 def path_figures(status: ServerStatus) -> dict[str, int]:
@@ -32,9 +28,9 @@ def path_figures(status: ServerStatus) -> dict[str, int]:
     figures = {}
     if status.long_round_trip is not None:
         figures[ROUND_TRIP], figures[ELECTION_TIMEOUT] = status.long_round_trip
-    if followers := status.followers[:_FOLLOWERS_MAXIMUM]:
-        losses = (round(follower.loss * 1_000) + 1 for follower in followers)
-        figures[_LOSSES] = sum(loss << (_BITS * place) for place, loss in enumerate(losses))
+    for name, follower in zip(LOSSES, status.followers, strict=False):
+        figures[name] = round(follower.loss * 1_000)
+    if status.followers:
         if (lag_bytes := max(each.lag_bytes for each in status.followers)) > LAG_BYTES_MAXIMUM:
             figures[LAG_BYTES] = lag_bytes
     return figures
@@ -47,6 +43,6 @@ def datagram_bytes(diagnosis: DiagnosisAnswer | None) -> int | None:
 
 def follower_losses(diagnosis: DiagnosisAnswer | None, count: int) -> Sequence[float | None]:
     """The loss of each of a leader's `count` followers, from 0 to 1. None where it is not told."""
-    packed = dict(diagnosis.figures).get(_LOSSES, 0) if diagnosis else 0
-    told = ((packed >> (_BITS * place)) % (1 << _BITS) for place in range(count))
-    return [(loss - 1) / 1_000 if loss else None for loss in told]
+    figures = dict(diagnosis.figures) if diagnosis else {}
+    told = [figures[name] / 1_000 if name in figures else None for name in LOSSES[:count]]
+    return told + [None] * (count - len(told))

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from raftudp.common.quick import new_tuple
+from raftudp.compat.clients.figures import packed_figures
 from raftudp.congestion.runs import Run, datagram_count, split_segments
 from raftudp.consensus.messages import AddressedMessage, DiscoveryMessage, Message
 from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
@@ -47,6 +48,7 @@ from raftudp.wire.codec import (
 )
 from raftudp.wire.envelope import (
     ANY_SERVER,
+    CLIENT_NAME,
     DatagramDecryptor,
     DatagramEncryptor,
     DecryptedDatagram,
@@ -198,7 +200,9 @@ class DatagramTransport:
                 known = self._addresses.numeric_address_of(message.server)
                 self.send_answers([AnswerTo(origin, AddressAnswer(message.request, known))])
             elif isinstance(message, DiagnosisRequest) and not origin.is_application:
-                self.send_answers([AnswerTo(origin, self._diagnose(message.request, now_us))])
+                told = self._diagnose(message.request, now_us)
+                told = told if kind is Origin else packed_figures(told)
+                self.send_answers([AnswerTo(origin, told)])
             elif type(message) is Part and message.transfer >= PROBE:
                 self.send_answers([AnswerTo(origin, probe_arrived(message))])
             elif not (
@@ -352,7 +356,7 @@ class DatagramTransport:
         self._socket.send_batch([(self._encrypt_request(name, request), address)])
 
     def _encrypt_request(self, name: str, request: Request) -> bytes:
-        me, receiver = ServerId("", self._process), ServerId(name, ANY_INSTANCE)
+        me, receiver = ServerId(CLIENT_NAME, self._process), ServerId(name, ANY_INSTANCE)
         return self._encryptor.encrypt(Kind.REQUEST, me, receiver, None, encode_request(request))
 
     def _take_answer(self, opened: DecryptedDatagram, arrivals: Arrivals, now_us: int) -> None:

@@ -636,7 +636,7 @@ class DiagnosisAnswer(NamedTuple):
     `dropped_ago_us`: since a request was dropped or refused for overload, for 10 s after that.
     `datagram_bytes`: the size of datagrams on the narrowest path to another replica.
     `lag_bytes`: the committed entries that the slowest follower lacks, if that is over 8 MiB.
-    `levels`: see `diagnosis.level_figure`.
+    For levels and losses, see `diagnosis.level_figure` and `diagnosis.path_figures`.
     """
 
 

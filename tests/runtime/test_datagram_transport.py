@@ -11,6 +11,7 @@ from typing import Any, cast
 import pytest
 
 from raftudp.compat.clients.messages import PartsReceived
+from raftudp.compat.clients.previous_replicas import current_answer
 from raftudp.congestion.runs import Run, Segments, cut_runs, split_segments
 from raftudp.consensus.messages import (
     AddressedMessage,
@@ -458,3 +459,17 @@ def test_runs_of_an_application(me: Place) -> None:
     messages = [(one.message,) for one, _ in answers if not isinstance(one, str)]
     assert cut_runs(messages) == cut_runs([(run,)])
     assert me.transport.sent == {Part: 3}
+
+
+def test_an_old_client_gets_packed_figures(me: Place) -> None:
+    """It accepts only 16. A new client unpacks those of the previous release."""
+    figures = {"level": 3, "level_supported": 6, "loss:0": 0, "loss:1": 1_000}
+    me.transport.figures = figures | {f"other{number}": 0 for number in range(18)}
+    old = ServerId("", b"client-process-1")
+    body = encode_request(DiagnosisRequest(1))
+    data = DatagramEncryptor(KEYS, old.instance_id).encrypt(Kind.REQUEST, old, ANYBODY, None, body)
+    me.transport.open_batch([(data, CLIENT)], 0)
+    told = decode_answer(DatagramDecryptor(KEYS).decrypt(me.wire.sent[0][0]).body)
+    assert isinstance(told, DiagnosisAnswer) and len(told.figures) == 16
+    assert dict(told.figures[:2]) == {"levels": 6_003, "follower_losses": 1 + (1_001 << 10)}
+    assert dict(current_answer(told).figures[:4]) == figures

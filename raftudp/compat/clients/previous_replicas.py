@@ -10,6 +10,7 @@ import re
 from typing import Any, Final
 
 from raftudp.compat.clients import messages as old
+from raftudp.compat.clients.figures import unpacked_figures
 from raftudp.store.commands import Outcome
 from raftudp.store.keys.changes import Loss, Place
 from raftudp.wire import client_messages as wire
@@ -22,7 +23,14 @@ NEW_REQUESTS: Final = frozenset(
 )
 """What version 0.6.0 does not know."""
 CHANGED_ANSWERS: Final = frozenset(
-    {wire.WriteRefused, wire.RequestRefused, wire.WatchPage, wire.LockTurn, old.WatchAnswer}
+    {
+        wire.WriteRefused,
+        wire.RequestRefused,
+        wire.WatchPage,
+        wire.LockTurn,
+        wire.DiagnosisAnswer,
+        old.WatchAnswer,
+    }
 )
 """What needs `current_answer`."""
 _ABOUT_A_MEMBER: Final = frozenset(
@@ -67,6 +75,8 @@ def previous_request(request: wire.Request) -> Any:
 def current_answer(answer: Any) -> Any:
     """Today's form of an answer. It does not change one that has this form already."""
     match answer:
+        case wire.DiagnosisAnswer():
+            return unpacked_figures(answer)
         case wire.WatchPage(number) | wire.LockTurn(number) if number & old.WAITS_FOR_LOCK:
             return answer._replace(request=number & ~old.WAITS_FOR_LOCK)
         case old.WatchAnswer(number, 0, after, False, b""):  # the wait for a lock has ended

@@ -1,0 +1,45 @@
+"""The figures of a diagnosis up to 0.6.0. Clients accept only 16, so two have several values."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.diagnosis.level_figure import LOG_LEVEL, SUPPORTED_LEVEL
+from raftudp.diagnosis.path_figures import LOSSES
+from raftudp.wire.client_messages import DiagnosisAnswer, Figure
+
+_FIGURES_MAXIMUM: Final = 16
+_LEVELS: Final = "levels"
+_BASE: Final = 1_000
+_LOSSES: Final = "follower_losses"
+_BITS: Final = 10
+"""For each follower: its loss in thousandths, plus 1."""
+
+
+def packed_figures(answer: DiagnosisAnswer) -> DiagnosisAnswer:
+    """The answer for an old client."""
+    figures: dict[str, int] = {}
+    for name, value in answer.figures:
+        if name in (LOG_LEVEL, SUPPORTED_LEVEL):
+            figures[_LEVELS] = figures.get(_LEVELS, 0) + value * (1 if name == LOG_LEVEL else _BASE)
+        elif name in LOSSES:
+            bits = (value + 1) << (_BITS * LOSSES.index(name))
+            figures[_LOSSES] = figures.get(_LOSSES, 0) | bits
+        else:
+            figures[name] = value
+    return answer._replace(figures=tuple(map(Figure._make, figures.items()))[:_FIGURES_MAXIMUM])
+
+
+def unpacked_figures(answer: DiagnosisAnswer) -> DiagnosisAnswer:
+    """Today's form of a replica's answer."""
+    figures: list[Figure] = []
+    for name, value in answer.figures:
+        if name == _LEVELS:
+            figures += Figure(LOG_LEVEL, value % _BASE), Figure(SUPPORTED_LEVEL, value // _BASE)
+        elif name == _LOSSES:
+            for place, loss_name in enumerate(LOSSES):
+                if loss := (value >> (_BITS * place)) % (1 << _BITS):
+                    figures.append(Figure(loss_name, loss - 1))
+        else:
+            figures.append(Figure(name, value))
+    return answer._replace(figures=tuple(figures))
