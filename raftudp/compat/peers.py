@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from raftudp.consensus.messages import AppendEntriesResponse, rejection
+from raftudp.encoding.fields import boolean
 from raftudp.limits import SNAPSHOT_NUMBER_FIRST
+from raftudp.wire.field_checks import Row, record
 
 T = TypeVar("T")
 
@@ -74,3 +76,10 @@ def unpacked(message: T | PackedResponse) -> T | AppendEntriesResponse:
         fields = match_or_level, 0, hint_index, 0, level_or_term, machine_or_index
         return AppendEntriesResponse(term, round_, True, *fields)
     return rejection(term, round_, machine_or_index, (hint_index, level_or_term), match_or_level)
+
+
+_packed_response = record(PackedResponse, success=boolean)
+MESSAGES: Final[dict[int, Row[Any]]] = {
+    2: (PackedResponse, lambda fields: unpacked(_packed_response(fields)))
+}
+"""By type code. They are decoded into today's form."""

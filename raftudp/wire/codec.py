@@ -10,21 +10,22 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, TypeVar, cast
 
+from raftudp.compat import peers
 from raftudp.compat.clients import messages as earlier
 from raftudp.consensus.messages import Message
 from raftudp.encoding import cbor
 from raftudp.encoding.fields import integer
 from raftudp.errors import DecodeError
-from raftudp.wire import client_decoders
+from raftudp.wire import client_decoders, server_decoders
 from raftudp.wire.client_decoders import ACTIONS
 from raftudp.wire.client_messages import Admin, Answer, Request, UnknownRequest
 from raftudp.wire.envelope import Kind
 from raftudp.wire.field_checks import Row
 from raftudp.wire.native_codec import CODEC, GROWN
-from raftudp.wire.server_decoders import MESSAGES
 
 T = TypeVar("T")
 
+MESSAGES: dict[int, Row[Message]] = {**server_decoders.MESSAGES, **peers.MESSAGES}
 REQUESTS: dict[int, Row[Request]] = {**client_decoders.REQUESTS, **earlier.REQUESTS}
 ANSWERS: dict[int, Row[Answer]] = {**client_decoders.ANSWERS, **earlier.ANSWERS}
 _MESSAGE_CODES = {kind: code for code, (kind, _) in MESSAGES.items()}

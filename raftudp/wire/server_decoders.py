@@ -7,12 +7,9 @@ function calls.
 
 from __future__ import annotations
 
-from typing import Any
-
 from raftudp.common.quick import new_tuple
-from raftudp.compat import peers
 from raftudp.consensus import messages
-from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
+from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse, Message
 from raftudp.consensus.vocabulary import MembershipPosition, ObservedState
 from raftudp.encoding.fields import address, boolean
 from raftudp.encoding.records import entries_from, membership_from, server_id_from
@@ -105,14 +102,12 @@ def _entry_pieces_received(report: messages.EntryPiecesReceived) -> messages.Ent
     return report
 
 
-_packed_response = record(peers.PackedResponse, success=boolean)
 _position = record(MembershipPosition, was_member=boolean)
 _piece_count = in_range(0, SNAPSHOT_PIECES_MAXIMUM)
 _piece_number = in_range(0, SNAPSHOT_PIECES_MAXIMUM - 1)
 
-MESSAGES: dict[int, Row[Any]] = {
+MESSAGES: dict[int, Row[Message]] = {
     1: (AppendEntries, _append_entries),
-    2: (peers.PackedResponse, lambda fields: peers.unpacked(_packed_response(fields))),
     3: row(messages.RequestVote),
     4: row(messages.RequestVoteResponse, vote_granted=boolean),
     5: row(messages.RequestPreVote),
@@ -170,4 +165,4 @@ MESSAGES: dict[int, Row[Any]] = {
     ),
     120: (AppendEntriesResponse, _append_entries_response),
 }
-"""By type code. Fields that a row does not name are integers. Code 18 must not be used again."""
+"""By type code. Fields that a row does not name are integers. Codes 2 and 18 are reserved."""

@@ -82,7 +82,15 @@ CONCERNS = {
 CONTROL_FLOW = {"server"}
 """They alone see the concerns, and `transitions`."""
 GUARDED = {"role", "current_term", "voted_for", "cluster", "instance_ended"}
-SET_ATTRIBUTES = {"votes_granted", "votes_answered", "votes_of_term", "joined_members", "answered"}
+SET_ATTRIBUTES = {
+    "too_old_peers",
+    "too_old_reported",
+    "votes_granted",
+    "votes_answered",
+    "votes_of_term",
+    "joined_members",
+    "answered",
+}
 """The attributes of `State` that are sets; a test below finds those that are missing here."""
 ORDERED_CONSUMERS = {"tuple", "list", "enumerate", "zip", "iter", "map", "filter", "dict", "next"}
 

@@ -13,7 +13,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftudp.compat.clients import messages as old_wire
-from raftudp.compat.peers import PackedResponse
 from raftudp.consensus import messages as m
 from raftudp.consensus.vocabulary import Entry, EntryKind, Member, Membership, MembershipPosition
 from raftudp.disk.log_records import entry_records
@@ -102,10 +101,7 @@ def decode_or_refuse(decode: Callable, encode: Callable, data: bytes) -> None:
 def test_every_kind_is_generated(encode: Callable, decode: Callable, valid: st.SearchStrategy):
     """The strategy generates every class of the union, and each class has a type code."""
     union, table = {
-        encode_message: (
-            m.Message,
-            {code: row for code, row in MESSAGES.items() if row[0] is not PackedResponse},
-        ),
+        encode_message: (m.Message, MESSAGES),
         encode_request: (w.Request, REQUESTS),
         encode_answer: (w.Answer, ANSWERS),
     }[encode]
