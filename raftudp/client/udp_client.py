@@ -90,6 +90,8 @@ from raftudp.store.keys.commands import (
 from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import (
     Backup,
+    BackupNoted,
+    BackupSaved,
     CreateCluster,
     DiagnosisAnswer,
     DiagnosisRequest,
@@ -835,6 +837,10 @@ class Client(ClientBase):
     ) -> Fetched:
         """Return a block of a backup, from the leader or from the server that has it."""
         return self._call(Question(Backup(0, token, number), server), Fetched, timeout)
+
+    def report_backup(self, token: bytes, server: str | None, *, timeout: float) -> None:
+        """Tell the server that its backup is saved, for its metrics. Use `raftudp backup`."""
+        self._call(Question(BackupSaved(0, token), server), BackupNoted, timeout)
 
     def ask_for_block(
         self, token: bytes, number: int, server: str, *, timeout: float

@@ -129,7 +129,7 @@ def _with_versions(evidence: Evidence) -> Finding:
     if stopped := versions.stopped_rollout(answers):
         return stopped
     found = _cluster(evidence)
-    if unusable := versions.unusable_cluster(answers):
+    if not found.is_urgent and (unusable := versions.unusable_cluster(answers)):
         return found._replace(footnote=f"{found.footnote}\n{unusable}".strip())
     return found
 

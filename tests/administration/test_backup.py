@@ -68,6 +68,9 @@ class Source:
         self.data = stream() if data is None else data
         self.asked: list[tuple[bytes, int, str | None]] = []
 
+    def report_backup(self, *_: object, timeout: float) -> None:
+        pass
+
     def ask_for_block(self, *_: object, timeout: float) -> None:
         """Like a replica that gives one block at a time."""
 

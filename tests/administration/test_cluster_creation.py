@@ -434,15 +434,12 @@ def test_init_opens_a_recovered_cluster(servers: Servers) -> None:
     assert servers.opened[-1] == later
 
 
-def test_a_new_cluster_of_old_servers_begins_in_the_first_epoch(
-    servers: Servers, lost: Cluster
-) -> None:
-    """Only then does an old leader give it the feature level of its own version."""
+def test_a_new_cluster_of_old_servers_is_refused(servers: Servers, lost: Cluster) -> None:
+    """Its revisions would repeat those of the lost one."""
     servers["ss-1"].is_outdated = True
-    assert (servers.replace_lost_cluster(lost.cluster_id).cluster.epoch, servers.raised_at) == (
-        1,
-        [],
-    )
+    with pytest.raises(FoundingError, match="Nothing was changed: ss-1 runs a version before"):
+        servers.replace_lost_cluster(lost.cluster_id)
+    assert servers.marker.read().cluster == lost and not servers.raised_at
 
 
 def test_after_a_total_loss_a_new_cluster_is_created(servers: Servers, lost: Cluster) -> None:

@@ -253,7 +253,9 @@ def test_a_cluster_with_an_old_member_is_refused(tmp_path: Path) -> None:
     """It could not keep the revisions."""
     target = Target()
     target.level = KEYSPACE
-    with pytest.raises(BackupError, match=r"No key was restored: .* level 6 .*ss-2 runs 0.5.0"):
+    with pytest.raises(
+        BackupError, match=r"No key was restored: .* feature level .*ss-2 runs 0.5.0"
+    ):
         run_restore(prepare(tmp_path), target)
     assert not target.steps
 

@@ -170,11 +170,12 @@ def test_the_feature_level_rises_before_the_cluster_can_be_opened(lost: Operator
 
 
 def test_an_old_server_is_not_shut_out(lost: Operator) -> None:
-    """The level stays, and the administrator is told what that means."""
+    """The administrator is told which version can recover this cluster."""
     lost["ss-1"].is_outdated = True
-    (notice,) = lost.recover().notices
-    assert "revisions of lost ones, because ss-1 runs version 0.5.0 or older" in notice
-    assert lost.opened and not lost.raised_at
+    before = lost.marker.read()
+    with pytest.raises(RecoveryError, match=r"ss-1 runs a version before 0\.6\.0"):
+        lost.recover()
+    assert lost.marker.read() == before and not (lost.told or lost.raised_at)
 
 
 def test_what_will_be_done_is_shown_before(lost: Operator) -> None:

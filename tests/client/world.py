@@ -65,7 +65,6 @@ from raftudp.wire.client_messages import (
     PartsArrived,
     RaiseLevel,
     RangePage,
-    RangeRead,
     Read,
     ReadAnswer,
     RefusalReason,
@@ -307,7 +306,7 @@ class Replica:
 
     def _fenced(self, request: Request) -> list[Answer]:
         """The answers to a request that does not name this replica's epoch."""
-        if isinstance(request, Write | Read | RangeRead | Ask | LifetimeRequest | WatchRequest):
+        if isinstance(request, Write | Read | RangePages | Ask | LifetimeRequest | WatchRequest):
             return [refusal_of(request, RefusalReason.OTHER_EPOCH, self.hint)]
         return self._answer(request)
 
@@ -317,22 +316,22 @@ class Replica:
                 return [HelloAnswer(number, self.process, self.hint, self.is_open)]
             case Write():
                 return [self._write(request)]
-            case _ if isinstance(request, Read | RangeRead) and not (request.stale or self.leads):
+            case _ if isinstance(request, Read | RangePages) and not (request.stale or self.leads):
                 return [refusal_of(request, RefusalReason.NOT_LEADER, self.hint)]
             case Read(_, gets):
                 return [ReadAnswer(self.applied, (self._get(*get),)) for get in gets]
-            case _ if isinstance(request, RangeRead):
+            case _ if isinstance(request, RangePages):
                 return self._range(request)
             case WatchRequest():
                 return self._watch(request)
             case _:
                 return [self._answer_other(request)]
 
-    def _range(self, request: RangeRead) -> list[Answer]:
+    def _range(self, request: RangePages) -> list[Answer]:
         state = self.state.machine
         if self.version <= "0.5.0":
             return []
-        if range_requests.is_series(request):
+        if request.size_bytes:
             steps = range_requests.series(state, ORIGIN, request)
             return [step for step in steps if not isinstance(step, int)]
         return [finish(range_requests.one_page(state, ORIGIN, request))]

@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 
 from raftudp.client.requests import ListKeys
-from raftudp.compat.levels import ONE_REVISION
 from raftudp.limits import KEY_BYTES_MAXIMUM
 from raftudp.store.commands import Put
 from tests.gateway.memory_store import MemoryStore, no_fault
@@ -125,19 +124,6 @@ def test_the_pages_of_locks_show_one_moment(http: Served) -> None:
     http(f"DELETE /v1/locks/b?token={tokens['b']}")
     pages = [first, *pages_of(http, "/v1/locks", first["next"])]
     assert {lock["name"]: lock["token"] for page in pages for lock in page["locks"]} == tokens
-
-
-def test_reads_leave_an_upgraded_cluster_its_way_back(world: World) -> None:
-    """Its lists show one moment too."""
-    world.store = MemoryStore(is_upgraded=True)
-    http, level = world.gateway(), world.store.state.level
-    http("POST /v1/transaction", {"put": {"a": "old", "b": "old"}})
-    first = http("GET /v1/keys?limit=1")
-    http("PUT /v1/keys/b", b"new")
-    assert contents_of(*pages_of(http, "/v1/keys", first["next"])) == {"b": "old"}
-    assert http(f"GET /v1/keys/b?revision={first['revision']}").body == b"old"
-    assert (http("GET /v1/leases")["leases"], http("GET /v1/leases/1?keys").status) == ([], 404)
-    assert world.store.state.level == level < ONE_REVISION
 
 
 def test_an_etag_from_before_the_one_revision(world: World) -> None:

@@ -7,7 +7,6 @@ import os
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
-from unittest.mock import Mock
 
 import pytest
 from hypothesis import example, given
@@ -321,13 +320,3 @@ def test_an_interrupted_import_is_checked_by_a_dry_run(
         check = capsys.readouterr().err.partition("To check, run: ")[2].strip()
         assert run(FakeCluster(), check) == 0
         assert "would change this cluster:\n- add 1 key: my app/k" in capsys.readouterr().out
-
-
-def test_an_import_works_with_a_leader_that_tells_no_times(
-    tmp_path: Path, capsys: Captured, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Version 0.3.0 does not answer that question. A warning says what that means."""
-    monkeypatch.setattr(FakeCluster, "lifetimes", Mock(side_effect=NoAnswer("no", "slow")))
-    (file := tmp_path / "f").write_text("k=1")
-    assert run(FakeCluster(values={b"k": (b"1", 1)}), f"import {file}") == 0
-    assert "Unchanged keys keep theirs" in capsys.readouterr().err

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from textwrap import dedent
-from unittest.mock import Mock
 
 import pytest
 
 from raftudp.client.locks.lock_progress import key_of
-from raftudp.errors import NoAnswer
 from raftudp.store.keys.items import Item
 from raftudp_shell.command_results import ExitStatus, TableLayout
 from raftudp_shell.line_completion import complete
@@ -38,14 +36,6 @@ def test_locks_are_listed_with_their_holders(capsys: Captured) -> None:
         {"name": {"base64": "Yv8K"}, "owner": "me\x1b", "token": 18, "left_s": None},
         {"name": "nightly", "owner": "host-1:4021", "token": 17, "left_s": 700.2},
     ]
-
-
-def test_locks_are_listed_by_a_leader_that_tells_no_times(
-    capsys: Captured, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Version 0.3.0 does not answer that question."""
-    monkeypatch.setattr(FakeCluster, "lifetimes", Mock(side_effect=NoAnswer("no", "slow")))
-    assert [lock["left_s"] for lock in printed_json(capsys, cluster(), "locks")] == [None, None]
 
 
 @pytest.mark.parametrize(
