@@ -57,6 +57,7 @@ from raftudp.wire.client_messages import (
     Transfer,
 )
 
+_NOBODY: Final = LeaderHint("", "")
 CHALLENGE_VALID_US: Final = 10_000_000
 """How long a challenge can be used."""
 FOR_LEADER: Final = (Transfer, OpenCluster, RemoveMember, AddMember, SkipCommand, ForceSkip)
@@ -199,7 +200,7 @@ class Administration:
         return [MachineRequested(token if used is None else None, command)]
 
     def handle_core_answer(
-        self, proposal: Proposal, leader: LeaderHint, member: LeaderHint | None
+        self, proposal: Proposal, leader: LeaderHint = _NOBODY, member: LeaderHint | None = None
     ) -> None:
         """The core accepted or refused a request. `member`: the member that is the reason, if there
         is one.

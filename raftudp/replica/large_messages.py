@@ -102,16 +102,16 @@ class LargeMessages:
         body_bytes: Callable[[Origin], int],
         budget: WorkBudget,
         *,
-        receiver: PartReceiver,
-        unacknowledged: Unacknowledged[Origin],
-        first_transfer: int,
+        receiver: PartReceiver | None = None,
+        unacknowledged: Unacknowledged[Origin] | None = None,
+        first_transfer: int = 0,
     ) -> None:
         """`body_bytes` returns the largest encoded message in a datagram to a client."""
         self._responses = responses
         self._budget = budget
         self._body_bytes = body_bytes
-        self._receiver = receiver
-        self._unacknowledged = unacknowledged
+        self._receiver = receiver or PartReceiver()
+        self._unacknowledged: Unacknowledged[Origin] = unacknowledged or Unacknowledged()
         self._first_transfer = first_transfer
         self._clients: OrderedDict[bytes, _Client] = OrderedDict()
         """By process. The one that was used last comes last."""

@@ -15,6 +15,7 @@ from functools import cache
 from typing import Any
 
 from raftudp.compat.clients import messages as old_wire
+from raftudp.compat.clients.door import _current
 from raftudp.compat.clients.parts import PartReceiver
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.encoding.records import encode_command
@@ -33,7 +34,7 @@ from raftudp.replica.budget import WorkBudget
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.data_limit import UNLIMITED
 from raftudp.replica.received import Origin, ReceivedRequest
-from raftudp.store.commands import Command, Operation, Put
+from raftudp.store.commands import Command, Operation, Outcome, Put
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.ordered_records import OrderedRecords
 from raftudp.store.keys.records import KeyValue, record_of
@@ -299,6 +300,7 @@ class MeteredCluster:
         size = self._body_bytes - PART_BYTES_OVERHEAD
         for origin, request in requests:
             self.seen.update((type(request), type(getattr(request, "action", None))))
+            self.seen.add(type(_current(request)))
             body = encode_request(request)
             datagrams = [decode_request(body)]  # it must be within the limits
             if len(body) > self._body_bytes:
@@ -333,6 +335,8 @@ class MeteredCluster:
         results = self.results
         if isinstance(answer, w.WriteAnswer):
             results.update({(origin, -one.sequence): one for one in answer.results})
+        elif isinstance(answer, w.SessionOpened):
+            results[origin, 0] = w.WriteResult(0, Outcome.DONE, answer.opened_at)
         elif isinstance(answer, w.ReadAnswer):
             results.update({(origin, one.request): one for one in answer.results})
         elif isinstance(answer, w.WriteRefused | w.RequestRefused):

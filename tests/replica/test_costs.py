@@ -42,6 +42,7 @@ from raftudp.store.keys.changes import Place
 from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
 from raftudp.wire import client_messages as w
+from raftudp.wire.codec import REQUESTS
 from tests.replica.in_memory_cluster import BODY_BYTES, CLUSTER, Node
 from tests.replica.metered_cluster import KEYS, VALUE, Events, MeteredCluster, key, million_keys
 
@@ -78,7 +79,7 @@ def row(*types: type) -> Callable[[F], F]:
 
 def test_every_request_action_and_operation_has_a_row() -> None:
     """A new type needs a row with its most expensive input."""
-    types = {*get_args(w.Request), *get_args(w.Action), *get_args(Operation)}
+    types = {kind for kind, _ in REQUESTS.values()} | {*get_args(w.Action), *get_args(Operation)}
     assert types == {one for covered in ROWS.values() for one in covered}
 
 
@@ -341,7 +342,7 @@ def test_small_transactions_that_read(cluster: MeteredCluster) -> None:
     assert {len(decode_result(one.result)[1]) for one in answers} == {30}
 
 
-@row(w.LeaseRequest, w.LeasesRequest)
+@row(w.LeaseRequest, w.LeaseCheck, w.RenewLeases, w.LeasesRequest)
 def test_questions_about_leases(start: Start) -> None:
     """The longest pages, and the largest renewals."""
     cluster = start(CROWD)
@@ -359,7 +360,7 @@ def test_questions_about_leases(start: Start) -> None:
     assert {ttl_ms for one in each(cluster, renewal) for ttl_ms in one.ttls_ms} == {HOUR_MS}
 
 
-@row(w.Backup)
+@row(w.Backup, w.BackupSaved)
 def test_backup(start: Start) -> None:
     """With as many sessions and results as a store keeps. The crowd asks for blocks."""
     cluster = start(CROWD, size=2)
@@ -368,6 +369,7 @@ def test_backup(start: Start) -> None:
     cluster.run_until(lambda: cluster.store.is_frozen)
     cluster.settle()
     assert {len(one.data) for one in each(cluster, w.Backup(0, TOKEN, 0))} == {256 * limits.KIB}
+    assert set(map(type, each(cluster, w.BackupSaved(0, TOKEN)))) == {w.BackupNoted}
 
 
 def add_sessions(cluster: MeteredCluster) -> None:
@@ -397,7 +399,7 @@ def events_after(revision: int, start: bytes, end: bytes, wait_ms: int = 0) -> w
     return old_wire.EventsRequest(0, start, end, Place(revision), True, True, wait_ms)
 
 
-@row(old_wire.WatchRequest, old_wire.EventsRequest)
+@row(w.Watch, old_wire.WatchRequest, old_wire.EventsRequest)
 def test_watches_that_resume(cluster: MeteredCluster) -> None:
     """Far back, for quiet keys and for keys with many changes."""
     after = cluster.add_history(map(key, range(MANY)))
@@ -467,7 +469,7 @@ def test_all_watches_end_at_once(start: Start, number: int) -> None:
     assert {one.changes for one in results()} == {b""}
 
 
-@row(old_wire.WatchRequest)
+@row(old_wire.WatchRequest, w.LockWait)
 def test_the_longest_queue_of_a_lock(start: Start) -> None:
     """The crowd releases it."""
     cluster = start(CROWD)
@@ -782,7 +784,7 @@ def test_a_snapshot_is_made_loaded_and_freed(start: Start) -> None:
     assert behind.keys_count == len(cluster.store)
 
 
-@row(k.Txn, w.TxnRequest, w.LeaseRequest)
+@row(k.Txn, w.TxnRequest, w.RenewLeases)
 def test_the_largest_steps_together(start: Start) -> None:
     """Transactions are taken in, applied and read, with a full batch of renewals."""
     cluster = in_trouble(start, 4)

@@ -22,7 +22,7 @@ def test_the_end_of_the_log(cluster: InMemoryCluster) -> None:
     for node in cluster.nodes.values():
         answer = ask(client, node, INTEGER_MAXIMUM, 3)
         assert (answer.first_index, answer.commit_index) == (2, 4)
-        assert [entry.kind for entry in answer.entries] == ["noop", "open", "level"]
+        assert [entry.kind for entry in answer.entries] == ["noop", "level", "open"]
         first = ask(client, node, 1, 5)
         assert (first.first_index, first.entries) == (1, (LogEntry(1, "membership"),))
         assert ask(client, node, INTEGER_MAXIMUM, 0).entries == ()

@@ -27,7 +27,7 @@ from tests.replica.in_memory_cluster import (
     Node,
     only,
 )
-from tests.replica.test_one_revision import upgraded
+from tests.replica.test_one_revision import recover_without_advance, upgraded
 from tests.store.applying import SHORT_HISTORY, execute
 from tests.store.test_keyspace import enabled
 
@@ -47,7 +47,7 @@ def receipt(client: InMemoryClient, operation: k.KeyspaceWrite) -> k.Receipt:
     return decode_result(only(answers, w.Called).data)[0]
 
 
-def events_of(machine: ReplicatedState, watch: old_wire.EventsRequest) -> w.EventsAnswer:
+def events_of(machine: ReplicatedState, watch: w.Watch) -> w.EventsAnswer:
     search = search_of(watch, Origin(("a", 1), bytes(16)), machine.store.revisions, 0)
     return only([finish(find(machine, search, watch.place)).answer], w.EventsAnswer)
 
@@ -107,16 +107,16 @@ def recover(client: InMemoryClient, survivor: Node) -> None:
 
 
 def test_revisions_advance_after_a_recovery() -> None:
-    """The surviving replica lacks the latest writes. Below level 6, requests wait until it has
+    """The surviving replica lacks the latest writes. Requests wait until it has
     passed their revisions. Earlier watches get "compacted".
     """
-    client = upgraded(KEYSPACE)
+    client = upgraded(ONE_REVISION)
     cluster = client.replicas
     survivor = cluster.follower()
     cluster.cut_off.add(survivor.identity.name)
     lost = max(client.result(k.PlainPut(b"a", b"")).revision for _ in range(20))
     cluster.cut_off = set(cluster.nodes) - cluster.cut_off
-    recover(client, survivor)
+    recover_without_advance(client, survivor)
     write = k.PlainPut(b"b", b"")
     assert only(client.execute(write), w.WriteRefused).reason is w.RefusalReason.NOT_READY
     assert survivor.replica.last_applied < lost < client.result(write).revision
@@ -124,12 +124,12 @@ def test_revisions_advance_after_a_recovery() -> None:
     assert client.ask(survivor, watch, w.EventsAnswer).failure is k.Failure.COMPACTED
 
 
-@pytest.mark.parametrize("level", [KEYSPACE, ONE_REVISION])
-def test_a_recovery_ends_watches(level: int) -> None:
-    """Their revisions would mean other changes now. Below level 6, a new watch waits until the
-    revisions have advanced, which it causes itself. Otherwise the recovery has advanced them.
+@pytest.mark.parametrize("has_advance", [False, True])
+def test_a_recovery_ends_watches(has_advance: bool) -> None:
+    """Their revisions would mean other changes now. A new watch waits until the
+    revisions have advanced, which it causes itself. Usually the recovery has advanced them.
     """
-    client = upgraded(level)
+    client = upgraded(ONE_REVISION)
     cluster, leader = client.replicas, client.replicas.leader()
     watcher = InMemoryClient(cluster)
     watch = old_wire.EventsRequest(
@@ -137,9 +137,9 @@ def test_a_recovery_ends_watches(level: int) -> None:
     )
     assert not watcher.send(leader, watch)
     cluster.cut_off = set(cluster.nodes) - {leader.name}
-    recover(client, leader)
+    (recover if has_advance else recover_without_advance)(client, leader)
     assert only(watcher.take(leader), w.RequestRefused).reason is w.RefusalReason.OTHER_EPOCH
-    if level == KEYSPACE:
+    if not has_advance:
         assert client.ask(leader, watch, w.RequestRefused).reason is w.RefusalReason.NOT_READY
     assert client.ask(leader, watch, w.EventsAnswer).failure is k.Failure.COMPACTED
 
@@ -155,7 +155,7 @@ def test_a_watch_is_told_where_the_history_begins() -> None:
     """It gets no later changes in place of the dropped ones. From there on it can continue."""
     machine = enabled(SHORT_HISTORY)
     execute(machine, *[Put(b"a", b"")] * 20)
-    watch = old_wire.EventsRequest(1, b"a", b"", Place(3), False, False, 0)
+    watch = w.Watch(1, b"a", b"", Place(3), True, False, False, 0)
     told = events_of(machine, watch)
     assert (told.failure, told.events) == (k.Failure.FORGOTTEN, ())
     assert events_of(machine, watch._replace(place=Place(told.revision - 2))).failure

@@ -25,10 +25,17 @@ HIGH = 10**12
 
 def upgraded(level: int) -> InMemoryClient:
     """A client of an upgraded cluster with this feature level."""
-    client = InMemoryCluster(3).create_upgraded_cluster().connect()
-    raise_level(client, level)
+    cluster = InMemoryCluster(3).run_version(level).create_cluster()
+    cluster.run_version(ONE_REVISION).run(ELECTION_US)
+    client = cluster.connect()
     assert client.replicas.leader().replica._state_machine.level == level
     return client
+
+
+@pytest.fixture
+def earlier_writes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Leaders accept writes below the floor, as those of earlier releases did."""
+    monkeypatch.setattr("raftudp.replica.write_requests.FLOOR", 0)
 
 
 def raise_level(client: InMemoryClient, level: int) -> None:
@@ -63,15 +70,21 @@ def lose_writes(client: InMemoryClient) -> tuple[Node, list[int]]:
     return survivor, lost
 
 
-def recover(client: InMemoryClient, survivor: Node, *, raises_level: bool = True) -> None:
-    """The steps of `raftudp recover`. Version 0.5.0 does not raise the level."""
+def recover(client: InMemoryClient, survivor: Node) -> None:
+    """The steps of `raftudp recover`."""
     assert client.cluster is not None
     client.cluster = client.cluster._replace(epoch=client.cluster.epoch + 1)
     client.command(survivor, w.RecoverEpoch(client.cluster))
     client.replicas.run(ELECTION_US)
-    if raises_level:
-        raise_level(client, ONE_REVISION)
     client.command(survivor, w.OpenCluster(client.cluster))
+
+
+def recover_without_advance(client: InMemoryClient, survivor: Node) -> None:
+    """As earlier releases did below the floor. The next request causes the advance."""
+    service = survivor.replica.service
+    service.administration._advance_for = lambda _: client.encoded(98, Delete(b"absent"))
+    recover(client, survivor)
+    service._keyspace.is_advance_wanted = False
 
 
 def test_a_new_cluster_has_the_newest_level(cluster: InMemoryCluster) -> None:
@@ -140,13 +153,14 @@ def test_a_watch_ends_if_its_advance_was_dropped(client: InMemoryClient, leader:
     assert watch(client, leader, lost.begins_after) == ([(b"b", written)], written)
 
 
+@pytest.mark.usefixtures("earlier_writes")
 def test_numbers_from_before_the_level_keep_working() -> None:
     """Clients of a cluster that 0.5.0 has restored hold log indexes in expectations and watches."""
     client = upgraded(KEYSPACE)
     leader = client.replicas.leader()
     client.execute(k.AdvanceRevision(HIGH))
-    held = client.result(Put(b"a", b"")).revision
-    other = client.result(Put(b"b", b"")).revision
+    client.execute(Put(b"a", b""), Put(b"b", b""))
+    held, other = leader.replica.last_applied - 1, leader.replica.last_applied
     client.result(Delete(b"absent"))
     position = get(client, b"a")[1]
     assert held < other < position < STEP
@@ -161,6 +175,7 @@ def test_numbers_from_before_the_level_keep_working() -> None:
 
 
 @pytest.mark.parametrize("level", [MACHINES, KEYSPACE, ONE_REVISION])
+@pytest.mark.usefixtures("earlier_writes")
 def test_the_revision_of_a_lost_write_matches_no_later_one(level: int) -> None:
     """Otherwise a transaction would overwrite a value that it has never seen."""
     client = upgraded(level)
@@ -178,10 +193,9 @@ def test_the_revision_of_a_lost_write_matches_no_later_one(level: int) -> None:
 @pytest.mark.parametrize("kind", ["put", "get", "list"])
 def test_the_first_request_after_a_recovery_waits_for_the_advance(kind: str) -> None:
     """It arrives before the leader has appended it."""
-    client = upgraded(MACHINES)
+    client = upgraded(ONE_REVISION)
     survivor, lost = lose_writes(client)
-    recover(client, survivor)
-    survivor.replica.service._keyspace.is_advance_wanted = False
+    recover_without_advance(client, survivor)
     requests: dict[str, w.Request] = {
         "put": client.write(survivor, {99: Put(b"a", b"")}),
         "get": w.Read(False, (w.GetRequest(1, b"a"),)),
@@ -209,20 +223,8 @@ def test_revisions_rise_through_a_second_recovery(client: InMemoryClient) -> Non
     assert client.result(Put(b"a", b"")).revision > lost > STEP
 
 
-def test_an_upgrade_after_a_recovery_raises_no_level() -> None:
-    """The cluster can go back. Its revisions advance when it gets the level."""
-    client = upgraded(MACHINES)
-    survivor, lost = lose_writes(client)
-    recover(client, survivor, raises_level=False)
-    client.open_session(survivor)
-    assert client.result(Put(b"a", b"")).revision in lost
-    assert get(client, b"a")[0] in lost and survivor.replica._state_machine.level == MACHINES
-    raise_level(client, ONE_REVISION)
-    assert only(client.execute(Put(b"a", b"")), w.WriteRefused).reason is w.RefusalReason.NOT_READY
-    assert client.result(Put(b"a", b"")).revision > STEP
-
-
 @pytest.mark.parametrize("level", [KEYSPACE, ONE_REVISION])
+@pytest.mark.usefixtures("earlier_writes")
 def test_unconfirmed_writes_of_the_survivor_get_a_new_revision(level: int) -> None:
     """The survivor was a leader that was cut off. Its successor gave their revisions to others."""
     client = upgraded(level)
@@ -250,16 +252,13 @@ def test_unconfirmed_writes_of_the_survivor_get_a_new_revision(level: int) -> No
     assert store.leases.get(b"timed") is not None
 
 
-def test_a_level_that_rises_long_after_a_recovery_changes_no_key() -> None:
+def test_an_advance_long_after_a_recovery_changes_no_key() -> None:
     """Clients have seen the revisions since then, and hold locks with them."""
-    client = upgraded(KEYSPACE)
+    client = upgraded(ONE_REVISION)
+    written = client.result(Put(b"kept", b"")).revision
     survivor, _ = lose_writes(client)
-    recover(client, survivor, raises_level=False)
-    client.open_session(survivor)
-    written = client.result(Put(b"a", b"later")).revision
-    raise_level(client, ONE_REVISION)
-    survivor.replica._update_status()  # as after any event of the core
+    recover_without_advance(client, survivor)
     client.execute(Put(b"b", b"starts the advance"))
     client.replicas.run(ELECTION_US)
-    revision, current = get(client, b"a")
+    revision, current = get(client, b"kept")
     assert revision == written < STEP < current

@@ -66,6 +66,7 @@ class Script:
 
     log_entries = log_bytes = 0
     awaits_own_write = True
+    latest_entries = None
 
     def next_deadline(self) -> int:
         return 0

@@ -15,7 +15,7 @@ from raftudp.replica.large_messages import LargeMessages
 from raftudp.replica.lease_expiry import LeaseExpiry
 from raftudp.replica.log_work import LogWork
 from raftudp.replica.read_requests import Reads
-from raftudp.replica.received import Origin, ReceivedRequest
+from raftudp.replica.received import Origin, ReceivedRequest, UnversionedOrigin
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.replica.turns import Turns
 from raftudp.replica.unapplied import UnappliedCommands
@@ -130,6 +130,9 @@ def test_only_a_new_client_gets_the_numbers_of_a_key(leader: Node, client: InMem
     client.command(leader, RaiseLevel(KEYSPACE))
     created, written = [client.result(Put(b"k", b"v")).revision for _ in range(2)]
     gets = (GetRequest(1, b"k"), GetRequest(NEW_CLIENT + 1, b"k"))
-    old, new = client.ask(leader, Read(False, gets), ReadAnswer).results
+    current = client.ask(leader, Read(False, gets[:1]), ReadAnswer).results[0]
+    client.origin = UnversionedOrigin(*client.origin)
+    old, new = (client.ask(leader, Read(False, (get,)), ReadAnswer).results[0] for get in gets)
+    assert current[1:] == new[1:]
     assert old == (1, b"v", written)
     assert new == (NEW_CLIENT + 1, b"v", written, NUMBERS.pack(created, 2, 0))

@@ -20,6 +20,7 @@ from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.store.commands import CompareAndSet, Delete, Outcome, Put
 from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import (
+    PROTOCOL,
     AddressRequest,
     Admin,
     AdminAnswer,
@@ -79,14 +80,14 @@ def test_hello_returns_process_and_leader(cluster: InMemoryCluster, client: InMe
     member = cluster.membership.member(leader.name)
     assert member is not None
     hint = LeaderHint(member.name, member.address)
-    assert answer == HelloAnswer(3, follower.process, hint, True)
+    assert answer == HelloAnswer(3, follower.process, hint, True, PROTOCOL)
 
 
 def test_an_empty_replica_refuses_requests() -> None:
     """It knows no leader, accepts no writes, and answers no read from its empty store."""
     cluster = InMemoryCluster(3)
     client, node = InMemoryClient(cluster), cluster.nodes["ss-0"]
-    assert client.send(node, Hello(1)) == [HelloAnswer(1, node.process, NOBODY, False)]
+    assert client.send(node, Hello(1)) == [HelloAnswer(1, node.process, NOBODY, False, PROTOCOL)]
     for read in (
         Read(True, (GetRequest(2, b"a"),)),
         Read(False, (GetRequest(2, b"a"),)),
@@ -107,7 +108,7 @@ def test_an_empty_replica_names_the_leader_that_it_heard_of(cluster: InMemoryClu
     member = cluster.membership.member(leader.name)
     assert member is not None
     hint = LeaderHint(member.name, member.address)
-    assert client.send(node, Hello(1)) == [HelloAnswer(1, node.process, hint, False)]
+    assert client.send(node, Hello(1)) == [HelloAnswer(1, node.process, hint, False, PROTOCOL)]
 
 
 # ---- writes

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.levels import KEYSPACE
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import TOKEN_MARK_PREFIX, TOKEN_RECORD_PREFIX
 from raftudp.store.commands import CompareAndSet, Delete, Operation, Put, PutLeased, Transaction
@@ -111,29 +110,6 @@ def test_the_read_of_a_token_waits_for_its_change(
     busy.begin(change)
     assert not busy.ask(GET_TOKEN)
     assert only(busy.finish(), w.ReadAnswer).results[0].value == value
-
-
-@pytest.mark.parametrize("is_changed", [False, True])
-def test_the_read_of_a_token_at_the_level_of_version_0_5(is_changed: bool) -> None:
-    """An upgraded cluster may still have it. The change is a command in several entries."""
-    busy = BusyLeader(KEYSPACE)
-    busy.writer.execute(k.Txn((), tuple(k.PutKey(b"%d" % n, b"", 7) for n in range(2_000))))
-    busy.finish()
-    begin(busy.writer, k.RevokeLease(7))
-    if is_changed:
-        busy.writer.execute(Put(TOKEN, bytes(20_000)))
-        assert not busy.ask(GET_TOKEN)
-        assert only(busy.finish(), w.ReadAnswer).results[0].value != b"old"
-    else:
-        assert only(busy.ask(GET_TOKEN), w.ReadAnswer).results[0].value == b"old"
-
-
-def test_the_read_of_a_token_waits_for_the_last_part_of_its_change() -> None:
-    """The earlier parts are applied already, and the last one can't be decoded alone."""
-    busy = BusyLeader(KEYSPACE)
-    begin(busy.writer, Transaction((), (*set_all(bytes(100)).puts, (TOKEN, b"new")), ()))
-    assert not busy.ask(GET_TOKEN)
-    assert only(busy.finish(), w.ReadAnswer).results[0].value == b"new"
 
 
 def test_the_read_of_a_token_waits_for_the_end_of_its_lease(busy: BusyLeader) -> None:

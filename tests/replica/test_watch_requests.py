@@ -6,6 +6,7 @@ from unittest import mock
 
 import pytest
 
+from raftudp.compat.clients import answers as old_answers
 from raftudp.compat.clients.changes import decode_changes
 from raftudp.compat.clients.messages import NEW_CLIENT, ContinueWatch, WatchAnswer, WatchRequest
 from raftudp.compat.levels import TRANSACTIONS
@@ -19,7 +20,7 @@ from raftudp.store.commands import Delete, Put, Transaction
 from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import Answer, RefusalReason, RequestRefused, WatchPage
+from raftudp.wire.client_messages import Answer, RefusalReason, RequestRefused, WatchPage, watch_of
 from tests.replica.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,
@@ -150,8 +151,9 @@ def test_many_watches_of_one_prefix_share_the_work(client: int) -> None:
         store.now_us += 1_000  # they asked at different times
         if number % 100 == 0:
             store.change(Put(b"b", b""))
-    name = "encode_page" if client else "encode_changes"
-    with mock.patch.object(watch_answers, name, wraps=getattr(watch_answers, name)) as encode:
+    old_answers._changes_in.cache_clear()
+    module, name = (watch_answers, "encode_page") if client else (old_answers, "encode_changes")
+    with mock.patch.object(module, name, wraps=getattr(module, name)) as encode:
         answers = store.change(Put(b"a", b"1"))
         assert 1 < len(answers) < 1_000
         answers += store.run_for(0)
@@ -215,7 +217,9 @@ def test_a_replica_has_room_for_a_limited_number_of_watches() -> None:
     """Further ones are refused, and their clients ask other replicas."""
     store = WatchedStore()
     for number in range(WATCHES_MAXIMUM):
-        store.watches.receive(Origin(("a", 1), number.to_bytes(16)), WatchRequest(1, b"", 1, 1), 0)
+        store.watches.receive(
+            Origin(("a", 1), number.to_bytes(16)), watch_of(1, b"", Place(1), 1), 0
+        )
     refused = only(store.watch(WATCHES_MAXIMUM, b"", 1)[-1:], RequestRefused)
     assert refused.reason is RefusalReason.OVERLOADED
 

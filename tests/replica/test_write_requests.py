@@ -7,6 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp.encoding.records import decode_command, encode_command
+from raftudp.feature_level import FLOOR
 from raftudp.replica.received import Origin
 from raftudp.replica.write_requests import WriteRequests
 from raftudp.store.commands import Command, OpenSession, RestoreMachine
@@ -27,6 +28,7 @@ def test_the_class_name_of_a_restore(running: str, restored: str, is_proposed: b
     """A recent letter is accepted only in the name of the class that the replicas have loaded."""
     store = ReplicatedState(decode_command, machine=MachineRunner(type(running, (Counter,), {})()))
     store.apply_command(1, 1, encode_command(Command(CLIENT, 0, 0, 0, OpenSession())))
+    store.apply_level(2, FLOOR)
     responses = Mock()
     writes = WriteRequests(
         PROCESS,
@@ -40,6 +42,7 @@ def test_the_class_name_of_a_restore(running: str, restored: str, is_proposed: b
         turns=Mock(),
         budget=Mock(),
         time_of_day_us=lambda: 0,
+        note_unversioned=Mock(),
     )
     command = encode_command(Command(CLIENT, 1, 1, 1, RestoreMachine(restored, 0, 0, b"", b"x")))
     writes.receive(Origin(("10.0.0.9", 50_000), CLIENT), Write(PROCESS, 1, (command,)), 0)

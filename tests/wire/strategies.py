@@ -336,6 +336,11 @@ requests = st.one_of(
         st.integers(1, 2**25),
     ),
     st.builds(w.Hello, integers),
+    st.builds(w.Watch, integers, keys, keys, places, *[st.booleans()] * 3, st.integers(0, 999)),
+    st.builds(w.LockWait, integers, keys, integers, st.integers(0, 999)),
+    st.builds(w.RenewLeases, integers, identifiers),
+    st.builds(w.LeaseCheck, integers, signed, keys),
+    st.builds(w.BackupSaved, integers, identifiers),
     st.builds(w.Write, identifiers, integers, tuples_of(values)),
     st.builds(w.Read, st.booleans(), tuples_of(st.builds(w.GetRequest, integers, keys))),
     st.builds(
@@ -400,7 +405,9 @@ followers = st.builds(
     w.Follower, names, integers, integers, st.none() | integers, st.none() | integers
 )
 answers = st.one_of(
-    st.builds(w.HelloAnswer, integers, identifiers, hints, st.booleans()),
+    st.builds(w.HelloAnswer, integers, identifiers, hints, st.booleans(), integers),
+    st.builds(w.SessionOpened, identifiers, integers, integers, st.none() | integers),
+    st.builds(w.BackupNoted, integers),
     st.builds(
         w.WriteAnswer,
         identifiers,
@@ -507,7 +514,7 @@ answers = st.one_of(
     st.builds(w.Called, identifiers, integers, integers, statuses, values),
     st.builds(w.AskAnswer, integers, integers, statuses, values),
     st.builds(w.LifetimeAnswer, integers, st.none() | integers),
-    st.builds(w.RequestRefused, tuples_of(integers), reasons, hints),
+    st.builds(w.RequestRefused, tuples_of(integers), reasons, hints, st.none() | hints),
     st.builds(
         w.StatusAnswer,
         request=integers,

@@ -435,7 +435,8 @@ class Keyspace:
         """
         first = b""
         while first != ABOVE_ALL_KEYS:
-            page, more = await self.lease_page(lease, first, timeout=timeout)
+            kind = wire.LeaseCheck if is_urgent or first else wire.LeaseRequest
+            page, more = await self._lease_page(kind(0, lease, first), timeout)
             if not all(key.startswith(within) for key in page.keys):
                 raise error_of(Failure.LEASE_FORBIDDEN)
             if not more:
@@ -468,7 +469,12 @@ class Keyspace:
         """A lease with one page of its keys from `first` on, and whether more follow. With None it
         has no keys.
         """
-        question = Question(wire.LeaseRequest(0, lease, first))
+        return await self._lease_page(wire.LeaseRequest(0, lease, first), timeout)
+
+    async def _lease_page(
+        self, request: wire.LeaseRequest | wire.LeaseCheck, timeout: float | None
+    ) -> tuple[LeaseInfo, bool]:
+        lease, question = request.lease, Question(request)
         answer = await self.call(question, wire.LeaseAnswer, timeout)
         if answer.failure:
             raise error_of(answer.failure)
