@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from random import Random
 from typing import Any, Final, Protocol
 
-from raftudp.congestion.runs import cut_runs
+from raftudp.client.session.request_table import SCOPES, Scope
+from raftudp.congestion.runs import cut_runs, message_of
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.server import ServerConfiguration
@@ -24,15 +25,16 @@ from raftudp.disk.recovery import StoredInstance
 from raftudp.encoding.records import decode_command
 from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
-from raftudp.replica.received import AnswerTo, ReceivedRequest, RequestReport
+from raftudp.replica.received import AnswerTo, ReceivedRequest, RequestReport, UnversionedOrigin
 from raftudp.replica.replica import Identity, Instance, Replica
 from raftudp.replica.storage import Storage
 from raftudp.runtime.graceful_shutdown import GracefulShutdown
 from raftudp.runtime.loop import SHUTDOWN_CHECK_US, USUAL_DELAY_US
 from raftudp.simulation.checks import iteration_work
 from raftudp.simulation.checks.between_servers import Checks
-from raftudp.simulation.checks.violations import Crash
+from raftudp.simulation.checks.violations import Crash, Violation
 from raftudp.simulation.path_sizes import PathSizes
+from raftudp.simulation.previous_release import PREVIOUS_VERSION, is_readable
 from raftudp.simulation.settings import BODY_BYTES, DrawnFaults
 from raftudp.simulation.simulated_clock import SimulatedClock
 from raftudp.simulation.simulated_storage import (
@@ -49,6 +51,7 @@ from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps
+from raftudp.wire import client_messages as wire
 
 RECEIVE_BUFFER_PACKETS: Final = 512
 """The socket of a busy or paused process keeps so many packets. Further ones are lost."""
@@ -60,6 +63,11 @@ PAGE_KEYS: Final = 3
 """Lists have short pages, so that keys change between them."""
 TIME_OF_DAY_US: Final = 10**15
 """The time of day at the beginning of a run."""
+VERSION: Final = "999.0.0"
+"""Stands for the present version, so that a release does not change the runs."""
+_WITH_DATA: Final = frozenset(
+    {wire.ReadAnswer, wire.RangePage, wire.TxnAnswer, wire.WatchPage, wire.EventsAnswer}
+)
 
 
 class ProcessTransport(Protocol):
@@ -110,6 +118,8 @@ class Environment(DiskEnvironment):
     runs_previous_release: Callable[[str], bool]
     """Whether a process that starts now under this name runs the previous release."""
     path_sizes: PathSizes | None
+    updated: set[str] = field(default_factory=set)
+    """The names that have run the present version."""
 
 
 class WatchedStateMachine(ReplicatedState):
@@ -193,6 +203,8 @@ class Process:
         self._timer_due_us = NEVER
         """The time of its own clock at which the timer fires."""
         self.runs_previous_release = environment.runs_previous_release(name)
+        if not self.runs_previous_release:
+            environment.updated.add(name)
         self.transport: ProcessTransport = environment.make_transport(self)
         self.identity: ServerId
         """The identity of the current instance. The next fields belong to it too."""
@@ -227,6 +239,7 @@ class Process:
             opened = open_disk(self, self.disk, self._empty_store)
             storage = self._disk_storage = opened[0]
             self._kept = opened[1]
+        version = PREVIOUS_VERSION if self.runs_previous_release else VERSION
         return Replica(
             start_instance=self._start_instance,
             make_state_machine=lambda: ReplicatedState(
@@ -235,7 +248,7 @@ class Process:
             storage=storage,
             transport=_CheckedTransport(self),
             observer=self,
-            identity=Identity(self.process_id, "simulated", self.now_us()),
+            identity=Identity(self.process_id, version, self.now_us()),
             random_bytes=self._random.randbytes,
             time_of_day_us=lambda: TIME_OF_DAY_US + environment.schedule.now_us,
             body_bytes=BODY_BYTES,
@@ -442,6 +455,12 @@ class Process:
             self._inbox[DATAGRAMS_PER_WAKEUP:],
         )
         addressed_messages, requests = self.transport.open(packets)
+        if self.runs_previous_release:
+            requests = [
+                one._replace(origin=UnversionedOrigin(*one.origin))
+                for one in requests
+                if self._reaches_previous_release(one)
+            ]
         try:
             self.replica.handle(addressed_messages, requests, self.now_us())
         except Crash:
@@ -454,6 +473,26 @@ class Process:
         # A replica that was removed must end before its new, empty instance finds the cluster.
         if self.shutdown is not None and self.identity != identity:
             self._continue_shutdown(self.shutdown)
+
+    def _reaches_previous_release(self, received: ReceivedRequest) -> bool:
+        request = message_of(received.request)
+        if not is_readable(request):
+            self.note_unreadable(request)
+            return False
+        if self.state_machine.level < FLOOR and type(request) is not wire.Write:
+            if SCOPES.get(type(request)) is Scope.STORE:
+                return False  # only that release's own code can read below the floor
+        if isinstance(request, wire.Admin) and isinstance(request.action, wire.RaiseLevel):
+            is_operator = str(received.origin.address[0]).startswith("operator")
+            return is_operator or self._drawn.clients_raise_level or self.state.log.level >= FLOOR
+        return True
+
+    def note_unreadable(self, message: object) -> None:
+        """It runs the previous release, and drops this message. That may happen only if the server
+        has gone back, which the sender learns later.
+        """
+        if self.name not in self.environment.updated:
+            raise Violation("previous release", f"{self.name} can't decode {message}")
 
     @property
     def figures(self) -> dict[str, int]:
@@ -540,6 +579,11 @@ class _CheckedTransport:
 
     def send_answers(self, answers: Sequence[AnswerTo]) -> None:
         self._process.pass_crash_point()
+        if (level := self._process.state_machine.level) < FLOOR:
+            for _, answer in answers:
+                if type(answer) in _WITH_DATA:
+                    text = f"{self._process.name} sends {answer} at level {level}"
+                    raise Violation("floor", text)
         self._process.transport.send_answers(answers)
 
     def take_identity(self, identity: ServerId) -> None:

@@ -409,12 +409,14 @@ class World:
 
     def _new_environment(self, servers: Iterable[str]) -> CallerEnvironment:
         """The environment of one caller that knows these servers."""
+        is_outdated = "updates" in self.drawn_faults.faults and self._random.random() < 0.4
         return CallerEnvironment(
             servers=tuple(map(address_of, servers)),
             schedule=self.schedule,
             random=Random(self._random.getrandbits(64)),
             send=self.network.send,
             keys=self._keys,
+            runs_previous_release=is_outdated,
             path_sizes=self.network.path_sizes,
         )
 

@@ -22,6 +22,7 @@ from raftudp.simulation.planted_bugs import (
     schedule_bugs,
     timeout_bugs,
     transfer_bugs,
+    upgrade_bugs,
     watch_bugs,
 )
 from raftudp.simulation.planted_bugs.planting import PlantedBug
@@ -38,6 +39,7 @@ _MODULES: Final = (
     lease_bugs,
     keyspace_bugs,
     revision_bugs,
+    upgrade_bugs,
     budget_bugs,
     data_limit_bugs,
     membership_bugs,
@@ -52,12 +54,15 @@ EARLIER_NAMES: Final = {
     "founding-not-passed-on": "first-membership-not-forwarded",
     "founding-resumed-by-incarnations": "init-needs-first-instances",
     "incarnation-reused": "instance-id-reused",
+    "key-range-as-get-below-its-level": "served-below-the-floor",
+    "large-entry-below-its-level": "served-below-the-floor",
     "leave-of-another-term": "stop-permission-of-another-term",
     "no-guard": "change-without-running-quorum",
     "rebind": "second-cluster-joined",
+    "recovery-keeps-its-level": "floor-only-in-new-clusters",
     "vacated-filled-again": "replaced-instance-returns",
 }
-"""Released names, which stay accepted."""
+"""Released names, which stay accepted. If another rule has replaced theirs, they name its bug."""
 
 
 def all_planted_bugs() -> tuple[PlantedBug, ...]:

@@ -7,13 +7,13 @@ from collections.abc import Sequence
 from raftudp.client.session import writes as client_writes
 from raftudp.client.session.administrative_requests import PendingAction, _FinalRefusal
 from raftudp.client.session.writes import PendingWrite
-from raftudp.compat.data import entries as old_entries
 from raftudp.consensus.outputs import Proposal, ReadGrant, Refusal
 from raftudp.consensus.server import Server
 from raftudp.errors import ClientError, NotDone
 from raftudp.replica.service import ClientService
 from raftudp.replica.write_requests import PROPOSAL
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, do_nothing, replaces
+from raftudp.simulation.previous_release import entries as old_entries
 from raftudp.simulation.process import WatchedStateMachine
 from raftudp.simulation.schedules import world_schedules
 from raftudp.store import short_commands

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from raftudp.client.session.range_reads import PendingList
+from raftudp.client.session.range_reads import PendingRange
 from raftudp.client.session.roster import Source
 from raftudp.client.session.writes import PendingWrite, Writes
 from raftudp.replica import range_requests
@@ -69,8 +69,8 @@ def _keep_the_transfer(
 
 
 @bug("pages-in-order-of-arrival", ["list"], script=transfer_schedules.pages_of_two_series)
-@replaces(PendingList, "receive")
-def _append_each_page(self: PendingList, _: Source, page: RangePage, now_us: int) -> None:
+@replaces(PendingRange, "receive")
+def _append_each_page(self: PendingRange, _: Source, page: RangePage, now_us: int) -> None:
     """A client adds each page to its list, wherever the page begins."""
     self._add(page, now_us)
 

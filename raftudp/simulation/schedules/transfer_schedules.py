@@ -14,17 +14,20 @@ from raftudp.client.session.roster import Source
 from raftudp.congestion.runs import Run, cut_runs
 from raftudp.consensus.vocabulary import ServerId
 from raftudp.errors import DecodeError, NotDone
+from raftudp.feature_level import FLOOR
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.clients import enlarged
 from raftudp.simulation.schedules.scripted_cluster import BODY_BYTES, CLUSTER
-from raftudp.store.commands import Outcome, Put
-from raftudp.store.keys.items import Item
+from raftudp.store.commands import Put
+from raftudp.store.keys.commands import Failure, Page
 from raftudp.wire import client_messages as wire
+from raftudp.wire.client_messages import PROTOCOL
 from raftudp.wire.codec import decode_request
 from raftudp.wire.parts import PartReceiver, first_part
 
 _LEADER = Source("a:6000", ServerId("a", b"i" * 16), b"p" * 16, CLUSTER)
 _CLIENT_ID = b"c" * 16
+_RECORD = (1).to_bytes(8) + b"value"
 _LATE_US = 60_000_000
 
 
@@ -39,10 +42,10 @@ def _open(session: Session) -> None:
     (hello,) = (one.request for one in session.take_outgoing(0))
     assert isinstance(hello, wire.Hello)
     hint = wire.LeaderHint("a", _LEADER.server)
-    session.receive_answer(_LEADER, wire.HelloAnswer(hello.request, _LEADER.process, hint, True), 0)
+    answer = wire.HelloAnswer(hello.request, _LEADER.process, hint, True, PROTOCOL)
+    session.receive_answer(_LEADER, answer, 0)
     session.take_outgoing(0)
-    opened = wire.WriteAnswer(_CLIENT_ID, (wire.WriteResult(0, Outcome.DONE, 5),))
-    session.receive_answer(_LEADER, opened, 0)
+    session.receive_answer(_LEADER, wire.SessionOpened(_CLIENT_ID, 5, FLOOR, None), 0)
 
 
 def write_given_up_in_a_shared_message(seed: int) -> None:
@@ -128,21 +131,23 @@ def _parts_of(outgoing: list[Outgoing]) -> list[wire.Part]:
 def pages_of_two_series(seed: int) -> None:
     """A list has each key once and in order, in whatever order its pages arrive.
 
-    The request was repeated, and a key was written between the two series of pages. So their pages
-    end at different keys.
+    The request was repeated, and the pages of the two series end at different keys.
     """
     session = _session(seed)
     session.submit(ListKeys(stale=True, server=_LEADER.server), 0, _LATE_US)
-    (request,) = (one.request for one in session.take_outgoing(0))
-    assert isinstance(request, wire.List)
+    sent = [one.request for one in session.take_outgoing(0)]
+    (request,) = (one for one in sent if isinstance(one, wire.RangePages))
     pages = []
-    for index, series in enumerate([(b"ac", b"de", b"f"), (b"ab", b"cd", b"ef")], 5):
-        after = None
-        for keys in series:
-            items = tuple(Item(bytes([key]), b"", 1) for key in keys)
-            more = keys is not series[-1]
-            pages.append(wire.ListPage(request.request, index, items, more, after, not more))
-            after = items[-1].key
+    for series in (("abc", "de", "f"), ("ab", "cd", "ef")):
+        start, left = request.fetch.key, 6
+        for letters in series:
+            keys = tuple(letter.encode() for letter in letters)
+            found = Page(left, keys, (_RECORD,) * len(keys))
+            left -= len(keys)
+            pages.append(
+                wire.RangePage(request.request, Failure.NONE, 5, 5, start, found, False, not left)
+            )
+            start = keys[-1] + b"\0"
     Random(seed).shuffle(pages)
     for page in pages:
         session.receive_answer(_LEADER, page, 0)
@@ -151,5 +156,5 @@ def pages_of_two_series(seed: int) -> None:
     ((_, listing),) = completions
     assert isinstance(listing, Listing)
     listed = b"".join(item.key for item in listing.items)
-    if listed not in (b"acdef", b"abcdef"):
+    if listed != b"abcdef":
         raise Violation("list", f"it has the keys {listed.decode()}")
