@@ -13,7 +13,7 @@ from raftudp.consensus.vocabulary import Cluster, Membership
 from raftudp.encoding.records import encode_command
 from raftudp.limits import INTEGER_MAXIMUM, PARTS_MAXIMUM, PARTS_MISSING_MAXIMUM
 from raftudp.store.commands import Command, CompareAndSet, Delete, OpenSession, Outcome, Put
-from raftudp.store.keys.changes import KeyChange
+from raftudp.store.keys.changes import KeyChange, Place
 from raftudp.store.keys.commands import Failure, Page, Range
 from raftudp.store.keys.items import Item
 from raftudp.wire import client_messages as w
@@ -38,6 +38,11 @@ class FalseRequests:
         return random.choice(
             [
                 w.Hello(number()),
+                w.Watch(number(), b"", self._id(), Place(number()), self._yes(), True, True, 0),
+                w.LockWait(number(), self._id(), number(), 0),
+                w.RenewLeases(number(), self._id()),
+                w.LeaseCheck(number(), number(), self._id()),
+                w.BackupSaved(number(), self._id()),
                 w.Write(self._id(), number(), self._several(self._command)),
                 w.Write(self._id(), number(), self._several(self._command)),
                 w.Read(self._yes(), self._several(lambda: w.GetRequest(number(), self._key()))),
@@ -99,6 +104,8 @@ class FalseRequests:
                 w.BackupBlock(asked(), number(), number(), number(), b"block"),
                 old_wire.WatchAnswer(asked(), number(), number(), self._yes(), self._changes()),
                 w.LockTurn(asked()),
+                w.BackupNoted(asked()),
+                w.SessionOpened(self._id(), number(), number(), None),
                 w.RequestRefused(self._several(asked), reason, hint),
                 w.ChallengeAnswer(asked(), self._id()),
                 w.AdminAnswer(asked()),

@@ -38,8 +38,9 @@ from raftudp.limits import (
 from raftudp.store.commands import Outcome
 from raftudp.store.keys.items import Item
 from raftudp.wire import client_messages as w
-from raftudp.wire.client_decoders import ANSWERS, REQUESTS
 from raftudp.wire.codec import (
+    ANSWERS,
+    REQUESTS,
     decode_answer,
     decode_message,
     decode_request,
@@ -47,6 +48,7 @@ from raftudp.wire.codec import (
     encode_message,
     encode_request,
 )
+from raftudp.wire.native_codec import GROWN
 from raftudp.wire.server_decoders import MESSAGES
 from tests.wire import strategies
 
@@ -94,7 +96,7 @@ def decode_or_refuse(decode: Callable, encode: Callable, data: bytes) -> None:
     except DecodeError:
         return
     assert is_exactly(decoded, type(decoded))
-    assert decode(encode(decoded)) == decoded
+    assert type(decoded) is w.UnknownRequest or decode(encode(decoded)) == decoded
 
 
 @families
@@ -105,9 +107,10 @@ def test_every_kind_is_generated(encode: Callable, decode: Callable, valid: st.S
         encode_request: (w.Request, REQUESTS),
         encode_answer: (w.Answer, ANSWERS),
     }[encode]
-    assert {kind for kind, _ in table.values()} == set(get_args(union))
-    assert len(table) == len(get_args(union))
-    assert len(valid.branches) == len(get_args(union))
+    old = {encode_request: old_wire.REQUESTS, encode_answer: old_wire.ANSWERS}.get(encode, {})
+    kinds = {*get_args(union), *(kind for kind, _ in old.values())} - {w.UnknownRequest}
+    assert {kind for kind, _ in table.values()} == kinds
+    assert len(table) == len(valid.branches) == len(kinds)
 
 
 @families
@@ -199,23 +202,25 @@ def test_fields_of_wrong_types_are_refused(
 
 @families
 @given(data=st.data())
-def test_other_arities_are_refused(
+def test_further_fields_are_ignored(
     encode: Callable, decode: Callable, valid: st.SearchStrategy, data: st.DataObject
 ):
-    """A message with one field more or less is rejected."""
-    fields = list(cbor.decode(encode(data.draw(valid))))
+    """A message that lacks a field without a default is rejected."""
+    message = data.draw(valid)
+    fields = list(cbor.decode(encode(message)))
+    if type(message) in GROWN:
+        fields = [fields[0], *message]
+    assert decode(cbor.encode([*fields, 0, ("later", b"")])) == message
     with pytest.raises(DecodeError):
-        decode(cbor.encode([*fields, 0]))
-    with pytest.raises(DecodeError):
-        decode(cbor.encode(fields[:-1]))
+        decode(cbor.encode(fields[: -1 - len(message._field_defaults)]))
 
 
-def test_a_read_of_another_arity_is_refused():
-    """It has a decoder of its own, which the random messages above may not reach."""
-    fields = cbor.decode(encode_request(w.Read(False, ())))
-    for wrong in ((*fields, 0), fields[:-1]):
-        with pytest.raises(DecodeError, match="not a Read"):
-            decode_request(cbor.encode(wrong))
+def test_reads_and_results_can_grow():
+    """They have decoders of their own, which the random messages above may not reach."""
+    assert decode_request(cbor.encode((22, False, ((1, b"k", 0),), 0))) == (False, ((1, b"k"),))
+    assert decode_answer(cbor.encode((41, ID, ((1, 0, 2, b""),), 0))) == (ID, ((1, 0, 2),))
+    with pytest.raises(DecodeError, match="not a Read"):
+        decode_request(cbor.encode((22, False)))
 
 
 def test_requests_answers_and_messages_are_not_mixed():
