@@ -9,11 +9,10 @@ from pathlib import Path
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.client.results import Administered, Reported
 from raftudp.consensus.vocabulary import Cluster, Member, Membership
-from raftudp.diagnosis.level_figure import level_figure
 from raftudp.errors import NoAnswer, NotDone
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.marker.file_marker import FileMarker
-from raftudp.wire.client_messages import DiagnosisAnswer, Figure, LeaderHint, StatusAnswer
+from raftudp.wire.client_messages import LeaderHint, StatusAnswer
 
 
 class Server:
@@ -47,16 +46,12 @@ class Server:
     def member(self) -> Member:
         return Member(self.name, self.address, self.instance_id)
 
-    def diagnosis(self) -> DiagnosisAnswer:
-        figures = {"pause_us": 0} | ({} if self.is_outdated else level_figure(0))
-        return DiagnosisAnswer(1, (), "", tuple(Figure(*one) for one in figures.items()))
-
     def status(self) -> StatusAnswer:
         term, index = self.log
         return StatusAnswer(
             1, self.name, self.instance_id, "follower", self.state, self.durability, term,
-            LeaderHint("", ""), self.commit_index, index, index, term, self.cluster, 1, "1",
-            self.membership, False, self.is_open, (),
+            LeaderHint("", ""), self.commit_index, index, index, term, self.cluster, 1,
+            "0.5.0" if self.is_outdated else "1", self.membership, False, self.is_open, (),
         )  # fmt: skip
 
 
@@ -93,10 +88,6 @@ class FakeServers:
     def wipe(self, *names: str) -> None:
         for name in names:
             self[name].lose_memory()
-
-    def ask_diagnosis(self, servers: Iterable[str], **_: float) -> dict[str, DiagnosisAnswer]:
-        asked = [self.by_address[address] for address in servers if address in self.by_address]
-        return {one.address: one.diagnosis() for one in asked if one.is_up}
 
     def raise_feature_level(self, **_: float) -> Administered:
         if not self.can_raise:

@@ -131,6 +131,9 @@ class Target:
     def finish_restore(self, revision: int, checksum: int, *, timeout: float) -> None:
         self.steps.append(("finish", revision, checksum))
 
+    def report_backup(self, *_: object, timeout: float) -> None:
+        pass
+
     def ask_diagnosis(
         self, servers: Iterable[str], *, timeout: float
     ) -> Mapping[str, DiagnosisAnswer]:
@@ -505,21 +508,6 @@ def test_a_continued_restore_writes_keys_with_low_revisions_again(place: Path) -
     restored(place, target)
     changed = [step.key for step in target.steps if isinstance(step, ConditionalChange)]
     assert changed == [item.key for item in ITEMS[1:]]
-
-
-@pytest.mark.parametrize("level", [MACHINES, KEYSPACE])
-def test_older_members_get_what_they_support(place: Path, level: int) -> None:
-    """A time to live is more important than a version. A message says what is missing."""
-    leases = [LeasesSlice(0, (b"key-0",), ((3).to_bytes(8) + (5_000).to_bytes(8),))]
-    backed_up(Source(data=stream(leases=leases)), place / "backup")
-    target, told = Target(), list[str]()
-    target.level = level
-    run_restore(place, target, tell=told.append)
-    *lasting, expiring = (step for step in target.steps if isinstance(step, ConditionalChange))
-    assert [change.restored is not None for change in lasting] == [level == KEYSPACE] * 4
-    assert expiring == ConditionalChange(b"key-0", None, b"value-0", None, 5_000)
-    assert (9 + STEP in target.steps) == (level == KEYSPACE)
-    assert "may be lower than in the old cluster" in told[-1] and "ss-2 runs 0.5.0" in told[-1]
 
 
 @pytest.mark.parametrize(

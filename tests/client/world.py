@@ -65,6 +65,7 @@ from raftudp.wire.client_messages import (
     PartsArrived,
     RaiseLevel,
     RangePage,
+    RangePages,
     Read,
     ReadAnswer,
     RefusalReason,
