@@ -75,7 +75,7 @@ def leave_data(client: Client) -> list[tuple[str, str, int]]:
     """Some of each kind. Returns all items."""
     for key, value in ((b"a", b"1"), (b"large", LARGE), (b"\x01\xff", b"\xff\0"), (b"gone", b"")):
         client.put(key, value)
-    assert client.compare_and_set("a", "1", "2") and client.delete("gone")
+    assert client.compare_and_set("a", "1", "2").swapped and client.delete("gone").found
     if VERSION >= (0, 2):
         assert client.transact(expect={"a": "2"}, put={"b": "", "x/1": ""})
     if VERSION >= (0, 3):
@@ -96,10 +96,13 @@ def use_keys(client: Client) -> None:
 
     revision = client.put("a", "1").revision
     assert client.get("a") == (b"a", b"1", revision) and client.get("absent") is None
-    assert client.compare_and_set("a", "1", "2") and not client.compare_and_set("a", "1", "3")
-    assert client.delete("a") and not client.delete("a")
+    assert (
+        client.compare_and_set("a", "1", "2").swapped
+        and not client.compare_and_set("a", "1", "3").swapped
+    )
+    assert client.delete("a").found and not client.delete("a").found
     client.put("large", LARGE)
-    assert client.compare_and_set("large", LARGE, LARGE[::-1])
+    assert client.compare_and_set("large", LARGE, LARGE[::-1]).swapped
     assert client.get("large").value == client.list("large")[0].value == LARGE[::-1]
     asyncio.run(put_many())
     assert [one.key for one in client.list("many/")] == MANY
@@ -184,7 +187,7 @@ def use_leases_and_revisions(client: Client) -> None:
         client.put("leased", "", lease=lease.id)
     with raises(raftudp.FutureRevision):
         client.list(revision=first + 10**6)
-    assert client.feature_level(timeout=30).level >= 6
+    assert client.raise_feature_level() and not client.feature_level(timeout=30).outdated
 
 
 def fill_the_store(client: Client) -> None:
@@ -194,7 +197,7 @@ def fill_the_store(client: Client) -> None:
             for number in range(100):
                 client.put(key := f"fill/{size}/{number}", LARGE[:size])
         assert client.get(key) is None
-    assert client.delete("large") and client.put(key, "again")
+    assert client.delete("large").found and client.put(key, "again")
 
 
 def use_all(client: Client) -> str:

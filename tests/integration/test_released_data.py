@@ -11,7 +11,7 @@ from raftudp.feature_level import FLOOR
 from tests.integration.cluster_status import wait_for_voters
 from tests.integration.released_program import HOUR_S, items
 from tests.integration.released_version import NEW, cluster_of, python_of, run_program, start
-from tests.integration.replicas import TIMEOUT_S, RealCluster
+from tests.integration.replicas import TIMEOUT_S, RealCluster, wait_until
 from tests.released.sources import RELEASES
 
 pytestmark = pytest.mark.timeout(300)
@@ -57,7 +57,7 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
                 assert now.instance_id == before[name].instance_id
                 assert now.cluster == before[name].cluster == cluster.marker.read().cluster
             assert client.compare().equal
-            assert client.feature_level(timeout=TIMEOUT_S).level == FLOOR
+            wait_until(lambda: client.feature_level().level == FLOOR)
     pairs = [item[:2] for item in written]
     assert loaded(other, "restore", backup, "--marker", other.marker_file) == pairs
     if "0.4.0" in since:

@@ -27,7 +27,7 @@ from tests.integration.released_version import (
     start,
     stop,
 )
-from tests.integration.replicas import TIMEOUT_S, RealCluster, wait_until
+from tests.integration.replicas import TIMEOUT_S, RealCluster, until_timeout, wait_until
 from tests.integration.writers import Writers, check_nothing_lost
 from tests.released.sources import PREVIOUS, RELEASES, TOO_OLD
 
@@ -42,6 +42,11 @@ def check_all_done(client: Client, writers: Writers) -> None:
     assert writers.acknowledged
     check_nothing_lost(client, writers)
     assert not any(one.unknown or one.not_done for one in writers.told)
+
+
+def level_of(client: Client) -> int:
+    """A replica reports it only a moment after its start."""
+    return next(level for _ in until_timeout() if (level := client.feature_level().level))
 
 
 def make_leader(cluster: RealCluster, client: Client, name: str) -> None:
@@ -136,7 +141,7 @@ def test_a_rollout_that_skips_a_release_stops(durability: str, tmp_path: Path) -
                         assert [one("GET /readyz").status for one in servers] == [503, 503]
                         assert [one("GET /livez").status for one in servers] == [200, 200]
             roll(cluster, client, PREVIOUS)
-            assert client.feature_level(timeout=TIMEOUT_S).level < FLOOR
+            assert level_of(client) < FLOOR
             roll(cluster, client, NEW, "ss-2")
             wait_until(lambda: Http(cluster.http["ss-2"])("GET /readyz").status == 200)
             check_all_understood(cluster)
@@ -163,9 +168,9 @@ def test_a_new_client_raises_the_previous_release_to_the_floor(tmp_path: Path) -
     cluster = cluster_of(TOO_OLD, "disk", tmp_path, 1)
     with cluster, cluster.client(timeout=TIMEOUT_S) as client:
         roll(cluster, client, PREVIOUS)
-        assert client.feature_level(timeout=TIMEOUT_S).level < FLOOR
+        assert level_of(client) < FLOOR
         first, last = (client.put("a", value).revision for value in "12")
         item = client.get("a")
         assert (item.create_revision, item.revision, item.version) == (first, last, 2)
-        assert client.feature_level(timeout=TIMEOUT_S).level == FLOOR
+        wait_until(lambda: client.feature_level().level == FLOOR)
         check_all_understood(cluster)
