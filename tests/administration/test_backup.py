@@ -372,5 +372,5 @@ def test_blocks_behind_one_that_was_not_ready_are_kept(tmp_path: Path) -> None:
     source = AnsweringAtOnce(None, None, b"")
     backed_up(source, tmp_path / "backup")
     assert (tmp_path / "backup").read_bytes().endswith(source.data)
-    numbers = sorted(number for _, number, _ in source.asked[:-1])
+    numbers = sorted(number for _, number, _ in source.asked)
     assert numbers == sorted([2, *range(-(-len(source.data) // BLOCK_BYTES))]) and numbers[-1] > 2

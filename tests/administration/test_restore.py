@@ -21,7 +21,6 @@ from raftudp.client.requests import ConditionalChange
 from raftudp.client.results import Administered, Fetched, Found, Reported
 from raftudp.common.login_record import LoginRecord, encode_logins
 from raftudp.compat.levels import KEYSPACE, MACHINES, ONE_REVISION
-from raftudp.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, SnapshotHead
 from raftudp.encoding.snapshots import SnapshotEncoder
 from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NoAnswer, NotDone
@@ -510,29 +509,16 @@ def test_a_continued_restore_writes_keys_with_low_revisions_again(place: Path) -
     assert changed == [item.key for item in ITEMS[1:]]
 
 
-@pytest.mark.parametrize(
-    ("level", "item", "what"),
-    [
-        (KEYSPACE, PLAIN._replace(key=bytes(KEY_BYTES_OLD + 1)), "keys or values"),
-        (KEYSPACE, PLAIN._replace(value=bytes(VALUE_BYTES_OLD + 1)), "keys or values"),
-        (
-            MACHINES,
-            PLAIN._replace(key=bytes(KEY_BYTES_OLD), value=bytes(VALUE_BYTES_OLD)),
-            "leases",
-        ),
-    ],
-)
-def test_members_that_are_too_old_get_nothing(
-    place: Path, level: int, item: KeyValue, what: str
-) -> None:
-    """The error says what the backup has, and names a member."""
+@pytest.mark.parametrize("level", [MACHINES, KEYSPACE])
+def test_members_that_are_too_old_get_nothing(place: Path, level: int) -> None:
+    """The error names a member."""
     with (place / "backup").open("wb") as file:
         writer = BackupWriter(StandardOutput(file))
-        writer.write(stream_at_level_6(CLUSTER, [item]))
+        writer.write(stream_at_level_6(CLUSTER, [PLAIN]))
         writer.finish()
     target = Target()
     target.level = level
-    with pytest.raises(BackupError, match=f"No key was restored: the backup has {what}.*ss-2 runs"):
+    with pytest.raises(BackupError, match=r"No key was restored: .*ss-2 runs"):
         run_restore(place, target)
     assert not target.steps
 

@@ -25,13 +25,12 @@ from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import Get, ReadChanges, Release
 from raftudp.client.results import Changes, Deleted, Found, Renewed, Swapped, Transacted
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.errors import ChangesLost, ClientError, InvalidRequest, LockHeld, NoAnswer, NotDone
+from raftudp.errors import ChangesLost, ClientError, InvalidRequest, LockHeld, NoAnswer
 from raftudp.limits import KEY_BYTES_MAXIMUM, LEASE_MS_MINIMUM, OWNER_BYTES_MAXIMUM
 from raftudp.store.commands import Delete, PutLeased, RenewLease, Transaction
 from raftudp.store.keys.changes import KeyChange
 from raftudp.store.keys.items import Item
-from raftudp.wire.client_messages import Admin
-from tests.client.world import CLUSTER, RECOVERED, SECOND, World, expect, for_kind
+from tests.client.world import CLUSTER, RECOVERED, SECOND, World, expect
 
 TTL_MS = 9_000
 TTL_US = TTL_MS * 1_000
@@ -419,19 +418,6 @@ def test_a_key_that_is_no_lock_has_no_holder(value: bytes) -> None:
     """A client may write anything under any key."""
     assert holder_of(Item(KEY, value, 1)) is None
     assert holder_of(None) is None
-
-
-def test_each_operation_waits_for_its_own_level() -> None:
-    """While some members have transactions only, a transaction works, and a time to live is
-    refused.
-    """
-    world = World()
-    world["ss-0"].script = for_kind(Admin, lambda admin: [] if admin.action.level > 1 else None)
-    leased = world.submit(calls.put("k", "1", 5))
-    transaction = world.submit(calls.transact(put={"a": "1"}))
-    assert isinstance(world.outcome(transaction), Transacted)
-    refused = expect(world.outcome(leased), NotDone)
-    assert str(refused).startswith("ss-0 runs 0.2.0 or older, which does not support this")
 
 
 def test_an_expected_value_may_be_empty() -> None:

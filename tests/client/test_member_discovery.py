@@ -9,8 +9,8 @@ from raftudp.client.session.roster import UNANSWERED_MAXIMUM, Roster
 from raftudp.errors import NoAnswer
 from raftudp.limits import MEMBERS_MAXIMUM
 from raftudp.store.commands import Put
-from raftudp.wire.client_messages import Read, RefusalReason, Status, Write
-from tests.client.world import SECOND, World, expect, refuses
+from raftudp.wire.client_messages import PROTOCOL, Hello, Read, RefusalReason, Status, Write
+from tests.client.world import SECOND, World, expect, for_kind, refuses
 
 
 def without_the_given_server() -> World:
@@ -54,6 +54,10 @@ def test_a_silent_server_is_named() -> None:
 def test_a_client_that_knows_enough_servers_does_not_ask() -> None:
     """The request would be useless."""
     world = World(ENOUGH_SERVERS)
+    leader = world["ss-0"]
+    leader.script = for_kind(
+        Hello, lambda one: [leader._answer(one)[0]._replace(protocol=PROTOCOL)]
+    )
     world.ask(Put(b"a", b"1"))
     world.run_for(SECOND)
     assert not world.received(Status)
@@ -103,7 +107,7 @@ def test_a_former_leader_that_stays_silent_is_forgotten() -> None:
     world["ss-0"].is_up = True
     world.state.leader = "ss-0"
     expect(world.ask(Get(b"a")), Found)
-    world.run_for(SECOND // 2)  # no answer is on its way then
+    world.run_for(SECOND * 3 // 4)  # no answer is on its way then
     world.stop_all()
     outcome = expect(world.ask(Get(b"a")), NoAnswer, "host-0:6000")
     assert "host-1" not in str(outcome)

@@ -18,7 +18,7 @@ from tests.client.world import CLUSTER, MS, SECOND, World, expect, for_kind, ref
 
 PUT, LEASES = Put(b"k", b"v"), Question(wire.LeasesRequest(0, None))
 MEMBER_DOWN = refuses(
-    wire.RefusalReason.VERSION_UNKNOWN, wire.Admin, hint=wire.LeaderHint("ss-2", "")
+    wire.RefusalReason.VERSION_UNKNOWN, wire.Admin, hint=wire.LeaderHint("ss-2", "host-2:6000")
 )
 
 

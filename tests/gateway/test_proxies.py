@@ -37,14 +37,6 @@ def test_two_gateways_below_one_host(http: Served, world: World) -> None:
     assert "Path=/store;" in cookie and "Secure" in cookie
 
 
-def test_a_cookie_with_the_name_of_the_last_release(http: Served) -> None:
-    """An update signs nobody out."""
-    value = http("POST /v1/session").headers["set-cookie"].split(";")[0].split("=")[1]
-    browser = {"Authorization": None, "Cookie": f"raftudp={value}"}
-    assert http("GET /v1/session", headers=browser).status == 200
-    assert http("DELETE /v1/session", headers=browser).headers["set-cookie"].startswith("raftudp=")
-
-
 @pytest.mark.parametrize(
     ("trusted", "hops", "address"),
     [

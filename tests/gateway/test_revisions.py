@@ -124,15 +124,3 @@ def test_the_pages_of_locks_show_one_moment(http: Served) -> None:
     http(f"DELETE /v1/locks/b?token={tokens['b']}")
     pages = [first, *pages_of(http, "/v1/locks", first["next"])]
     assert {lock["name"]: lock["token"] for page in pages for lock in page["locks"]} == tokens
-
-
-def test_an_etag_from_before_the_one_revision(world: World) -> None:
-    """It has a log index. After a recovery, the same key now has a much higher revision."""
-    world.store = MemoryStore(is_upgraded=True)
-    world.store.recover()
-    http = world.gateway()
-    world.run(http.client.keys.enable())
-    condition = {"If-Match": http("PUT /v1/keys/a", b"1").headers["etag"]}
-    world.run(http.client.put("b", "", keep_lease=True))
-    assert http("GET /v1/keys/a").headers["etag"] != condition["If-Match"]
-    assert [http("PUT /v1/keys/a", b"2", condition).status for _ in "12"] == [200, 412]

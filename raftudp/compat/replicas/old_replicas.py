@@ -73,6 +73,7 @@ class OldReplicas:
                 request.finish(NotDone(text))
         if leads and not any(one.waits_for_leader for one in requests.by_handle.values()):
             requests.search.leader = None  # the next call finds out whether it was upgraded
+            requests.roster.forget_process(server)
 
 
 def _works_anywhere(request: PendingRequest) -> bool:

@@ -1,0 +1,36 @@
+"""A gateway beside replicas that are too old for it."""
+
+from __future__ import annotations
+
+from unittest.mock import AsyncMock
+
+import pytest
+
+from tests.gateway.world import Served, World
+from tests.shell.fakes import FakeCluster
+
+
+@pytest.mark.parametrize(
+    ("others", "version", "state", "status"),
+    [
+        ("0.5.0", "0.5.0", "ready", 503),
+        ("0.5.0+native", "0.7.0", "peers-too-old", 503),
+        ("0.6.0", "0.4.0", "ready", 503),
+        ("0.6.0", "0.7.0", "ready", 200),
+        ("0.7.0", "0.5.0", "returning", 200),
+    ],
+)
+def test_readiness(
+    world: World, http: Served, *, others: str, version: str, state: str, status: int
+) -> None:
+    """The old gateways must serve on. One old replica that can't join takes no gateway away."""
+    changes = [{"version": others}] * 2 + [{"version": version, "state": state}]
+    reports = [
+        report._replace(answer=report.answer._replace(cluster=world.store.cluster, **change))
+        for report, change in zip(FakeCluster().status(), changes, strict=True)
+    ]
+    http.client.status = AsyncMock(return_value=reports)
+    world.run(http.server._check_servers())
+    answer = http("GET /readyz")
+    assert (answer.status, b"too old" in answer.body) == (status, status == 503)
+    assert ("Install 0.6.0" in http.server.version_problem) == (status == 503)
