@@ -8,6 +8,8 @@ import gc
 import pytest
 
 from raftudp.errors import NoAnswer
+from raftudp.etcd.http2.floods import Credit
+from raftudp.etcd.http2.frames import Violation
 from raftudp.limits import HTTP_IDLE_TIMEOUT_S, MIB
 from raftudp.serving import connections
 from raftudp.store.commands import Put
@@ -33,6 +35,15 @@ def test_calls_that_were_cancelled_during_a_pause(world: World, client: RawClien
     world.pause(5)
     client.send(*(raw.request(stream) + raw.reset(stream) for stream in range(1, 8_000, 2)))
     assert client.works()
+
+
+def test_a_steady_flood_of_resets_is_no_pause() -> None:
+    """If many connections flood, the server reads only some thousand per second from each."""
+    credit = Credit()
+    credit.begin(0)
+    with pytest.raises(Violation):  # noqa: PT012
+        for number in range(5_000):
+            credit.spend_on_cancel(number / 2_000)
 
 
 def test_a_pause_during_a_request(world: World, server: Served, client: RawClient) -> None:

@@ -22,6 +22,8 @@ CANCELS_MAXIMUM: Final = 262_144
 """After a pause of the server or the network, calls and their resets arrive together, so all resets
 look early. A connection saves a second credit for them, for as many as TCP's buffers can hold.
 """
+QUIET_S: Final = 0.25
+"""It saves only while no early reset arrives for so long. So a steady flood earns nothing."""
 
 
 class Credit:
@@ -43,8 +45,9 @@ class Credit:
 
     def spend_on_cancel(self, now_s: float) -> None:
         """The client has reset a stream early. Raises Violation if neither credit is left."""
-        earned = (now_s - self._cancelled_at_s) * CANCELS_PER_SECOND
-        self._cancels_left = min(self._cancels_left + earned, CANCELS_MAXIMUM)
+        if (quiet_s := now_s - self._cancelled_at_s) >= QUIET_S:
+            earned = quiet_s * CANCELS_PER_SECOND
+            self._cancels_left = min(self._cancels_left + earned, CANCELS_MAXIMUM)
         self._cancelled_at_s = now_s
         if self._cancels_left >= 1:
             self._cancels_left -= 1
