@@ -117,3 +117,28 @@ def test_renewals_of_callers_that_have_gone_are_not_sent() -> None:
         assert len(leader.requests) == REQUESTS_MAXIMUM + 1
 
     asyncio.run(main())
+
+
+def test_a_failure_after_a_cancel_is_not_logged(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Python 3.14 logs the error of a shielded task, although another caller reads it."""
+
+    async def main() -> None:
+        leader, logged = Leader(), []
+
+        async def fail(*_: object) -> None:
+            await leader.is_answering.wait()
+            raise NoAnswer("no answer", "silent")
+
+        monkeypatch.setattr(Keyspace, "renew", fail)
+        asyncio.get_running_loop().set_exception_handler(lambda _, line: logged.append(line))
+        leader.is_answering.clear()
+        first, second = (asyncio.create_task(leader.renew(1)) for _ in range(2))
+        await settle()
+        first.cancel()
+        await settle()
+        leader.is_answering.set()
+        with pytest.raises(NoAnswer):
+            await second
+        assert not logged
+
+    asyncio.run(main())

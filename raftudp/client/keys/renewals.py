@@ -79,4 +79,7 @@ class Renewals:
     async def _send(self, batch: _Batch) -> dict[int, LeaseInfo | ClientError]:
         async with self._slots:
             self._close(batch)
-            return await self._space.renew(batch.leases)
+            try:
+                return await self._space.renew(batch.leases)
+            except ClientError as error:  # after a cancel, `shield` of Python 3.14 would log it
+                return dict.fromkeys(batch.leases, error)
