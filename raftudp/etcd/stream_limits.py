@@ -18,9 +18,16 @@ class StreamLimits:
         self._watches = _quota(ETCD_STREAMS_MAXIMUM, "streams of watches and observers")
         self._renewals = _quota(ETCD_STREAMS_MAXIMUM, "streams of renewals")
         self._waits = _quota(ETCD_STREAMS_MAXIMUM, "calls that wait for a lock or an election")
-        self._open = _quota(ETCD_STREAMS_MAXIMUM // 4, "streams without a token", "address")
-        self._connections = _quota(
-            HTTP_CONNECTIONS_MAXIMUM * 15 // 16, "watches and waits in HTTP/1.1"
+        self._open = Quota(
+            ETCD_STREAMS_MAXIMUM * 5 // 16,
+            "streams without a token",
+            token_maximum=ETCD_STREAMS_MAXIMUM // 4,
+            holder="address",
+        )
+        self._connections = Quota(
+            HTTP_CONNECTIONS_MAXIMUM * 31 // 32,
+            "watches and waits in HTTP/1.1",
+            token_maximum=HTTP_CONNECTIONS_MAXIMUM * 15 // 16,
         )
 
     @contextmanager
@@ -36,5 +43,5 @@ class StreamLimits:
             yield
 
 
-def _quota(maximum: int, what: str, holder: str = "token") -> Quota:
-    return Quota(maximum, what, token_maximum=maximum * 3 // 4, holder=holder)
+def _quota(maximum: int, what: str) -> Quota:
+    return Quota(maximum, what, token_maximum=maximum * 3 // 4)

@@ -177,9 +177,9 @@ class SharedWatches:
         self._watchers = 0
         self._starts = asyncio.Semaphore(STARTS_MAXIMUM)
         self._contents = Quota(
-            HTTP_BUFFER_BYTES_MAXIMUM,
+            HTTP_BUFFER_BYTES_MAXIMUM * 5 // 4,
             "bytes for watches that are starting",
-            token_maximum=HTTP_BUFFER_BYTES_MAXIMUM * 3 // 4,
+            token_maximum=HTTP_BUFFER_BYTES_MAXIMUM,
         )
 
     @property

@@ -187,7 +187,7 @@ def test_one_address_cannot_have_all_watches_of_health(
     monkeypatch.setattr(stream_limits, "ETCD_STREAMS_MAXIMUM", 16)
     client = RawClient(world, raw.serve(world))
     fields = raw.grpc_fields("", {":path": "/grpc.health.v1.Health/Watch"})
-    streams = [client.begin(fields, raw.prefixed(b"")) for _ in range(4)]
+    streams = [client.begin(fields, raw.prefixed(b"")) for _ in range(5)]
     assert client.response(streams[-1]).status == 8
     assert "the address '127.0.0.1'" in world.lines("http_refused")[0]["error"]
 
@@ -198,7 +198,7 @@ def test_watches_in_http_1_cannot_have_all_connections(
     """Each takes one."""
     monkeypatch.setattr(stream_limits, "HTTP_CONNECTIONS_MAXIMUM", 4)
     server, headers = raw.serve(world), {"Authorization": raw.ADMINISTRATOR_TOKEN}
-    for status in (200, 200, 429):
+    for status in (200, 200, 200, 429):
         call = server.begin("POST /v3/watch", {"create_request": {"key": "YQ=="}}, headers)
         call.until(lambda call=call: call.answers and call.answers[0].status)
         assert call.answers[0].status == status
@@ -217,3 +217,15 @@ def test_one_token_cannot_use_up_a_quota(world: World, server: Served, name: str
     with pytest.raises(HttpError, match="the token 'app' has reached"):
         [quota.take(amount, "app") for _ in range(1_000)]
     quota.take(amount, "other")
+
+
+def test_one_token_gets_nearly_all_that_is_shared(world: World) -> None:
+    """Many installations have only one."""
+    for quota, amount, count in (
+        (world.gateway().gateway.watches._contents, MIB, 64),
+        (stream_limits.StreamLimits()._open, 1, 4_096),
+        (stream_limits.StreamLimits()._connections, 1, 7_680),
+    ):
+        for _ in range(count):
+            quota.take(amount, "app")
+        quota.take(amount, "other")
