@@ -202,7 +202,8 @@ class EtcdApi(Application):
                 await self._answers.take(work)
         finally:
             self._work -= work
-            caller.release_slot()
+            if caller.slots is not None:
+                caller.release_slot()
         return response
 
     async def _take_slot(self, request: Proto, token_name: str) -> None:

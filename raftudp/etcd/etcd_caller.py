@@ -158,7 +158,8 @@ class EtcdCaller:
     async def identify(self) -> None:
         """Find the token: the one that was sent, the certificate's, or the one for all others."""
         authenticator, token = self.server.authenticator, self.origin.token
-        common_name, default = self.origin.certificate_name or "", self.default_name
+        common_name = self.origin.certificate_name or ""
+        default = self.shared.settings.default_name(has_users_file=authenticator.has_users_file)
         if token and not (default and _TOKEN_OF_ETCD.fullmatch(token)):
             self.accept(await authenticator.identify(token))
         elif common_name or default:

@@ -90,6 +90,8 @@ class _EtcdConnection(Connection):
             tcp = self.transport.get_extra_info("socket")
             tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES_MAXIMUM)
         self._body_memory = self._api.server.body_memory.part_of(self.common_scope["client"])
+        # The memory keeps a part only while it is used, and a new one for each call is slow.
+        self._answer_memory = self._api.shared.small_answer_memory.part_of(self.share)
         events = self._api.shared.unsent_events.part_of(self.share)
         self._http2 = Http2Socket(self, self._new_call, events, self._log_stall)
 

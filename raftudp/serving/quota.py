@@ -171,8 +171,9 @@ class _Part(Memory):
 
     def _admit(self) -> None:
         """What it does not need itself goes to the other parts in turn."""
-        self._admit_own()
         blocked = self.whole._blocked
+        if self._waiting or blocked:
+            self._admit_own()
         while blocked and next(iter(blocked))._admit_own():
             pass
 
