@@ -22,7 +22,7 @@ _URL: Final = re.compile(r"https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1
 
 def default_answer_bytes(memory_bytes: int | None = None) -> int:
     """Half of the memory that the program and large requests leave. The other half is for watches,
-    and for freed memory that can't be used again.
+    small answers, unread events, and freed memory that can't be used again.
     """
     half = ((memory_bytes or memory_maximum()) - RESERVED_BYTES) // 2
     return min(max(half, ANSWER_BYTES_MINIMUM), ETCD_ANSWER_BYTES_MAXIMUM)
