@@ -43,8 +43,8 @@ _ETCD_HINTS: Final = f"""\
 #RAFTUDP_TLS_CLIENT_CA_FILE=/{SETTINGS}/tls/ca.crt
 # Use CLIENT_CERT_AUTH with USERS_FILE. Without it, certificates with unknown names have all rights.
 #RAFTUDP_CLIENT_CERT_AUTH=true
-#RAFTUDP_CLIENT_CRL_FILE=/{SETTINGS}/tls/ca.crl
 #RAFTUDP_USERS_FILE=/{SETTINGS}/users.toml
+# If your authority has a revocation list, add RAFTUDP_CLIENT_CRL_FILE=/{SETTINGS}/tls/ca.crl
 """
 _COMMAND_HEADER: Final = (
     "#!/bin/sh\n# Written by `raftudp setup`: the program with this cluster's settings.\n"
