@@ -17,5 +17,5 @@ def test_a_lost_restriction_gets_a_warning(tmp_path: Path) -> None:
     output = CliRunner().invoke(setup, words).output
     assert "ETCD_CLIENT_CRL_FILE" in output and "ETCD_CLIENT_CERT_AUTH" not in output
     own = tmp_path / "etc/raftudp/etcd-api.env"
-    own.write_text(own.read_text().replace("#RAFTUDP_CLIENT_CRL", "RAFTUDP_CLIENT_CRL"))
+    own.write_text(own.read_text().replace("# If your authority has a revocation list, add ", ""))
     assert "ETCD_CLIENT_CRL_FILE" not in CliRunner().invoke(setup, words).output
