@@ -41,7 +41,7 @@ def test_a_steady_flood_of_resets_is_no_pause() -> None:
     """If many connections flood, the server reads only some thousand per second from each."""
     credit = Credit()
     credit.begin(0)
-    with pytest.raises(Violation):  # noqa: PT012
+    with pytest.raises(Violation):  # noqa: PT012  # any round may raise it
         for number in range(5_000):
             credit.spend_on_cancel(number / 2_000)
 

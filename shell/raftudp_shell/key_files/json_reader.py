@@ -32,7 +32,7 @@ _KNOWN_FIELDS: Final = frozenset(
 ) | {"header", "kvs", "more"}
 """The fields of an outer object that can have a meaning."""
 _ENTRY_FIELDS: Final = ("key", "value")
-_ETCD_ENTRY = re.compile(r'\{\s*"(?:key|create_revision)"[^{}\[]*+\}')
+_ETCD_ENTRY = re.compile(r'\{\s*"(?:key|create_revision)"[^{}\[]*\}')
 """A usual entry. Unlike a whole answer of etcd, it has no list and can be read at once."""
 _ENTRY_START = re.compile(r'\{\s*"(?:key|value)"')
 _FORMAT_FIELD = re.compile(r'"(?:[kK]ey|header)"')
