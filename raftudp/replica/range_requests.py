@@ -19,10 +19,11 @@ from raftudp.store.work import Steps
 from raftudp.wire.client_messages import (
     RangePage,
     RangePages,
+    RequestRefused,
 )
 
 _NO_PAGE: Final = Page(0, (), ())
-Series: TypeAlias = Iterator[int | RangePage]
+Series: TypeAlias = Iterator[int | RangePage | RequestRefused]
 """Pages, and before each the work of the steps that read it."""
 
 

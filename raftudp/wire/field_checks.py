@@ -33,7 +33,7 @@ def record(kind: type[RecordT], /, **checks: Check[object]) -> Check[RecordT]:
     def decode(value: object) -> RecordT:
         if type(value) is not tuple or len(value) < required:
             raise DecodeError(f"not an array of at least {required}")
-        fields = map(call, in_order, value)
+        fields: Any = map(call, in_order, value)
         return new_tuple(kind, fields) if len(value) >= count else kind(*fields)
 
     return decode

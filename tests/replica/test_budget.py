@@ -203,12 +203,13 @@ def test_no_page_of_a_list_has_half_a_command() -> None:
     client, leader = with_old_keys(cluster), cluster.leader()
     pages = leader.replica.service.large_messages
     begin(client, set_all(b"new"))
-    reads = range_requests.series(
-        leader.replica.service.reads._state_machine,
-        client.origin,
+    service, asked = (
+        leader.replica.service,
         old_wire.ListPages(1, True, b"key", None, 1_000, 100_000),
     )
-    pages.send_pages(client.origin, 1, reads, cluster.now_us)
+    origin, request = service.door.translate(client.origin, asked, cluster.now_us)
+    reads = range_requests.series(service.reads._state_machine, origin, request)
+    pages.send_pages(origin, 1, reads, cluster.now_us)
     cluster.run(10_000)
     part = next(one for one in client.take(leader) if isinstance(one, w.Part))
     assert (part.data.count(b"new"), part.data.count(b"old")) == (len(KEYS), 0)
