@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from raftudp.common.quick import new_tuple
 from raftudp.compat.clients.figures import packed_figures
 from raftudp.congestion.runs import Run, datagram_count, split_segments
-from raftudp.consensus.messages import AddressedMessage, DiscoveryMessage, Message
+from raftudp.consensus.messages import AddressedMessage, DiscoveryMessage, EpochNotice, Message
 from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.diagnosis.path_figures import DATAGRAM_BYTES
 from raftudp.limits import (
@@ -183,9 +183,7 @@ class DatagramTransport:
             if opened.process in self.versions.accepted:
                 self._translations[opened.sender.name] = self.versions.accepted[opened.process]
                 arrivals.addressed_messages.append(addressed)
-            elif self._is_of_my_cluster(opened):
-                self.versions.hold(opened.process, addressed, address, now_us)
-            else:
+            elif not self._hold(opened, addressed, address, now_us):
                 self.refused["misaddressed"] += count
             if self.cluster is None or opened.cluster in (None, self.cluster):
                 if isinstance(message, DiscoveryMessage):
@@ -213,6 +211,28 @@ class DatagramTransport:
                     new_tuple(ReceivedRequest, (origin, message, opened.cluster))
                 )
         self.received[message_class] += count
+
+    def _hold(
+        self,
+        opened: DecryptedDatagram,
+        addressed: AddressedMessage,
+        address: SocketAddress,
+        now_us: int,
+    ) -> bool:
+        """Ask for the sender's version. Returns False if the message is refused in any case.
+
+        A sender in another epoch is asked too: the core must see its later messages.
+        """
+        if not self._is_of_my_cluster(opened):
+            return False
+        if opened.cluster is None:
+            may_count = isinstance(addressed.message, DiscoveryMessage)
+        else:
+            is_notice = isinstance(addressed.message, EpochNotice)
+            may_count = is_notice or self.cluster in (None, opened.cluster)
+        waiting = [addressed] if may_count else []
+        self.versions.hold(opened.process, opened.sender.name, waiting, address, now_us)
+        return may_count
 
     def _diagnose(self, request: int, now_us: int) -> DiagnosisAnswer:
         """What this replica knows about its connections and its machine."""

@@ -64,22 +64,27 @@ class PeerVersions:
         """The names of the running replicas whose messages are ignored."""
 
     def hold(
-        self, process: bytes, addressed: AddressedMessage, address: SocketAddress, now_us: int
+        self,
+        process: bytes,
+        name: str,
+        waiting: list[AddressedMessage],
+        address: SocketAddress,
+        now_us: int,
     ) -> None:
-        """Take a message of a process that is not `accepted`."""
+        """A process that is not `accepted` was heard. These messages wait for its version."""
         known = self._processes.get(process)
         if known is None:
             if len(self._processes) == PROCESSES_MAXIMUM:
                 oldest = next(iter(self._processes))
                 del self._processes[oldest]
                 self.accepted.pop(oldest, None)
-            known = _Process(addressed.sender.name, address, now_us, now_us - ASK_INTERVAL_US)
+            known = _Process(name, address, now_us, now_us - ASK_INTERVAL_US)
             self._processes[process] = known
         known.address, known.heard_us = address, now_us
         if known.is_too_old:
             self.watch(now_us)
         else:
-            known.held.append(addressed)
+            known.held.extend(waiting)
             self._ask(known, ASK_INTERVAL_US, now_us)
 
     def handle_answer(self, process: bytes, answer: Any, now_us: int) -> list[AddressedMessage]:

@@ -101,6 +101,14 @@ def test_a_server_of_another_cluster_is_not_asked() -> None:
     assert meeting.me.transport.refused == {"misaddressed": 1}
 
 
+def test_a_server_of_another_epoch_is_asked() -> None:
+    """Its first message is refused. The core gets the next one, and may tell it of a recovery."""
+    meeting = Meeting()
+    meeting.me.transport.cluster = CLUSTER._replace(epoch=2)
+    assert not meeting.hear() and not meeting.tell(PREVIOUS_RELEASE)
+    assert meeting.hear() and meeting.me.transport.refused == {"misaddressed": 1}
+
+
 def test_a_peer_that_goes_back_gets_the_packed_form_again() -> None:
     """It is the same instance. The metrics have one label for both forms."""
     meeting = Meeting()
