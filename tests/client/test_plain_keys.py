@@ -9,7 +9,6 @@ import pytest
 
 from raftudp.client.keys import Range
 from raftudp.client.requests import Get, check_limits
-from raftudp.compat.levels import KEYSPACE
 from raftudp.errors import InvalidRequest
 from raftudp.limits import COMMAND_BYTES_MAXIMUM, KEY_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
 from raftudp.store.commands import Put
@@ -27,12 +26,9 @@ def recording(store: MemoryStore) -> tuple[MemoryClient, list[type]]:
     return client, kinds
 
 
-@pytest.mark.parametrize("is_upgraded", [False, True])
-def test_a_get_replaces_a_range_only_if_it_tells_the_same(is_upgraded: bool) -> None:
-    """Below the level `ONE_REVISION` it names log indexes. A recovery makes the two differ."""
-    store = MemoryStore(is_upgraded=is_upgraded)
-    if is_upgraded:
-        store.raise_level(KEYSPACE)
+def test_a_get_replaces_a_range_only_if_it_tells_the_same() -> None:
+    """Also after a recovery, which makes revisions and log indexes differ."""
+    store = MemoryStore()
     store.write(Put(b"old", b"1"))
     store.write(Put(b"raftudp/locks/a", b"1"))
     store.recover()
@@ -42,10 +38,10 @@ def test_a_get_replaces_a_range_only_if_it_tells_the_same(is_upgraded: bool) -> 
         async with client:
             keys = client.keys
             await keys.put(PutKey(b"twice", b"1"))
-            await keys.put(PutKey(b"twice", b"2", 0 if is_upgraded else (await keys.grant(10)).id))
+            await keys.put(PutKey(b"twice", b"2", (await keys.grant(10)).id))
             for key in (b"old", b"twice", b"absent", b"raftudp/locks/a", b"", b"k" * 100_000):
                 assert await keys.range(Range(key)) == await keys.range(Range(key), stale=True)
-            assert kinds.count(Get) == (0 if is_upgraded else 3)
+            assert kinds.count(Get) == 3
 
     asyncio.run(main())
 

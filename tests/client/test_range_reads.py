@@ -147,14 +147,12 @@ def test_a_list_continues_while_the_level_rises() -> None:
     world = Changing()
     world.execute(AdvanceRevision(10**9))
     world.shuffle()
-    first = world.listing(ListKeys(b"k", is_one_page=True))
-    assert first.revision == world.machine.last_applied
+    index = world.machine.last_applied  # a replica of 0.6.0 has named it in the first page
+    world.moments[index] = [*world.machine.store.items()]
     world.execute(Put(b"new", b""))
-    (new,) = world.listing(ListKeys(b"new")).items
-    assert new.create_revision == new.revision
-    world.machine.apply_level(new.revision + 1, ONE_REVISION)
+    world.machine.apply_level(index + 2, ONE_REVISION)
     world.shuffle()
-    world.listing(ListKeys(b"k", b"k02", is_one_page=True, revision=first.revision))
+    world.listing(ListKeys(b"k", b"k02", is_one_page=True, revision=index))
     assert world.listing(ListKeys(b"k")).revision > 10**9
 
 

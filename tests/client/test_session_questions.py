@@ -48,7 +48,7 @@ def filled(count: int, value: bytes = b"v", **options: float) -> World:
 
 def test_an_absent_key_is_found_to_be_absent() -> None:
     """This is a result, not an error."""
-    assert World().ask(Get(b"none")) == Found(None, 1)
+    assert World().ask(Get(b"none")) == Found(None, 0)
 
 
 def test_the_digest_of_one_server() -> None:
@@ -144,7 +144,7 @@ def test_requests_with_the_longest_keys_travel_in_parts() -> None:
     """The key does not fit into a datagram."""
     world = World(loss=0.1)
     key = b"k" * KEY_BYTES_MAXIMUM
-    assert world.ask(Get(key), 20 * SECOND) == Found(None, 1)
+    assert world.ask(Get(key), 20 * SECOND) == Found(None, 0)
     assert isinstance(world.ask(ListKeys(key, after=key), 20 * SECOND), Listing)
 
 

@@ -339,6 +339,8 @@ class Replica:
 
     def _watch(self, watch: WatchRequest) -> list[Answer]:
         """The changes. If there are none, the request waits for ever, unless it must not wait."""
+        if self.version <= "0.5.0":
+            return []  # this client does not read its answer
         number, prefix, after, wait_ms = watch
         history, applied = self.state.machine.history, self.applied
         begins_after = max(history.begins_after, self.knows_after)

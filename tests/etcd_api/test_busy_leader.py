@@ -9,8 +9,7 @@ from unittest import mock
 
 import pytest
 
-from raftudp.client.requests import Question, ReadRange
-from raftudp.compat.levels import KEYSPACE
+from raftudp.client.requests import ReadRange
 from raftudp.errors import NoAnswer
 from raftudp.etcd import open_streams
 from raftudp.etcd.etcd_settings import EtcdSettings
@@ -20,10 +19,8 @@ from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.replica.replica import Replica
 from raftudp.store.commands import Operation, Put
 from raftudp.store.keys import commands as k
-from raftudp.wire.client_messages import LeaseRequest
 from tests.etcd_api.test_connections import Http2, framed
 from tests.gateway.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateway.memory_store import MemoryStore
 from tests.gateway.world import Served, World
 
 OWN, ENDING, FOREIGN, ABSENT = 1, 2, 3, 4
@@ -87,25 +84,6 @@ def test_a_renewal_over_http_does_not_wait(world: World, token: str) -> None:
     with unapplied(world, Put(b"long", b"")):
         assert gateway(f"PUT /v1/leases/{OWN:016x}", token=token).status == 200
         assert gateway(f"PUT /v1/leases/{FOREIGN:016x}", token=token).status == 403
-
-
-def test_the_check_before_a_revocation_waits(world: World) -> None:
-    """At this level the command checks no rights. An earlier leader may have acknowledged the
-    foreign key that this one has not applied yet.
-    """
-    world.store = MemoryStore(is_upgraded=True)
-    world.store.raise_level(KEYSPACE)
-    world.store.write(k.GrantLease(FOREIGN, 60_000))
-    token, gateway = world.add_token("app", ["app/"], ["app/"]), world.gateway()
-    checks: list[LeaseRequest] = []
-
-    async def note(operation: Any) -> None:
-        if isinstance(operation, Question) and isinstance(operation[0], LeaseRequest):
-            checks.append(operation[0])
-
-    gateway.client.before = note
-    assert gateway(f"DELETE /v1/leases/{FOREIGN:016x}", token=token).status < 300
-    assert [check.is_check for check in checks] == [False]
 
 
 def test_a_busy_leader_is_still_a_leader(

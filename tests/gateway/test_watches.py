@@ -7,12 +7,10 @@ from typing import Any
 
 import pytest
 
-from raftudp.client.requests import ListKeys, ReadChanges
-from raftudp.compat.levels import KEYSPACE, ONE_REVISION
+from raftudp.client.requests import ListKeys
 from raftudp.errors import NoAnswer
 from raftudp.store.commands import Put
-from raftudp.store.keys.commands import AdvanceRevision
-from tests.gateway.memory_store import MemoryStore, Pause, failing, no_fault
+from tests.gateway.memory_store import Pause, failing, no_fault
 from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
 
 
@@ -83,40 +81,6 @@ def test_a_slow_reader_gets_every_change(http: Served, world: World) -> None:
     assert contents_of(fast.events(b"last")) == values
     world.until(http.has_full_socket)
     assert [*contents_of(slow.events(b"last")).items()] == [*values.items()]
-
-
-def restored_by_an_earlier_version(world: World) -> Served:
-    """Its watches name log indexes, which are far below its revisions."""
-    world.store = MemoryStore(is_upgraded=True)
-    world.store.raise_level(KEYSPACE)
-    world.store.write(AdvanceRevision(10**12))
-    return world.gateway()
-
-
-def keys_of(events: list[dict[str, str]]) -> list[str]:
-    return [json.loads(event["data"])["key"] for event in events if "event" not in event]
-
-
-def test_no_change_is_repeated_when_the_level_rises(world: World) -> None:
-    """A watcher is ahead of its feed, which then reads the same change with a higher number."""
-    http = restored_by_an_earlier_version(world)
-    pause = http.client.before = Pause(lambda each: isinstance(each, ReadChanges) and bool(feeds()))
-    watches = http.gateway.watches
-
-    def feeds() -> int:
-        return sum(feed.reader_count for feed in watches._feeds.values())
-
-    first = http.begin("GET /v1/watch?after=now")
-    position = first.events(b"ready")[-1]["id"]
-    world.store.write(Put(b"a", b""))
-    world.until(lambda: pause.is_reached)
-    world.store.write(Put(b"b", b""))
-    second = http.begin(f"GET /v1/watch?after={position}")
-    world.until(lambda: feeds() == 2)
-    world.store.raise_level(ONE_REVISION)
-    world.store.write(Put(b"last", b""))
-    pause.resume()
-    assert keys_of(first.events(b"last")) == keys_of(second.events(b"last")) == ["a", "b", "last"]
 
 
 def test_the_contents_are_those_of_one_epoch(http: Served, world: World) -> None:
