@@ -11,7 +11,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 FILES_MAXIMUM = 15
 OLD_NAMES = re.compile(
-    r"compat\.(levels|limits)\b|compat import .*\b(levels|limits)\b|\w_OLD\b|\bNEW_CLIENT\b"
+    r"compat\.(levels|limits)\b|compat import .*\b(levels|limits)\b|(?<!TOO)_OLD\b|\bNEW_CLIENT\b"
     r"|\b(ONE_REVISION|WHOLE_COMMANDS|KEYSPACE|LEVEL_SEQUENCE|MACHINE_SEQUENCE)\b"
     r"|\b(ListPages?|ListAnswer|RangeAnswer|WatchAnswer|InstallSnapshotResponse)\b"
     r"|level [<>=]=? [1-5]\b"

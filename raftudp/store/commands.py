@@ -3,17 +3,10 @@
 from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.compat.levels import KEYSPACE, LEASES, MACHINES, ONE_REVISION, TRANSACTIONS
-from raftudp.compat.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
-from raftudp.limits import TOKEN_BYTES_MAXIMUM
 from raftudp.store.keys.commands import (
-    KEYSPACE_OPERATIONS,
     AdvanceEpoch,
     ExpireSharedLease,
-    FinishRestore,
     KeyspaceOperation,
-    RestoreKey,
-    RevokeLease,
     Txn,
 )
 from raftudp.store.keys.items import Item as Item  # noqa: PLC0414  # users' pickles name it here
@@ -154,53 +147,13 @@ MACHINE_OPERATIONS: Final = (Call, UseMachine, CompareMachines, RestoreMachine)
 OF_LEADERS: Final = (ExpireLease, UseMachine, CompareMachines, ExpireSharedLease, AdvanceEpoch)
 """Operations that a leader appends by itself. No client can request them."""
 BRANCH_PART_WORK: Final = 3
-_LEVELS: Final[dict[type[Operation], int]] = {
-    Transaction: TRANSACTIONS,
-    **dict.fromkeys(LEASE_OPERATIONS, LEASES),
-    **dict.fromkeys((Call, UseMachine, CompareMachines, RestoreMachine), MACHINES),
-    **dict.fromkeys(KEYSPACE_OPERATIONS, KEYSPACE),
-    FinishRestore: ONE_REVISION,
-}
+_LEVELS: Final[dict[type[Operation], int]] = {}
+"""The operations that are new since the previous release, with their feature level."""
 
 
 def level_of(operation: Operation) -> int:
-    """The feature level that the log needs for this operation, unless it `exceeds_old_limits`."""
-    if (type(operation) is Txn or type(operation) is RevokeLease) and operation.within is not None:
-        return ONE_REVISION
-    if type(operation) is RestoreKey and (operation.ttl_ms or operation.mod_revision):
-        return ONE_REVISION
-    if type(operation) is AdvanceEpoch and operation.confirmed is not None:
-        return ONE_REVISION
+    """The feature level that the log needs for this operation. 0 if the floor is enough."""
     return _LEVELS.get(type(operation), 0)
-
-
-def exceeds_old_limits(operation: Operation, size_bytes: int) -> bool:
-    """Whether a command of this size is too large for version 0.5.0, or has a key or value that is.
-    It needs the feature level `ONE_REVISION`.
-    """
-    if size_bytes <= KEY_BYTES_OLD:
-        return False
-    return size_bytes > COMMAND_BYTES_OLD or _has_large_field(operation)
-
-
-def _has_large_field(part: object) -> bool:
-    """`part` is an operation, or a comparison or step of a transaction."""
-    if type(part) is Txn:
-        return any(map(_has_large_field, (*part.compares, *part.success, *part.failure)))
-    key_maximum, value_maximum = KEY_BYTES_OLD, VALUE_BYTES_OLD
-    if type(part) is Transaction:
-        pairs = (*part.expected, *part.puts)
-        keys, values = [*part.deletes, *[key for key, _ in pairs]], [value for _, value in pairs]
-    else:
-        keys = [getattr(part, name, b"") for name in ("key", "end", "prefix")]
-        values = [getattr(part, name, b"") for name in ("value", "expected", "operand")]
-        key_maximum += hasattr(part, "end")  # a range may begin or end just above the longest key
-    if type(part) is PutLeased and part.token_minimum is not None:
-        if len(part.value) + TOKEN_BYTES_MAXIMUM > value_maximum:
-            return True
-    return max(map(len, keys), default=0) > key_maximum or any(
-        type(value) is bytes and len(value) > value_maximum for value in values
-    )
 
 
 def decoding_work(operation: Operation) -> int:

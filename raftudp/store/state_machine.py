@@ -10,8 +10,7 @@ from typing import Any, Final, assert_never
 
 from raftudp import native
 from raftudp.common.quick import new_tuple
-from raftudp.compat.data import entries as old_entries
-from raftudp.compat.data.entries import CommandParts
+from raftudp.compat.data.entries import CommandParts, raise_level
 from raftudp.compat.data.formats import format_at
 from raftudp.errors import DecodeError
 from raftudp.feature_level import FLOOR
@@ -41,6 +40,7 @@ from raftudp.store.commands import (
     Result,
     UseMachine,
     decoding_work,
+    level_of,
 )
 from raftudp.store.keys.commands import PlainPut, is_keyspace_operation
 from raftudp.store.keys.executor import KeyspaceExecutor
@@ -209,21 +209,19 @@ class ReplicatedState:
         """Apply an entry that raises the log's feature level."""
         self._advance(index)
         self._parts = CommandParts()
-        old_entries.raise_level(self._store, index, self._level, level)
+        raise_level(self._store, index, self._level, level)
         self._level = max(self._level, level)
 
     @property
     def revision(self) -> int:
         """The revision that the answer to a read names."""
-        return self._store.revision if self._level >= FLOOR else self.last_applied
+        return self._store.revision
 
     def revision_at(self, index: int) -> int:
         """The revision that names the keys as they were at this log index. It is never above the
-        current one. Below the floor it is the index itself.
+        current one.
         """
         store = self._store
-        if self._level < FLOOR:
-            return index
         return store.revisions.of_index(min(index, store.changed_at))
 
     def read_command(self, data: bytes) -> tuple[CommandKey, Operation | None]:
@@ -436,6 +434,8 @@ class ReplicatedState:
         operation = command.operation
         if type(operation) is OpenSession:
             return self._sessions.open(command.client_id, index)
+        if self._level < level_of(operation):
+            return Result(Outcome.INVALID, index)  # as in versions that don't know the operation
         if type(operation) is UseMachine or type(operation) is CompareMachines:
             self._apply_for_machine(operation, index)
             return Result(Outcome.INVALID, index)  # no client waits for a result

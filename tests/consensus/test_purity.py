@@ -15,7 +15,11 @@ CORE = sorted((ROOT / "raftudp" / "consensus").glob("*.py"))
 STORE = sorted((ROOT / "raftudp" / "store").rglob("*.py"))
 MACHINES = [ROOT / "raftudp" / "machines" / name for name in ("numbers.py", "protocol.py")]
 CONGESTION = sorted((ROOT / "raftudp" / "congestion").glob("*.py"))
-PURE = [*CORE, *CONGESTION, *STORE, *MACHINES]
+OLD_DATA = [
+    ROOT / "raftudp" / "compat" / f"{name}.py"
+    for name in ("data/commands", "data/entries", "data/formats", "levels", "limits")
+]
+PURE = [*OLD_DATA, *CORE, *CONGESTION, *STORE, *MACHINES]
 
 ALLOWED_MODULES = {
     "__future__",
@@ -121,6 +125,9 @@ def test_nothing_impure_is_imported(path: Path) -> None:
             assert name == "Random"
         elif module.split(".")[0] == "raftudp":
             own = f"raftudp.{path.relative_to(ROOT).parts[1]}"
+            if path in (*STORE, *OLD_DATA):  # the readers of old data count as part of the store
+                is_reader = ROOT / f"{module.replace('.', '/')}.py" in OLD_DATA
+                own = module if is_reader else "raftudp.store"
             # The native module does the same as the Python code of the store.
             is_native = (path.parent.name, module, name) == ("store", "raftudp", "native")
             assert is_native or module in {own, *SHARED} or module.startswith(f"{own}.")
