@@ -260,7 +260,7 @@ def test_renewals_of_shared_leases_do_not_wait_for_other_questions() -> None:
     world.run_for(SECOND)
     world.submit(Question(renewal_of(bytes(8))))
     world.run_for(MS)
-    assert world.received(LeaseRequest)[-1].is_renewal
+    assert world.received(LeaseRequest)[-1][1:] == (0, bytes(8))  # a renewal for 0.6.0
 
 
 def test_thousands_of_watches_are_sent_in_small_bursts_and_seldom() -> None:

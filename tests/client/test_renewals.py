@@ -10,9 +10,8 @@ import pytest
 from raftudp.client.keys import Keyspace
 from raftudp.client.keys.renewals import REQUESTS_MAXIMUM, Renewals
 from raftudp.client.results import Executed
-from raftudp.compat.clients import messages as old_wire
 from raftudp.errors import NoAnswer
-from raftudp.store.keys.commands import Failure, KeepLease, Page, Receipt
+from raftudp.store.keys.commands import Failure, KeepLease, Receipt
 from raftudp.store.keys.shared_leases import lease_id
 from raftudp.wire import client_messages as w
 
@@ -36,9 +35,7 @@ class Leader:
             failure = Failure.LEASE_NOT_FOUND if operation.lease == ABSENT else Failure.NONE
             receipt = Receipt(failure, 1, 1, numbers=(10_000,))
             return Executed(receipt, (), 1, "")
-        if isinstance(operation.message, old_wire.RangeRequest):
-            return old_wire.RangeAnswer(0, Failure.NONE, 1, Page(0, (), ()))
-        names = operation.message.first_key
+        names = operation.message.names
         leases = [lease_id(names[at : at + 8]) for at in range(0, len(names), 8)]
         self.requests.append(leases)
         await self.is_answering.wait()

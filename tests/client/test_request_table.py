@@ -10,7 +10,6 @@ from raftudp.client import calls
 from raftudp.client.requests import AskMachine, ListKeys, Operation, Question, ReadChanges
 from raftudp.client.results import Changes
 from raftudp.client.session.request_table import REQUESTS
-from raftudp.compat.clients import messages as old_wire
 from raftudp.errors import ClientError, NotDone
 from raftudp.wire import client_messages as wire
 from tests.client.world import CLUSTER, NOBODY, SECOND, World
@@ -30,7 +29,7 @@ def test_each_request_has_a_row() -> None:
     assert set(get_args(wire.Request)) - set(REQUESTS) == {
         wire.Part,
         wire.PartsArrived,
-        old_wire.PartsReceived,
+        wire.UnknownRequest,
     }
 
 

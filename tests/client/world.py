@@ -281,13 +281,14 @@ class Replica:
                 if incoming.complete and not was_complete:
                     answers += self._take(decode_request(incoming.body()), cluster)
                 return answers
-            case PartsArrived():
-                return []  # only a false answer causes this
-            case PartsReceived(transfer, below, missing):
+            case PartsReceived():
+                transfer, below, missing = request
                 outgoing = self._outgoing.get(transfer)
                 if outgoing is None:
                     return []
                 return list(outgoing.parts(below, missing))
+            case PartsArrived():
+                return []  # only a false answer causes this
         self.received.append(request)
         self.named.append(cluster)
         answers = self.script(request)
