@@ -215,13 +215,15 @@ class ReplicatedState:
     @property
     def revision(self) -> int:
         """The revision that the answer to a read names."""
-        return self._store.revision
+        return self._store.revision if self._level >= FLOOR else self.last_applied
 
     def revision_at(self, index: int) -> int:
         """The revision that names the keys as they were at this log index. It is never above the
-        current one.
+        current one. Below the floor it is the index itself.
         """
         store = self._store
+        if self._level < FLOOR:
+            return index
         return store.revisions.of_index(min(index, store.changed_at))
 
     def read_command(self, data: bytes) -> tuple[CommandKey, Operation | None]:
