@@ -11,14 +11,12 @@ import json
 import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import get_args
 
 import click
 
 import raftudp
 import raftudp_shell
 from raftudp.cli.main import main
-from raftudp.consensus import messages
 from raftudp.consensus.trace import Action
 from raftudp.runtime import health
 from raftudp.runtime.telemetry import snake_case
@@ -27,7 +25,7 @@ from raftudp.simulation.planted_bugs.all_bugs import (
     all_planted_bugs,
     find_planted_bug,
 )
-from raftudp.wire import client_messages
+from raftudp.wire import codec
 from raftudp_shell.arguments import Node
 from raftudp_shell.command_table import command_tree
 from raftudp_shell.shell_program import main as shell
@@ -147,9 +145,8 @@ def log_events() -> Iterator[str]:
 
 def message_labels() -> Iterator[str]:
     """The labels of messages in metrics."""
-    unions = (messages.Message, client_messages.Request, client_messages.Answer)
-    for union in unions:
-        yield from (health.message_label(kind) for kind in get_args(union))
+    for table in (codec.MESSAGES, codec.REQUESTS, codec.ANSWERS):
+        yield from (health.message_label(kind) for kind, _ in table.values())
 
 
 CURRENT: dict[str, set[str]] = {
