@@ -82,11 +82,11 @@ class LateUpgrade:
             level = random.randint(state.log.level + 1, self._last_level)
             replication.append(state, [Entry(state.current_term, EntryKind.LEVEL, level)])
         client = random.randbytes(16)
-        opened_at = _append(state, Command(client, 0, 0, 0, OpenSession()))
+        opened_at = append_in_parts(state, Command(client, 0, 0, 0, OpenSession()))
         key = random.choice(KEYS)
         for sequence in range(1, random.randint(2, 6)):
             operation = self._draw_operation(key, state.log.last_index)
-            _append(state, Command(client, opened_at, sequence, 1, operation))
+            append_in_parts(state, Command(client, opened_at, sequence, 1, operation))
 
     def _draw_operation(self, key: bytes, last_index: int) -> Operation:
         self._written += 1
@@ -111,7 +111,7 @@ def _takes_entries(state: State) -> bool:
     return state.log.level < FLOOR and uncommitted < UNCOMMITTED_MAXIMUM
 
 
-def _append(state: State, command: Command) -> int:
+def append_in_parts(state: State, command: Command) -> int:
     """Append a command, in parts if it is large. Returns the index of its last entry."""
     term, data = state.current_term, encode_command(command)
     *parts, last = (data[at : at + PART_BYTES] for at in range(0, len(data), PART_BYTES))

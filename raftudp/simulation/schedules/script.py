@@ -17,8 +17,10 @@ from raftudp.consensus.recovered import RecoveredState
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import EntryKind, Role
 from raftudp.encoding.records import encode_command
+from raftudp.feature_level import FLOOR
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.clients import enlarged
+from raftudp.simulation.late_upgrade import append_in_parts
 from raftudp.simulation.schedules import transcript
 from raftudp.simulation.schedules.scripted_cluster import (
     CLUSTER,
@@ -299,7 +301,12 @@ class Script:
         self._puts += 1
         put = Put(key.encode(), bytes(int(value_bytes)))
         command = Command(self._session.to_bytes(16), self._session, self._puts, 1, put)
-        self.cluster.propose(name, encode_command(command))
+        state = self.cluster.machines[name].state
+        if state.log.level < FLOOR and int(value_bytes) > LARGE_COMMAND_BYTES:
+            append_in_parts(state, command)
+            self.cluster.step(name)
+        else:
+            self.cluster.propose(name, encode_command(command))
 
     def _do_remove(self, name: str, *others: str) -> None:
         for other in others:
