@@ -54,6 +54,8 @@ class KeyspaceModel:
         """Revision, key, and the key after and before each change."""
         self.executions: dict[int, Execution | None] = {}
         """By log index. None if the transaction failed."""
+        self.indexes: dict[str, int] = {}
+        """The log index of each command, by the ID of its request."""
         self.expiries: dict[int, int] = {}
         """For each lease that has expired, the log index."""
         self.offsets = [(0, 0)]

@@ -87,8 +87,8 @@ class KeyspaceUser(SimulatedCaller):
         self._is_finishing = self.has_finished = False
         self._answered_by: list[Cluster | None] = []
         """The epochs that have answered the requests of the current call."""
-        self._index = 0
-        """The log index of its command."""
+        self._request_id = ""
+        """The ID of its command."""
         self._count = 0
         self._lease = 0
         self._granted: tuple[int, Cluster | None] = (0, None)
@@ -122,7 +122,7 @@ class KeyspaceUser(SimulatedCaller):
         if not isinstance(value, LevelAtLeast):  # no replica has answered that
             self._answered_by.append(cluster)
         if isinstance(value, Executed):
-            self._index = value.revision
+            self._request_id = value.request_id
         self._schedule.after(0, self._resume, value)
 
     def _resume(self, value: object) -> None:
@@ -164,7 +164,7 @@ class KeyspaceUser(SimulatedCaller):
         before and after it.
         """
         began, highest = self._checks.moment(), dict(self._seen.highest)
-        self._answered_by, self._index, invoked_us = [], 0, self._schedule.now_us
+        self._answered_by, self._request_id, invoked_us = [], "", self._schedule.now_us
         result = await call
         cluster, record = self._answered_by[-1], self._checks.epoch_record(self._answered_by[-1])
         if cluster is None or record is None or set(self._answered_by) != {cluster}:
@@ -225,18 +225,18 @@ class KeyspaceUser(SimulatedCaller):
     async def _transact(self) -> None:
         keys = self._random.sample(KEYS, len(KEYS))
         txn = self._draw_txn(keys, is_nested=False)
-        index = 0
+        request_id = ""
 
         def check(model: KeyspaceModel, result: api.TxnResult, before: int, after: int) -> None:
             told = Execution(result.outcomes, tuple(_reads(txn, result)))
-            if index:
-                possible = [model.executions.get(index)]
+            if request_id:
+                possible = [model.executions.get(model.indexes.get(request_id, 0))]
             else:
                 possible = [model.transact(txn, m.keys, 0) for m in model.between(before, after)]
             _require(told in possible, txn, "gave", told, "and not one of", possible)
 
         await self._observe(self._space.txn(txn, within=self._draw_prefixes()), check)
-        index = self._index
+        request_id = self._request_id
 
     def _draw_prefixes(self) -> tuple[bytes, ...] | None:
         return self._random.choice((None, None, (b"e", b"g"), (b"e",), (b"e0", b"e1", b"g")))

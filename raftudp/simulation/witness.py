@@ -137,11 +137,13 @@ class Model:
         if command.sequence < complete or request in self._seen:
             return
         self._seen.add(request)
+        request_id = f"{client[:CLIENT_ID_BYTES_SHOWN].hex()}-{command.sequence}"
         if is_keyspace_operation(operation):
+            self.keyspace.indexes[request_id] = index
             self.keyspace.execute(index, operation)
         else:
             self.applied[index] = (operation, self._run(index, operation))
-            self.indexes[f"{client[:CLIENT_ID_BYTES_SHOWN].hex()}-{command.sequence}"] = index
+            self.indexes[request_id] = index
 
     def _run(self, index: int, operation: WriteOperation) -> Outcome:
         if isinstance(operation, Call | RestoreMachine):
