@@ -9,7 +9,7 @@ running it again: a cluster that has only keys and values of the backup counts a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import Final, NamedTuple, Protocol
 
@@ -35,6 +35,7 @@ from raftudp.limits import ACCESS_PREFIX, KIB, LONG_PAGE_ITEMS, PROCESS_RECORD_P
 from raftudp.marker.content import Marker
 from raftudp.store.keys.items import Item
 from raftudp.store.slices import MachineSlice
+from raftudp.wire.client_messages import DiagnosisAnswer
 
 LOCK: Final = "raftudp-restore"
 """The lock that a restore holds."""
@@ -46,6 +47,11 @@ _LOCK_BYTES: Final = 1 * KIB
 
 class RestoreTarget(Replicas, ReplacementTarget, LoadTarget, Protocol):
     """The requests of a restore; `Client` implements them."""
+
+    def ask_diagnosis(
+        self, servers: Iterable[str], *, timeout: float
+    ) -> Mapping[str, DiagnosisAnswer]:
+        """What these servers know about themselves; those that are silent are left out."""
 
     def list_page(self, after: bytes | None, limit: int, *, timeout: float) -> Sequence[Item]:
         """Up to `limit` keys after the key `after`."""
