@@ -28,7 +28,9 @@ from raftudp.wire.replica_states import PEERS_TOO_OLD
 ASK_INTERVAL_US: Final = 40_000
 """The shortest time between two questions. The next heartbeat repeats a lost one."""
 WATCH_INTERVAL_US: Final = 500_000
-"""How often a process that is too old is asked whether it still runs."""
+"""How often a process that is too old, or has not answered, is asked again."""
+WATCH_US: Final = 600_000_000
+"""For so long after it was heard, unless another process replaces it."""
 RUNNING_US: Final = 3_000_000
 """For so long after it was heard, it counts as running."""
 PROCESSES_MAXIMUM: Final = 128
@@ -104,29 +106,33 @@ class PeerVersions:
         held = list(known.held)
         known.held.clear()
         known.heard_us, known.is_too_old = now_us, peers.is_too_old(answer.version)
-        if known.is_too_old:
-            self.watch(now_us)
-            return []
-        self.accepted[process] = peers.packed if peers.is_previous(answer.version) else None
-        # Only one process has an address, so the one that was there before has ended.
-        for other in self._processes.values():
-            if other.is_too_old and other.address == known.address:
-                other.heard_us = now_us - RUNNING_US
+        if not known.is_too_old:
+            self.accepted[process] = peers.packed if peers.is_previous(answer.version) else None
+        for earlier, other in list(self._processes.items()):
+            if other is not known and earlier not in self.accepted:
+                # Only one process has an address, but two may run with one name.
+                is_silent = now_us - other.heard_us >= RUNNING_US
+                if other.address == known.address or (other.name == known.name and is_silent):
+                    del self._processes[earlier]
         self.watch(now_us)
-        return held
+        return [] if known.is_too_old else held
 
     def watch(self, now_us: int) -> None:
         """Update `too_old`. Call this several times a second. A follower is silent unless it is
-        asked.
+        asked, also after a lost question or a broken link.
         """
-        running = [
-            known
-            for known in self._processes.values()
-            if known.is_too_old and now_us - known.heard_us < RUNNING_US
-        ]
-        self.too_old = frozenset(known.name for known in running)
-        for known in running:
-            self._ask(known, WATCH_INTERVAL_US, now_us)
+        running = set()
+        for process, known in self._processes.items():
+            if process in self.accepted:
+                continue
+            if known.is_too_old and known.heard_us >= known.asked_us:
+                # It owes no answer. So if it was silent for longer, this process was paused.
+                known.heard_us = max(known.heard_us, now_us - WATCH_INTERVAL_US)
+            if known.is_too_old and now_us - known.heard_us < RUNNING_US:
+                running.add(known.name)
+            if now_us - known.heard_us < WATCH_US:
+                self._ask(known, WATCH_INTERVAL_US, now_us)
+        self.too_old = frozenset(running)
 
     def _ask(self, known: _Process, interval_us: int, now_us: int) -> None:
         if now_us - known.asked_us >= interval_us:

@@ -9,7 +9,12 @@ from raftudp.compat.peers import PREVIOUS_RELEASE, packed
 from raftudp.consensus.messages import AddressedMessage, Message, TimeoutNow, acceptance, rejection
 from raftudp.encoding import cbor
 from raftudp.replica.received import AnswerTo, Origin
-from raftudp.runtime.peer_versions import ASK_INTERVAL_US, HELD_MAXIMUM, RUNNING_US
+from raftudp.runtime.peer_versions import (
+    ASK_INTERVAL_US,
+    HELD_MAXIMUM,
+    RUNNING_US,
+    WATCH_INTERVAL_US,
+)
 from raftudp.version import reported_version
 from raftudp.wire.client_messages import Answer, Part, Status
 from raftudp.wire.codec import decode_message, decode_request, encode_answer, encode_message
@@ -82,8 +87,9 @@ def test_a_peer_that_is_too_old_is_ignored_and_watched(version: str) -> None:
     """It counts as running until it is silent, or another process has its address."""
     meeting = Meeting()
     assert not (meeting.hear() or meeting.tell(version) or meeting.hear())
+    meeting.versions.watch(WATCH_INTERVAL_US)
     meeting.versions.watch(RUNNING_US - 1)
-    assert meeting.versions.too_old == {"peer"} and len(meeting.take_sent()) == 2
+    assert meeting.versions.too_old == {"peer"} and len(meeting.take_sent()) == 3
     meeting.versions.watch(RUNNING_US)
     assert not meeting.versions.too_old
     meeting.now_us = RUNNING_US
@@ -91,6 +97,30 @@ def test_a_peer_that_is_too_old_is_ignored_and_watched(version: str) -> None:
     meeting.restart_peer(b"2")
     meeting.hear()
     assert meeting.tell(PREVIOUS_RELEASE) and not meeting.versions.too_old
+
+
+def test_a_pause_of_this_replica_is_no_silence_of_the_peer() -> None:
+    """Otherwise this replica would be ready, and a rollout would stop the next one."""
+    meeting = Meeting()
+    assert not (meeting.hear() or meeting.tell("0.5.0"))
+    for now_us in (2 * RUNNING_US, 2 * RUNNING_US + WATCH_INTERVAL_US):
+        meeting.versions.watch(now_us)
+        assert meeting.versions.too_old == {"peer"}
+
+
+@pytest.mark.parametrize("has_answered", [False, True])
+def test_a_silent_peer_is_asked_until_it_is_replaced(has_answered: bool) -> None:
+    """A follower sends nothing to another one, also not after a loss or a broken link."""
+    meeting = Meeting()
+    assert not (meeting.hear() or (has_answered and meeting.tell("0.5.0")))
+    meeting.take_sent()
+    for meeting.now_us in (RUNNING_US, 2 * RUNNING_US, 3 * RUNNING_US):
+        meeting.versions.watch(meeting.now_us)
+    assert len(meeting.take_sent()) == 3 and not meeting.versions.too_old
+    meeting.restart_peer(b"2")
+    assert not meeting.hear() and meeting.tell(PREVIOUS_RELEASE) and meeting.take_sent()
+    meeting.versions.watch(4 * RUNNING_US)
+    assert not meeting.take_sent()
 
 
 def test_a_server_of_another_cluster_is_not_asked() -> None:
