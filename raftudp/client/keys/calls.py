@@ -298,8 +298,8 @@ class Keyspace:
         page of each, and may empty that list. It runs again if the transaction does.
         """
         may_write = txn.may_write
-        if may_write and txn.leases:
-            txn = txn._replace(within=ANY_KEY if within is None else within)
+        if may_write and within is not None and txn.leases:
+            txn = txn._replace(within=within)
         for start in range(STARTS_MAXIMUM):
             if may_write:
                 receipt, pages, *_ = await self.call(txn, Executed, timeout)
@@ -385,8 +385,7 @@ class Keyspace:
         """End a lease and delete its keys. Returns the revision after that. `within` is as for
         `txn`.
         """
-        command = RevokeLease(lease, ANY_KEY if within is None else within)
-        return (await self._write(command, timeout)).revision
+        return (await self._write(RevokeLease(lease, within), timeout)).revision
 
     async def keep_alive(self, lease: int, *, timeout: float | None = None) -> LeaseInfo:
         """Start the time to live of a lease again."""
