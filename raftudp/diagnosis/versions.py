@@ -21,6 +21,9 @@ def unusable_cluster(answers: Collection[StatusAnswer]) -> Finding | None:
     """Clients of this version can't use the cluster. A replica that fails to join newer ones does
     not count, because they serve without it.
     """
+    leading = {answer.version for answer in answers if answer.role == "leader"}
+    if any(version != PREVIOUS and not is_too_old(version) for version in leading):
+        return None  # such a leader raises the level with a majority
     old = [answer for answer in answers if is_too_old(answer.version)]
     if len(old) < len(answers):
         old = [answer for answer in old if answer.state not in (CATCHING_UP, NOT_INITIALISED)]

@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from raftudp.client import calls
+from raftudp.client.inspection.levels import feature_level_of
+from raftudp.client.keys.calls import Keyspace
 from raftudp.client.keys.watches import new_watch
 from raftudp.client.requests import Get, ListKeys, Operation, Question, ReadChanges
-from raftudp.client.results import Fetched, Found, Listing, RangeKeys, Written
+from raftudp.client.results import Fetched, Found, Listing, RangeKeys, ServerReport, Written
+from raftudp.compat.data.commands import first_level_of
 from raftudp.compat.levels import MACHINES
+from raftudp.diagnosis.versions import unusable_cluster
 from raftudp.errors import ClientError, NotDone
 from raftudp.feature_level import FLOOR
 from raftudp.store.commands import Put
-from raftudp.store.keys.commands import Failure
+from raftudp.store.keys.commands import Failure, PutKey
 from raftudp.wire import client_messages as wire
+from raftudp.wire.replica_states import CATCHING_UP
 from tests.client.world import CLUSTER, MS, SECOND, World, expect, for_kind, refuses
 
 PUT, LEASES = Put(b"k", b"v"), Question(wire.LeasesRequest(0, None))
@@ -104,3 +111,49 @@ def test_older_replicas_give_a_backup() -> None:
     )
     expect(world.ask(PUT), NotDone)
     expect(world.ask(Question(wire.Backup(0, bytes(16), 0))), Fetched)
+
+
+@pytest.mark.parametrize("state", ["ready", CATCHING_UP])
+@pytest.mark.parametrize("operation", [ListKeys(stale=True), ReadChanges(b"", CLUSTER, 0, 0)])
+def test_an_older_follower_fails_no_call(operation: Operation, state: str) -> None:
+    """The others serve without it. With a disk it follows the leader, and says that it is ready."""
+    for seed in range(12):
+        world = World(seed=seed)
+        old = next(one for one in world.replicas.values() if one.name != one.hint.name)
+        status = old.status(0)._replace(version="0.5.0", state=state)
+        if state == CATCHING_UP:
+            status = status._replace(leader=wire.LeaderHint("", ""))
+        old.script = for_kind(wire.Status, lambda one, s=status: [s._replace(request=one.request)])
+        expect(world.ask(Question(wire.Status(0), old.address)), wire.StatusAnswer)
+        assert not isinstance(world.ask(operation), ClientError)
+
+
+@pytest.mark.parametrize("version", ["0.5.0", "0.6.0", "0.7.0"])
+def test_an_older_follower_stops_no_gateway(version: str) -> None:
+    """Unless the leader needs it to raise the level."""
+    old = next(iter(World().replicas.values())).status(0)._replace(version="0.5.0")
+    leader = old._replace(role="leader", version=version)
+    assert (unusable_cluster([leader, old]) is None) == (version == "0.7.0")
+
+
+def test_an_empty_replica_does_not_know_the_level() -> None:
+    """When a rollout has stopped, no other one tells a level."""
+    status = next(iter(World().replicas.values())).status(0)._replace(cluster=None)
+    told = {"a:1": wire.DiagnosisAnswer(0, (), "", (("level", 0),))}
+    assert feature_level_of([ServerReport("a:1", "a", status, None)], told).level is None
+
+
+def test_leases_of_etcd_need_the_floor_only_for_rights() -> None:
+    """So they work at a cluster of 0.6.0 that can't be raised, because a member is down."""
+    levels = []
+
+    async def result_of(operation: Operation, _timeout_s: float) -> ClientError:
+        levels.append(first_level_of(operation))
+        return NotDone("")
+
+    space = Keyspace(result_of, 1, lambda: CLUSTER)
+    for within in (None, (b"k",)):
+        for call, wanted in ((space.put, PutKey(b"k", b"", 7)), (space.revoke, 7)):
+            with pytest.raises(NotDone):
+                asyncio.run(call(wanted, within=within))
+    assert levels == [FLOOR - 1, FLOOR - 1, FLOOR, FLOOR]

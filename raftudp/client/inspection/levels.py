@@ -15,7 +15,8 @@ def feature_level_of(
 ) -> FeatureLevel:
     """`diagnoses` are by `HOST:PORT`."""
     names = {report.server: report.name or report.server for report in reports}
-    levels = [log_level(diagnoses[r.server]) for r in reports if r.server in diagnoses]
+    with_log = [one.server for one in reports if one.answer and one.answer.cluster]
+    levels = [log_level(diagnoses[server]) for server in with_log if server in diagnoses]
     return FeatureLevel(
         max((level for level in levels if level is not None), default=None),
         LEVEL_SUPPORTED,

@@ -1,8 +1,8 @@
 """What a session does about replicas that have not said their version.
 
 Up to 0.6.0 only the status has it. That is asked for beside the first request, so no call waits
-for it. At a replica that is older than 0.6.0, all reads and writes end with an error. Backups,
-questions about servers and changes of members go on.
+for it. If the leader is older than 0.6.0, all reads and writes end with an error. Backups,
+questions about servers and changes of members go on. An older follower only counts as silent.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from raftudp.compat.replicas.floor import Floor
 from raftudp.compat.replicas.releases import is_too_old, too_old_text
 from raftudp.errors import NotDone
 from raftudp.wire import client_messages as wire
+from raftudp.wire.replica_states import CATCHING_UP
 
 ASK_AGAIN_US: Final = 100_000
 
@@ -29,15 +30,19 @@ class OldReplicas:
     def __init__(self, requests: PendingRequests) -> None:
         self._requests = requests
         self.floor: Final = Floor(requests)
-        self._versions: WeakKeyDictionary[KnownServer, tuple[bytes, str]] = WeakKeyDictionary()
-        """The process and the version in each server's latest status."""
+        self._versions: WeakKeyDictionary[KnownServer, tuple[bytes, wire.StatusAnswer]] = (
+            WeakKeyDictionary()
+        )
+        """The process and the latest status of each server."""
         self._ask_us: WeakKeyDictionary[KnownServer, int] = WeakKeyDictionary()
         """When each server may be asked again."""
 
     def ask_version(self, server: KnownServer, now_us: int) -> None:
         """Ask for the status, unless that was just done or has shown a version that works."""
         known = self._versions.get(server)
-        if (known is None or is_too_old(known[1])) and now_us >= self._ask_us.get(server, 0):
+        if (known is None or is_too_old(known[1].version)) and now_us >= self._ask_us.get(
+            server, 0
+        ):
             self._ask_us[server] = now_us + ASK_AGAIN_US
             self._requests.send_once(server.address, wire.Status, now_us)
 
@@ -46,18 +51,45 @@ class OldReplicas:
     ) -> bool:
         """See an answer before its request does. Returns whether the request must not get it."""
         requests = self._requests
+        is_useless = False
         if server is not None:
             if type(answer) is wire.StatusAnswer:
-                self._versions[server] = (source.process, answer.version)
-            process, version = self._versions.get(server, (None, ""))
-            if process != source.process:
+                self._versions[server] = (source.process, answer)
+            known = self._versions.get(server)
+            if known is None or known[0] != source.process:
                 self._versions.pop(server, None)
                 if server is requests.search.leader:
                     self.ask_version(server, now_us)
-            elif is_too_old(version):
-                self._refuse_all(server, version)
+            elif is_useless := is_too_old(known[1].version):
+                if known[1].role != "leader" and server is not requests.search.leader:
+                    server.unanswered_count = 1  # so that requests prefer the others
+                # The requests at other followers may have waited for the leader's version.
+                for one, (_, status) in list(self._versions.items()):
+                    is_asked = one is server or status.leader.name == server.name
+                    if is_asked and self._has_no_other_way(one, status, now_us):
+                        self._refuse_all(one, status.version)
         request = requests.by_number.get(getattr(answer, "request", 0))
-        return request is not None and self.floor.holds(request, answer)
+        if request is None:
+            return False
+        return (is_useless and not _works_anywhere(request)) or self.floor.holds(request, answer)
+
+    def _has_no_other_way(
+        self, server: KnownServer, status: wire.StatusAnswer, now_us: int
+    ) -> bool:
+        """Whether the server is too old, and no newer leader may serve without it."""
+        if server.checked_process or not is_too_old(status.version):
+            return False
+        if server is self._requests.search.leader:
+            return True
+        if not status.leader.name:
+            return status.state != CATCHING_UP
+        leader = self._requests.roster.locate(status.leader)
+        if leader.checked_process:
+            return False
+        if known := self._versions.get(leader):
+            return is_too_old(known[1].version)
+        self.ask_version(leader, now_us)
+        return False
 
     def _refuse_all(self, server: KnownServer, version: str) -> None:
         requests = self._requests
