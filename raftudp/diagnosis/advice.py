@@ -110,6 +110,13 @@ ROLLOUT_STOPPED = Case(
     " one at a time. See raftudp/docs/upgrading.md#from-an-older-release.",
     is_urgent=True,
 )
+MEMBER_IGNORED = Case(
+    "member-apart",
+    "The leader {leader} ignores {servers}, because {servers:it runs|they run} a version before"
+    " {previous}.",
+    "Start {servers} with the leader's version.",
+    is_urgent=True,
+)
 CLUSTER_OUTDATED = Case(
     "",
     "This version of raftudp can't read or write keys, because {servers} {servers:runs|run} a"

@@ -289,6 +289,7 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
     if outside and len(members) < SAFE_MEMBERS:
         yield _missing(advice.ONLY_COPY, evidence, outside, members=members, leader=leader.name)
     if apart := [n for n in evidence.heard_us if n in answers and not _is_heard(evidence, n)]:
+        yield versions.ignored_members(leader, [answers[name] for name in apart])
         yield advice.MEMBER_APART.found(servers=apart, leader=leader.name)
     if expired := [each for each in evidence.certificates if each.has_expired]:
         yield expiring_certificate(expired)

@@ -17,13 +17,25 @@ def stopped_rollout(answers: Collection[StatusAnswer]) -> Finding | None:
     return advice.ROLLOUT_STOPPED.found(servers=waiting, previous=PREVIOUS) if waiting else None
 
 
+def _leads_without_old_ones(answer: StatusAnswer) -> bool:
+    is_newer = not answer.version.startswith(PREVIOUS) and not is_too_old(answer.version)
+    return is_newer and answer.role == "leader"
+
+
+def ignored_members(leader: StatusAnswer, unheard: Collection[StatusAnswer]) -> Finding | None:
+    """With a disk such a replica says that it is ready, because it hears the leader."""
+    names = sorted(answer.name for answer in unheard if is_too_old(answer.version))
+    if not names or not _leads_without_old_ones(leader):
+        return None
+    return advice.MEMBER_IGNORED.found(servers=names, leader=leader.name, previous=PREVIOUS)
+
+
 def unusable_cluster(answers: Collection[StatusAnswer]) -> Finding | None:
     """Clients of this version can't use the cluster. A replica that fails to join newer ones does
     not count, because they serve without it.
     """
-    leading = {answer.version for answer in answers if answer.role == "leader"}
-    if any(version != PREVIOUS and not is_too_old(version) for version in leading):
-        return None  # such a leader raises the level with a majority
+    if any(map(_leads_without_old_ones, answers)):
+        return None
     old = [answer for answer in answers if is_too_old(answer.version)]
     if len(old) < len(answers):
         old = [answer for answer in old if answer.state not in (CATCHING_UP, NOT_INITIALISED)]

@@ -128,7 +128,7 @@ def test_an_older_follower_fails_no_call(operation: Operation, state: str) -> No
         assert not isinstance(world.ask(operation), ClientError)
 
 
-@pytest.mark.parametrize("version", ["0.5.0", "0.6.0", "0.7.0"])
+@pytest.mark.parametrize("version", ["0.5.0", "0.6.0", "0.6.0+native", "0.7.0"])
 def test_an_older_follower_stops_no_gateway(version: str) -> None:
     """Unless the leader needs it to raise the level."""
     old = next(iter(World().replicas.values())).status(0)._replace(version="0.5.0")
