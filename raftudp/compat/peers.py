@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
+from raftudp.compat.releases import PREVIOUS
 from raftudp.consensus.messages import AppendEntriesResponse, rejection
 from raftudp.encoding.fields import boolean
 from raftudp.limits import SNAPSHOT_NUMBER_FIRST
@@ -13,30 +13,15 @@ from raftudp.wire.field_checks import Row, record
 
 T = TypeVar("T")
 
-PREVIOUS_RELEASE: Final = "0.6.0"
 
 assert SNAPSHOT_NUMBER_FIRST == 1 << 23, "without this bit, 0.6.0 reports pieces as 0.4.0 did"
-
-
-def _release(version: str) -> tuple[int, ...]:
-    return tuple(map(int, re.findall(r"[0-9]+", version)[:2]))
-
-
-def is_too_old(version: str) -> bool:
-    """Whether a replica that reports this version is older than the previous release."""
-    return _release(version) < _release(PREVIOUS_RELEASE)
-
-
-def is_previous(version: str) -> bool:
-    """Whether a replica that reports this version needs `packed` messages."""
-    return _release(version) == _release(PREVIOUS_RELEASE)
 
 
 def refusal_text(names: Sequence[str]) -> str:
     """Why a replica does not run beside these members, and what to do."""
     return (
-        f"The version of {', '.join(names)} is older than {PREVIOUS_RELEASE}, and an upgrade of a"
-        f" running cluster can't skip a release. Install version {PREVIOUS_RELEASE} on all replicas"
+        f"The version of {', '.join(names)} is older than {PREVIOUS}, and an upgrade of a"
+        f" running cluster can't skip a release. Install version {PREVIOUS} on all replicas"
         " first, and begin with this one. Don't stop another replica before this one is ready. See"
         " raftudp/docs/upgrading.md#from-an-older-release"
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from raftudp.compat.replicas.releases import PREVIOUS, is_too_old
+from raftudp.compat.releases import PREVIOUS, is_too_old
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.finding import Finding
 from raftudp.wire.client_messages import StatusAnswer

@@ -183,6 +183,8 @@ class DatagramTransport:
             if opened.process in self.versions.accepted:
                 self._translations[opened.sender.name] = self.versions.accepted[opened.process]
                 arrivals.addressed_messages.append(addressed)
+            elif self._is_of_earlier_epoch(opened):  # the core only tells it of the recovery
+                arrivals.addressed_messages.append(addressed)
             elif not self._hold(opened, addressed, address, now_us):
                 self.refused["misaddressed"] += count
             if self.cluster is None or opened.cluster in (None, self.cluster):
@@ -221,7 +223,7 @@ class DatagramTransport:
     ) -> bool:
         """Ask for the sender's version. Returns False if the message is refused in any case.
 
-        A sender in another epoch is asked too: the core must see its later messages.
+        A sender in a later epoch is asked too: the core must see its later messages.
         """
         if not self._is_of_my_cluster(opened):
             return False
@@ -265,6 +267,10 @@ class DatagramTransport:
         if opened.kind is Kind.SERVER:
             return name == self._identity.name
         return name in ("", self._identity.name) and self._is_of_my_cluster(opened)
+
+    def _is_of_earlier_epoch(self, opened: DecryptedDatagram) -> bool:
+        named, mine = opened.cluster, self.cluster
+        return bool(named and mine and named.epoch < mine.epoch and self._is_of_my_cluster(opened))
 
     def _is_of_my_cluster(self, opened: DecryptedDatagram) -> bool:
         named, mine = opened.cluster, self.cluster

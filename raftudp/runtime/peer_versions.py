@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import Any, Final
 
-from raftudp.compat import peers
+from raftudp.compat import peers, releases
 from raftudp.compat.clients.parts import PartReceiver
 from raftudp.congestion.runs import message_of
 from raftudp.consensus.messages import AddressedMessage
@@ -105,9 +105,9 @@ class PeerVersions:
             return []
         held = list(known.held)
         known.held.clear()
-        known.heard_us, known.is_too_old = now_us, peers.is_too_old(answer.version)
+        known.heard_us, known.is_too_old = now_us, releases.is_too_old(answer.version)
         if not known.is_too_old:
-            self.accepted[process] = peers.packed if peers.is_previous(answer.version) else None
+            self.accepted[process] = peers.packed if releases.is_previous(answer.version) else None
         for earlier, other in list(self._processes.items()):
             if other is not known and earlier not in self.accepted:
                 # Only one process has an address, but two may run with one name.

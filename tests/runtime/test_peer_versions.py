@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from raftudp.compat.clients.messages import PACED
-from raftudp.compat.peers import PREVIOUS_RELEASE, packed
+from raftudp.compat.peers import packed
+from raftudp.compat.releases import PREVIOUS
 from raftudp.consensus.messages import AddressedMessage, Message, TimeoutNow, acceptance, rejection
 from raftudp.encoding import cbor
 from raftudp.replica.received import AnswerTo, Origin
@@ -57,7 +58,7 @@ class Meeting:
         return [addressed.message for addressed in arrivals.addressed_messages]
 
 
-@pytest.mark.parametrize("version", [f"{PREVIOUS_RELEASE}+native", reported_version(), "0.10.0"])
+@pytest.mark.parametrize("version", [f"{PREVIOUS}+native", reported_version(), "0.10.0"])
 def test_messages_wait_for_the_version(version: str) -> None:
     """A lost question is repeated, but not for each message, and not after the answer."""
     meeting = Meeting()
@@ -75,7 +76,7 @@ def test_the_status_of_a_large_cluster_comes_in_parts(transfer: int) -> None:
     """They are acknowledged."""
     meeting = Meeting()
     meeting.hear()
-    body = encode_answer(largest_status()._replace(version=PREVIOUS_RELEASE))
+    body = encode_answer(largest_status()._replace(version=PREVIOUS))
     half = len(body) // 2 + 1
     assert not meeting.answer(Part(transfer, 0, 2, len(body), body[:half]))
     assert meeting.answer(Part(transfer, 1, 2, len(body), body[half:]))
@@ -96,7 +97,7 @@ def test_a_peer_that_is_too_old_is_ignored_and_watched(version: str) -> None:
     assert not meeting.hear() and meeting.versions.too_old
     meeting.restart_peer(b"2")
     meeting.hear()
-    assert meeting.tell(PREVIOUS_RELEASE) and not meeting.versions.too_old
+    assert meeting.tell(PREVIOUS) and not meeting.versions.too_old
 
 
 def test_a_pause_of_this_replica_is_no_silence_of_the_peer() -> None:
@@ -118,7 +119,7 @@ def test_a_silent_peer_is_asked_until_it_is_replaced(has_answered: bool) -> None
         meeting.versions.watch(meeting.now_us)
     assert len(meeting.take_sent()) == 3 and not meeting.versions.too_old
     meeting.restart_peer(b"2")
-    assert not meeting.hear() and meeting.tell(PREVIOUS_RELEASE) and meeting.take_sent()
+    assert not meeting.hear() and meeting.tell(PREVIOUS) and meeting.take_sent()
     meeting.versions.watch(4 * RUNNING_US)
     assert not meeting.take_sent()
 
@@ -131,23 +132,31 @@ def test_a_server_of_another_cluster_is_not_asked() -> None:
     assert meeting.me.transport.refused == {"misaddressed": 1}
 
 
-def test_a_server_of_another_epoch_is_asked() -> None:
-    """Its first message is refused. The core gets the next one, and may tell it of a recovery."""
+def test_a_server_that_is_too_old_learns_of_a_recovery() -> None:
+    """The core answers its messages with a notice. Otherwise it could go on serving its epoch."""
     meeting = Meeting()
+    assert not meeting.hear() and not meeting.tell("0.5.0")
     meeting.me.transport.cluster = CLUSTER._replace(epoch=2)
-    assert not meeting.hear() and not meeting.tell(PREVIOUS_RELEASE)
+    assert meeting.hear()
+
+
+def test_a_server_of_a_later_epoch_is_asked() -> None:
+    """Its first message is refused. The core gets the next one."""
+    meeting = Meeting()
+    meeting.peer.transport.cluster = CLUSTER._replace(epoch=2)
+    assert not meeting.hear() and not meeting.tell(PREVIOUS)
     assert meeting.hear() and meeting.me.transport.refused == {"misaddressed": 1}
 
 
 def test_a_peer_that_goes_back_gets_the_packed_form_again() -> None:
     """It is the same instance. The metrics have one label for both forms."""
     meeting = Meeting()
-    for number, version in enumerate([PREVIOUS_RELEASE, reported_version()] * 2):
+    for number, version in enumerate([PREVIOUS, reported_version()] * 2):
         meeting.restart_peer(b"%d" % number)
         assert not meeting.hear() and meeting.tell(version)
         meeting.me.transport.send_messages([AddressedMessage(ME, PEER, CLUSTER, ACCEPTANCE)])
         is_todays = meeting.take_sent()[-1] == encode_message(ACCEPTANCE)
-        assert is_todays == (version != PREVIOUS_RELEASE)
+        assert is_todays == (version != PREVIOUS)
     assert meeting.me.transport.sent == {type(ACCEPTANCE): 4}
 
 

@@ -16,7 +16,7 @@ from raftudp.client.session.pending import PendingRequest, PendingRequests
 from raftudp.client.session.refusals import refusal_text
 from raftudp.client.session.roster import KnownServer
 from raftudp.compat.data.commands import exceeds_old_limits, first_level_of
-from raftudp.compat.replicas.releases import too_old_text
+from raftudp.compat.releases import too_old_text
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.keyspace import encode_result
 from raftudp.errors import ClientError, NotDone

@@ -15,8 +15,8 @@ from raftudp.client.session.pending import PendingRequest, PendingRequests
 from raftudp.client.session.request_table import REQUESTS, Scope
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.client.session.writes import PendingWrite
+from raftudp.compat.releases import is_too_old, too_old_text
 from raftudp.compat.replicas.floor import Floor
-from raftudp.compat.replicas.releases import is_too_old, too_old_text
 from raftudp.errors import NotDone
 from raftudp.wire import client_messages as wire
 from raftudp.wire.replica_states import CATCHING_UP

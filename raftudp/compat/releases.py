@@ -1,0 +1,33 @@
+"""Which release is the previous one, and what to do about older replicas."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+PREVIOUS: Final = "0.6.0"
+TOO_OLD: Final = "0.5.0 or older"
+
+
+def _release(version: str) -> tuple[int, ...]:
+    return tuple(map(int, re.findall(r"[0-9]+", version)[:2]))
+
+
+def is_previous(version: str) -> bool:
+    """Whether this version, from a replica's status, is the previous release."""
+    return _release(version) == _release(PREVIOUS)
+
+
+def is_too_old(version: str) -> bool:
+    """Whether this version, from a replica's status, is older than the previous release. Up to
+    0.3.0, a replica that was not installed reports `0+unknown`.
+    """
+    return (0,) <= _release(version) < _release(PREVIOUS)
+
+
+def too_old_text(name: str, version: str = TOO_OLD) -> str:
+    """Why nothing is done at this replica, and what to do."""
+    return (
+        f"{name} runs {version}, which is too old for this version of raftudp. Install {PREVIOUS}"
+        " on all replicas first (see raftudp/docs/upgrading.md#from-an-older-release)"
+    )
