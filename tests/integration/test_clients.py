@@ -35,7 +35,6 @@ from raftudp.consensus.vocabulary import ServerId
 from raftudp.limits import MIB
 from raftudp.store.commands import Delete
 from raftudp.wire.client_messages import (
-    Admin,
     Answer,
     Hello,
     RefusalReason,
@@ -105,14 +104,8 @@ def test_a_key_that_is_free_again_is_restored(servers: ScriptedServers, client: 
     assert item.value == b"restored"
 
 
-@pytest.mark.parametrize("is_old", [False, True])
-def test_a_restore_deletes_what_it_expects(servers: ScriptedServers, is_old: bool) -> None:
-    """With transactions, nothing can come between the check and the deletion. Versions without them
-    still work.
-    """
-    if is_old:
-        for replica in servers.replicas.values():
-            replica.script = lambda request: [] if isinstance(request, Admin) else None
+def test_a_restore_deletes_what_it_expects(servers: ScriptedServers) -> None:
+    """With transactions, nothing can come between the check and the deletion."""
     with RecordingClient(servers.addresses) as client:
         client.put("a", "1")
         client.put("b", "changed")
@@ -123,7 +116,7 @@ def test_a_restore_deletes_what_it_expects(servers: ScriptedServers, is_old: boo
         ]
         client.kinds.clear()
         made = {change.key: instead for change, instead in client.change_all(changes, timeout=9)}
-        assert (Delete in client.kinds) is is_old
+        assert Delete not in client.kinds
         assert made[b"a"] is None and made[b"c"] is None
         assert made[b"b"] is not None and made[b"b"].item is not None
         assert [item.key for item in client.list()] == [b"b"]
