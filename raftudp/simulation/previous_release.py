@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import cast
 
-from raftudp.compat import peers
+from raftudp.compat import peers, releases
 from raftudp.compat.clients import door, previous_replicas
 from raftudp.compat.data import entries
 from raftudp.compat.simulated import (
@@ -36,6 +36,7 @@ __all__ = [
     "level_needed",
     "peers",
     "previous_replicas",
+    "releases",
 ]
 
 

@@ -19,7 +19,7 @@ from raftudp.simulation.planted_bugs.planting import (
     bug,
     replaces,
 )
-from raftudp.simulation.previous_release import door, entries, peers, previous_replicas
+from raftudp.simulation.previous_release import door, entries, peers, previous_replicas, releases
 from raftudp.simulation.schedules.scripted_cluster import opened
 from raftudp.store.keys.changes import Place
 from raftudp.store.keys.revisions import Revisions
@@ -92,7 +92,7 @@ def _as_they_are(taken: list[Any]) -> list[Any]:
 
 
 @bug("response-not-translated", ["previous release"], settings=UPDATES._replace(is_exhaustive=True))
-@replaces(peers, "is_previous")
+@replaces(releases, "is_previous")
 def _none_is_previous(_: str) -> bool:
     """A follower sends today's responses to every leader."""
     return False
