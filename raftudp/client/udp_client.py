@@ -121,6 +121,7 @@ ADMINISTRATION_STEPS: Final = (
     *("create_cluster", "found_cluster", "recover_epoch", "open_cluster", "skip_command"),
     *("fetch_backup", "restore_machine", "raise_token", "create_all", "change_all"),
     "ask_for_block",
+    "report_backup",
     *("advance_revision", "finish_restore", "grant_leases"),
 )
 """Methods of `Client` that are not for applications. `raftudp.administration` calls them."""

@@ -335,7 +335,8 @@ def test_long_lists_take_turns_and_all_end() -> None:
     world, asked = world_with_slow_lists()
     handles = [world.submit(ListKeys(b"many/"), SECOND) for _ in range(80)]
     world.run_for(SECOND // 20)
-    whole = {one.request for one in asked if one.after is None and one.limit == LIST_ITEMS_MAXIMUM}
+    firsts = [one for one in asked if one.fetch.key == b"many/"]
+    whole = {one.request for one in firsts if one.fetch.limit in (None, LIST_ITEMS_MAXIMUM)}
     assert len(whole) == LONG_CALLS_AT_A_TIME
     world.run_for(SECOND)
     short = world.submit(ListKeys(b"first"), SECOND)

@@ -83,7 +83,7 @@ def test_a_missing_module_is_explained(
         ("native.h", "LONG_HEAD_BYTES", records.LONG_HEAD_BYTES),
         ("native.h", "LONG_FLAG", records.LONG_FLAG),
         ("encryption.c", "WINDOW_BITS", limits.REPLAY_WINDOW_BITS),
-        ("store.c", "KEY_BYTES", KEY_BYTES_OLD),
+        ("store.c", "FAST_KEY_BYTES", KEY_BYTES_OLD),
         ("store.c", "REVISION_BYTES", limits.REVISION_BYTES),
         ("store.c", "OUTCOME_BITS", sessions.OUTCOME_BITS),
         ("native.h", "GSO_DATAGRAMS", limits.GSO_DATAGRAMS_MAXIMUM),

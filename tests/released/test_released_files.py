@@ -84,7 +84,8 @@ def test_messages() -> None:
             message["kind"],
             message["type"],
         )
-        assert plain(packed(decoded)) == message["content"]
+        fields, count = plain(packed(decoded)), len(message["content"])
+        assert fields[:count] == message["content"] and not any(fields[count:])  # later fields
         assert encode(packed(decoded)) == decrypted.body
 
 

@@ -27,6 +27,7 @@ from raftudp.replica.storage import MemoryStorage
 from raftudp.store.commands import Command, Operation, Put
 from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.state_machine import ReplicatedState
+from raftudp.version import __version__
 from raftudp.wire.batches import join_runs
 from raftudp.wire.client_messages import (
     Action,
@@ -112,7 +113,7 @@ class Node:
             storage=MemoryStorage(),
             transport=self,
             observer=self.watcher,
-            identity=Identity(self.process, "0.0", now_us),
+            identity=Identity(self.process, __version__, now_us),
             random_bytes=lambda size: next(numbers).to_bytes(size),
             time_of_day_us=lambda: TIME_OF_DAY_US,
             body_bytes=body_bytes,

@@ -697,6 +697,8 @@ def test_a_huge_lease_expires(start: Start) -> None:
     """All its keys are deleted by one command."""
     cluster = with_huge_lease(start, 1_000)
     cluster.run_until(lambda: cluster.store.shared_leases.get(1) is None)
+    state = cluster.leader.replica._state_machine
+    cluster.run_until(lambda: not state.is_half_applied)  # the lease ends with its first keys
     assert len(cluster.store) == KEYS + len(LARGE_KEYS)
 
 
