@@ -74,7 +74,7 @@ def _count_from_answer(
     settings=SHORT._replace(seconds=20, faults=("disaster",)),
 )
 @replaces(WriteRequests, "_with_time")
-def _without_time(self: WriteRequests, data: bytes, operation: Operation, now_us: int) -> bytes:
+def _without_time(self: WriteRequests, data: bytes, operation: Operation) -> bytes:
     """Fencing tokens are only counted, so a cluster that lost data gives out old ones again."""
     return data
 
