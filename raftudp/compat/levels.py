@@ -22,12 +22,3 @@ values may be larger, and commands may check the rights on a lease's keys.
 """
 WHOLE_COMMANDS: Final = ONE_REVISION
 """From this level on, a command of any size is one entry."""
-VERSIONS_WITHOUT: Final = {
-    TRANSACTIONS: "0.1.0",
-    LEASES: "0.2.0 or older",
-    MACHINES: "0.2.0 or older",
-    SKIPS: "0.3.0 or older",
-    KEYSPACE: "0.4.0 or older",
-    ONE_REVISION: "0.5.0 or older",
-}
-"""The versions that do not support each level, for messages."""
