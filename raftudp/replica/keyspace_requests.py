@@ -90,7 +90,7 @@ class KeyspaceRequests:
         self._is_leader = status.role is Role.LEADER
         self._may_lead = status.cluster is not None and not status.is_quorum_lost
         if status.is_open:
-            self.must_wait()  # the advance need not wait for the first write
+            self.refusal_of_all()  # the advance need not wait for the first write
 
     def refusal_of_all(self) -> RefusalReason | None:
         """Why all writes and linearizable reads are refused. If this replica can't become the
