@@ -153,7 +153,8 @@ class EntryTransfer:
             count = -(
                 -self.flight.path.room_bytes(now_us) // (piece_bytes + ENVELOPE_BYTES_MAXIMUM)
             )
-            count = min(count, RUN_PIECES_MAXIMUM, RUN_BYTES_MAXIMUM // piece_bytes)
+            # A lone message that was just recorded may have taken the last room.
+            count = min(max(count, 1), RUN_PIECES_MAXIMUM, RUN_BYTES_MAXIMUM // piece_bytes)
         is_repeated = self.lost.count > 0
         if is_repeated:
             keys = self.lost.first[:count]
