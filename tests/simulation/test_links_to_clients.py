@@ -19,7 +19,7 @@ from raftudp.limits import MIB
 from raftudp.replica import large_messages
 from raftudp.simulation.links import Link
 from raftudp.store.commands import Put
-from raftudp.wire.client_messages import Backup
+from raftudp.wire.client_messages import Backup, BackupSaved
 from tests.simulation.linked_cluster import MBIT, TIMEOUT_US, Caller, LinkedCluster
 
 pytestmark = pytest.mark.usefixtures("ethernet")
@@ -78,6 +78,9 @@ class Reader(Caller):
         if not self._session.is_pacing(server, self._schedule.now_us):
             return None
         return self.begin(Question(Backup(0, token, number), server), timeout)
+
+    def report_backup(self, token: bytes, server: str | None, *, timeout: float) -> None:
+        self.begin(Question(BackupSaved(0, token), server), timeout)()
 
     def now_s(self) -> float:
         return self._schedule.now_us / 1e6
