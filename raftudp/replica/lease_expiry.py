@@ -220,6 +220,8 @@ class SharedLeaseExpiry(LeaseExpiry):
     """
 
     _takeover_us = TAKEOVER_US
+    inherited_index = 0
+    """The end of the log when this replica became the leader."""
 
     def begin_renewal(self, request: RenewLeases, now_us: int) -> Renewal:
         """Move the ends already now, so that no lease expires while its renewal waits."""
@@ -239,7 +241,10 @@ class SharedLeaseExpiry(LeaseExpiry):
         if not self._is_leading or renewal.leadership != self._leadership:
             return None
         ttls_ms = [self._renew(name, now_us) for name in renewal.names]
-        if unapplied is not None:
+        if unapplied is not None and self._state_machine.last_applied < self.inherited_index:
+            # The previous leader may have told a later revision. The ends have moved all the same.
+            ttls_ms = [None] * len(ttls_ms)
+        elif unapplied is not None:
             for at, name in enumerate(renewal.names):
                 if unapplied.may_end(name) if ttls_ms[at] else unapplied.may_grant(name):
                     ttls_ms[at] = None

@@ -488,6 +488,7 @@ class ClientService:
         if status.role is Role.LEADER and (before.role, before.term) != (status.role, status.term):
             self.lease_expiry.lead()
             self.shared_expiry.lead()
+            self.shared_expiry.inherited_index = status.last_log_index
 
     def read(self, now_us: int, *, is_stopped: bool) -> None:
         """Answer reads and watches, after the commands of this iteration were applied.
