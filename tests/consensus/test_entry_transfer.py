@@ -124,3 +124,15 @@ def test_a_lost_message_whose_beginning_was_compacted_needs_no_snapshot() -> Non
     one.wait(HEARTBEAT_MS)
     (again,) = buffers(one, one.sent(AppendEntries, "b")[0])
     assert (again.previous_log_index, again.entries) == (first + 5, message.entries[5:])
+
+
+def test_a_run_has_a_piece_even_if_the_message_before_has_taken_the_room() -> None:
+    """A small message counts only when another one follows. An empty run would never arrive or be
+    lost, so the leader would not sleep, and would find no later loss.
+    """
+    path = Path(1_000)
+    transfer = EntryTransfer(path)
+    path.sent(path.room_bytes(0) - 1, 0)
+    transfer.send(SentMessage(1, 2, 500), 1, 0)
+    assert path.may_send(0)
+    assert transfer.send(SentMessage(2, 3, 5_000, 872), 2, 0) == range(1)
