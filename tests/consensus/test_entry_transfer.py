@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.congestion.path import Path
 from raftudp.consensus import replication
-from raftudp.consensus.entry_transfer import key_of
+from raftudp.consensus.entry_transfer import EntryTransfer, SentMessage, key_of
 from raftudp.consensus.inputs import LogCompacted
 from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
 from raftudp.limits import BODY_BYTES_MINIMUM, MIB, REORDER_BYTES_MAXIMUM
