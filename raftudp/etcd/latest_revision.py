@@ -48,7 +48,7 @@ class LatestRevision:
         """
         wanted = self._begun + 1
         while self._ended < wanted:
-            if self.is_late and self._is_recent and not requires_leader:
+            if self.is_late and not requires_leader and self._knows_this_cluster():
                 return
             if self._begun == self._ended:
                 self._begun += 1
@@ -56,6 +56,10 @@ class LatestRevision:
             await self._changed.wait()
             if self._failure is not None and (requires_leader or not self._is_recent):
                 raise self._failure.with_traceback(None)
+
+    def _knows_this_cluster(self) -> bool:
+        """The first read from a new cluster cancels all watches. A new watch must wait for it."""
+        return self._is_recent and self._cluster_id == self._server.client.cluster_id
 
     async def _read(self) -> None:
         self._failure, before = None, self.revision
