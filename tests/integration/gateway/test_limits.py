@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import socket
 from contextlib import suppress
 from http.client import IncompleteRead
@@ -77,7 +78,11 @@ def test_unread_answers_make_room(
     client.transact(put=dict.fromkeys(["large/a", "large/b"], bytes(1_000_000)))
     with http.open("GET /v1/keys?prefix=large/") as stalled:
         response = stalled.getresponse()
-        assert len(http("GET /v1/keys?prefix=large/")["items"]) == 2
+        with http.open("GET /v1/keys?prefix=large/") as second:
+            waiting = second.getresponse()
+            # An answer that is read while it is written may never need room.
+            assert http("GET /livez").status == 200
+            assert len(json.load(waiting)["items"]) == 2
         with pytest.raises((IncompleteRead, ConnectionError)):
             response.read()
 
