@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any, Final, NamedTuple, TypeVar
 
-from raftudp.common.quick import new_tuple
 from raftudp.limits import GSO_BYTES_MAXIMUM, GSO_DATAGRAMS_MAXIMUM
 
 RUN_BYTES_MAXIMUM: Final = 4 * GSO_BYTES_MAXIMUM
@@ -93,7 +92,9 @@ def with_message(envelope: EnvelopeT, at: int, message: object) -> EnvelopeT:
     """A copy of the envelope with another message."""
     fields = list(envelope)
     fields[at] = message
-    return new_tuple(type(envelope), tuple(fields))
+    kind: Any = type(envelope)
+    copy: EnvelopeT = kind(*fields) if hasattr(kind, "_fields") else kind(fields)
+    return copy
 
 
 def datagram_count(message: object) -> tuple[type, int]:

@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Final
 
-from raftudp.common.quick import new_tuple
 from raftudp.congestion.pieces import Joiner
 from raftudp.consensus.messages import AppendEntries, EntryPiece, EntryPiecesReceived
 from raftudp.consensus.vocabulary import Entry, EntryKind, Index, Term
@@ -101,7 +100,7 @@ def is_cut_alike(piece: EntryPiece, other: EntryPiece) -> bool:
 
 
 def _joined(piece: EntryPiece, command: bytes) -> AppendEntries:
-    entry = new_tuple(Entry, (piece.entry_term, EntryKind.COMMAND, command))
+    entry = Entry(piece.entry_term, EntryKind.COMMAND, command)
     return AppendEntries(
         piece.term,
         piece.round,

@@ -7,7 +7,6 @@ alone, and may be lost, repeated, reordered or delayed for any time.
 
 from typing import NamedTuple, TypeAlias
 
-from raftudp.common.quick import new_tuple
 from raftudp.congestion.runs import Run
 from raftudp.consensus.vocabulary import (
     NOTHING_SEEN,
@@ -106,8 +105,16 @@ def acceptance(
     term: Term, round_: int, match_index: Index, machine: int, level: int
 ) -> AppendEntriesResponse:
     """The answer that the follower's log matches the leader's up to `match_index`."""
-    return new_tuple(
-        AppendEntriesResponse, (term, round_, True, match_index, 0, 0, 0, level, machine)
+    return AppendEntriesResponse(
+        term,
+        round_,
+        success=True,
+        match_index=match_index,
+        rejected_index=0,
+        hint_index=0,
+        hint_term=0,
+        level=level,
+        machine=machine,
     )
 
 

@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import TypeAlias
 
-from raftudp.common.quick import new_tuple
 from raftudp.congestion.runs import datagram_count, run_of
 from raftudp.consensus.entry_transfer import SentMessage
 from raftudp.consensus.messages import (
@@ -180,7 +179,7 @@ def append_commands(state: State, commands: Sequence[bytes]) -> Index:
     The feature level need not be committed: a log that has these entries has its entry too.
     """
     term, kind = state.current_term, EntryKind.COMMAND
-    return append(state, [new_tuple(Entry, (term, kind, command)) for command in commands])
+    return append(state, [Entry(term, kind, command) for command in commands])
 
 
 def resize(state: State, name: str, body_bytes: int) -> None:
@@ -470,7 +469,7 @@ def _build(state: State, previous: Index, last: Index, built: _Built) -> AppendE
     message = built.get((previous, last))
     if message is None:
         entries = tuple(state.log.between(previous + 1, last))
-        message = new_tuple(AppendEntries, (*_first_fields(state, previous), entries))
+        message = AppendEntries(*_first_fields(state, previous), entries)
         built[previous, last] = message
     return message
 
@@ -481,13 +480,13 @@ def _build_pieces(state: State, message: SentMessage, numbers: range) -> EntryPi
     assert kind is EntryKind.COMMAND and type(command) is bytes
     piece_bytes = message.piece_bytes
     data = command[numbers.start * piece_bytes : numbers.stop * piece_bytes]
-    fields = entry_term, len(command), piece_bytes, numbers.start, data
-    piece = new_tuple(EntryPiece, _first_fields(state, message.previous) + fields)
+    first_fields = _first_fields(state, message.previous)
+    piece = EntryPiece(*first_fields, entry_term, len(command), piece_bytes, numbers.start, data)
     run: EntryPiece = run_of(piece, piece_bytes)
     return run
 
 
-def _first_fields(state: State, previous: Index) -> tuple[int, ...]:
+def _first_fields(state: State, previous: Index) -> tuple[int, int, int, int, int]:
     """The fields that AppendEntries and EntryPiece share."""
     previous_term, commit_index = state.log.term_at(previous), _commit_index_to_send(state)
     return state.current_term, state.round + 1, previous, previous_term, commit_index

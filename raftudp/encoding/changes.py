@@ -12,7 +12,6 @@ from collections.abc import Sequence
 from itertools import repeat
 from types import NoneType
 
-from raftudp.common.quick import new_tuple
 from raftudp.encoding import cbor
 from raftudp.errors import DecodeError
 from raftudp.limits import INTEGER_MAXIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
@@ -46,4 +45,4 @@ def decode_page(data: bytes, after: int, up_to: int) -> tuple[KeyChange, ...]:
         and sorted(revisions) == [*revisions]
     ):
         raise DecodeError("not a page of changes")
-    return tuple(map(new_tuple, repeat(KeyChange), zip(*columns, repeat(None))))
+    return tuple(map(KeyChange, keys, values, revisions, created, versions, leases, repeat(None)))

@@ -13,7 +13,6 @@ from collections.abc import Callable, Iterator, Sequence
 from operator import call
 from typing import Any, Final, TypeAlias
 
-from raftudp.common.quick import new_tuple
 from raftudp.encoding import cbor
 from raftudp.encoding.fields import array, array_up_to, boolean, each, integer, key, octets
 from raftudp.encoding.fields import stored_value as value_from
@@ -42,7 +41,6 @@ from raftudp.store.keys.commands import (
     Receipt,
     Relation,
     RevokeLease,
-    Step,
     Target,
     Txn,
 )
@@ -255,11 +253,12 @@ def _element_from(elements: Iterator[object], kinds: Sequence[type[Any]], depth_
     counts, within = _split_within(fields[1:], 3)
     if within is not None and depth_left < TRANSACTION_DEPTH_MAXIMUM:
         raise DecodeError("a nested transaction has prefixes")
-    parts: list[tuple[Step, ...]] = []
+    parts: list[tuple[Any, ...]] = []
     for allowed, count in zip(_BRANCH_KINDS, array(counts, 3), strict=True):
         places = range(integer(count))
         parts.append(tuple([_element_from(elements, allowed, depth_left - 1) for _ in places]))
-    return new_tuple(Txn, (*parts, within))
+    compares, success, failure = parts
+    return Txn(compares, success, failure, within)
 
 
 def encode_result(receipt: Receipt, pages: Sequence[Page | None]) -> bytes:
@@ -289,7 +288,7 @@ def page_from(value: object) -> Page:
     total, keys, records = array(value, 3)
     most = LIST_ITEMS_MAXIMUM
     keys, records = array_up_to(keys, most), array_up_to(records, most)
-    page = new_tuple(Page, (integer(total), keys, records))
+    page = Page(integer(total), keys, records)
     if len(keys) > 1 and set(map(type, keys + records)) == {bytes}:
         # It is enough to check those with extreme sizes.
         keys = (max(keys, key=len),)

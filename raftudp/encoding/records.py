@@ -34,7 +34,6 @@ import struct
 from collections.abc import Sequence
 from typing import Any, Final
 
-from raftudp.common.quick import new_tuple
 from raftudp.compat.data.formats import COMMAND_PART_BYTES_MAXIMUM
 from raftudp.consensus.vocabulary import (
     Cluster,
@@ -226,15 +225,15 @@ def decode_command(data: bytes) -> Command:
         raise DecodeError("not a command")
     key, rest = data[_COMMAND_HEAD_BYTES:key_end], data[key_end:]
     if code == _PUT and len(rest) <= VALUE_BYTES_MAXIMUM:
-        operation: Operation = new_tuple(Put, (key, rest))
+        operation: Operation = Put(key, rest)
     else:
         operation = _decode_other_operation(code, key, rest)
-    return new_tuple(Command, (client_id, opened_at, sequence, first_incomplete, operation))
+    return Command(client_id, opened_at, sequence, first_incomplete, operation)
 
 
 def _decode_other_operation(code: int, key: bytes, rest: bytes) -> Operation:
     if code == _PLAIN_ASSIGN:
-        return new_tuple(keyspace.PlainPut, (key, stored_value(rest)))
+        return keyspace.PlainPut(key, stored_value(rest))
     if code in _KEYSPACE_KINDS and not key:
         return decode_operation(_KEYSPACE_KINDS[code], rest)
     if code == _DELETE and not rest:
@@ -382,9 +381,7 @@ def entries_from(value: object) -> tuple[Entry, ...]:
     """Check a decoded array of entries, or raise `DecodeError`."""
     entries = array_up_to(value, ENTRIES_PER_MESSAGE_MAXIMUM)
     if entries and _are_commands(entries):
-        return tuple(
-            [new_tuple(Entry, (term, EntryKind.COMMAND, data)) for term, _, data in entries]
-        )
+        return tuple([Entry(term, EntryKind.COMMAND, data) for term, _, data in entries])
     return tuple([entry_from(entry) for entry in entries])
 
 

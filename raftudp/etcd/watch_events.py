@@ -9,7 +9,6 @@ from itertools import groupby
 from typing import Final, NamedTuple
 
 from raftudp.client.keys import KeyValue
-from raftudp.common.quick import new_tuple
 from raftudp.etcd.answer_formats import fill_item
 from raftudp.etcd.json_messages import fields_of
 from raftudp.etcd.messages import Proto, pb
@@ -109,7 +108,7 @@ def encode_event(change: KeyChange, before: KeyValue | None, *, is_json: bool) -
     key, value, revision, created, version, lease, previous = change
     response = pb.WatchResponse()
     event = response.events.add(type=int(value is None))
-    fill_item(event.kv, new_tuple(KeyValue, (key, value or b"", created, revision, version, lease)))
+    fill_item(event.kv, KeyValue(key, value or b"", created, revision, version, lease))
     if before is not None and previous is not None:
         fill_item(event.prev_kv, before)
     return json.dumps(fields_of(event)).encode() if is_json else response.SerializeToString()

@@ -8,9 +8,8 @@ from __future__ import annotations
 import heapq
 from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
-from typing import Final
+from typing import Final, cast
 
-from raftudp.common.quick import new_tuple
 from raftudp.congestion.path import NEVER
 from raftudp.congestion.runs import Run, piece_of
 from raftudp.congestion.shared_uplink import SharedUplink
@@ -226,7 +225,8 @@ class LargeMessages:
             self._note_ended(client, now_us)
             if not client.sender:
                 self._uplink.release(client.sender.path)
-            taken += [new_tuple(AnswerTo, (client.origin, one)) for one in parts]
+            # A run stands for its parts.
+            taken += [AnswerTo(client.origin, cast("Part", one)) for one in parts]
             room -= sum(map(parts_work, parts))
         budget.answers -= allowance - room
         self.next_deadline_us = min(timers[0][0] if timers else NEVER, self._unacknowledged.due_us)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, TypeAlias
 
-from raftudp.common.quick import new_tuple
 from raftudp.replica.history_release import HistoryRelease
 from raftudp.replica.received import Origin
 from raftudp.store.keys.change_log import ChangesMissing
@@ -130,5 +129,6 @@ def _read(
             page = yield from read_page(store, fetch, place, view=view, counts=counts)
         except ChangesMissing:
             failure = Failure.COMPACTED
-    fields = (wanted.request, failure, revision, current, fetch.key, page, has_indexes, True)
-    return new_tuple(RangePage, fields)
+    return RangePage(
+        wanted.request, failure, revision, current, fetch.key, page, has_indexes, is_last=True
+    )

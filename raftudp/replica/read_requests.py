@@ -18,7 +18,6 @@ from dataclasses import dataclass, field
 from typing import Final, TypeAlias, assert_never
 
 from raftudp.common.histogram import Durations
-from raftudp.common.quick import new_tuple
 from raftudp.consensus.inputs import ReadRequested
 from raftudp.consensus.outputs import ReadGrant, Refusal
 from raftudp.consensus.reading import ROUND_WAIT_US
@@ -409,15 +408,15 @@ class Reads:
         """`revision` is the current one. Returns the work."""
         self.served += 1
         if record is None:
-            self._responses.add_value(origin, revision, new_tuple(GetResult, (request, None, 0)))
+            self._responses.add_value(origin, revision, GetResult(request, value=None, revision=0))
             return GET_WORK
         modified = self._state_machine.store.revisions.of_record(record)
         result: GetResult | LongGetResult
         if not record[0] & LONG_FLAG:
-            result = new_tuple(GetResult, (request, record[REVISION_BYTES:], modified))
+            result = GetResult(request, record[REVISION_BYTES:], modified)
         else:
             value, numbers = record[LONG_HEAD_BYTES:], record[NUMBERS_AT:LONG_HEAD_BYTES]
-            result = new_tuple(LongGetResult, (request, value, modified, numbers))
+            result = LongGetResult(request, value, modified, numbers)
         self._responses.add_value(origin, revision, result)
         return GET_WORK + len(record) // BYTES_PER_KEY
 

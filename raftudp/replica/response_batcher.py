@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import compress
 from typing import Final, TypeVar
 
-from raftudp.common.quick import new_tuple
 from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM
 from raftudp.replica.received import AnswerTo, Origin
 from raftudp.store.keys.records import NUMBERS
@@ -129,16 +128,16 @@ class ResponseBatcher:
         taken, self._answers = self._answers, []
         for (origin, client_id), written in self._write_results.items():
             if len(written) == 1:
-                one = new_tuple(WriteAnswer, (client_id, (written[0],)))
-                taken.append(new_tuple(AnswerTo, (origin, one)))
+                one = WriteAnswer(client_id, (written[0],))
+                taken.append(AnswerTo(origin, one))
                 continue
             room = self._body_bytes(origin) - ANSWER_OVERHEAD_BYTES
             for some in _cut(written, [WRITE_RESULT_BYTES] * len(written), room):
                 taken.append(AnswerTo(origin, WriteAnswer(client_id, some)))
         for (origin, applied_index), gotten in self._read_results.items():
             if len(gotten) == 1:
-                found_one = new_tuple(ReadAnswer, (applied_index, (gotten[0],)))
-                taken.append(new_tuple(AnswerTo, (origin, found_one)))
+                found_one = ReadAnswer(applied_index, (gotten[0],))
+                taken.append(AnswerTo(origin, found_one))
                 continue
             for found in _group_values(gotten, self._body_bytes(origin) - ANSWER_OVERHEAD_BYTES):
                 taken.append(AnswerTo(origin, ReadAnswer(applied_index, found)))

@@ -9,7 +9,6 @@ from typing import Final, NamedTuple
 from unicodedata import ucd_3_2_0
 
 from raftudp.common.histogram import Durations
-from raftudp.common.quick import new_tuple
 from raftudp.consensus.inputs import CommandsProposed
 from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.vocabulary import FIRST_EPOCH
@@ -181,7 +180,7 @@ class WriteRequests:
         """
         state_machine, all_pending = self._state_machine, self._pending
         commands, work = self._read_commands(origin, write)
-        pending = new_tuple(ProposedWrite, (origin, now_us, self._proposal))
+        pending = ProposedWrite(origin, now_us, self._proposal)
         keys, is_checked = [], refusal is not None or origin.is_application
         is_below_floor, held = state_machine.level < FLOOR, None
         if is_below_floor or self._keyspace.epoch > FIRST_EPOCH:
@@ -217,7 +216,7 @@ class WriteRequests:
                     keys.append(key)
                     work += self._gather(origin, key, data, operation, applying, now_us=now_us)
         if keys:
-            self._proposed.append(new_tuple(_Proposed, (origin, write.attempt, keys)))
+            self._proposed.append(_Proposed(origin, write.attempt, keys))
         return work
 
     def _read_commands(
@@ -381,7 +380,7 @@ class WriteRequests:
             origin, received_us, _ = pending
             client_id, _, sequence = key
             served += 1
-            add(origin, client_id, new_tuple(WriteResult, (sequence, Outcome.DONE, revision)))
+            add(origin, client_id, WriteResult(sequence, Outcome.DONE, revision))
             duration_us = now_us - received_us
             self.durations.note(duration_us)
             if duration_us > SLOW_US:
@@ -432,7 +431,7 @@ class WriteRequests:
                 steps = self._answer_later(origin, called, data)
                 self._turns.add((origin.process, Called), (origin, key), steps, now_us)
         else:
-            written = new_tuple(WriteResult, (sequence, outcome, revision))
+            written = WriteResult(sequence, outcome, revision)
             self._responses.add_written(origin, client_id, written)
         return 0
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from raftudp.common.quick import new_tuple
 from raftudp.congestion.runs import Segments, datagram_count
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.limits import IDENTIFIER_BYTES
@@ -63,8 +62,8 @@ class ApplicationDatagrams:
             if isinstance(opened, str):
                 results.append((opened, address))
             elif opened.kind is Kind.REQUEST:
-                fields = (*opened[:4], opened.process + opened.key_id, *opened[5:])
-                results.append((new_tuple(DecryptedDatagram, fields), address))
+                process = opened.process + opened.key_id
+                results.append((opened._replace(process=process), address))
             else:
                 results += [("unauthenticated", address)] * datagram_count(opened.message)[1]
         return results

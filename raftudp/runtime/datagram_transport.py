@@ -8,7 +8,6 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from raftudp.common.quick import new_tuple
 from raftudp.compat.clients.figures import packed_figures
 from raftudp.congestion.runs import Run, datagram_count, split_segments
 from raftudp.consensus.messages import AddressedMessage, DiscoveryMessage, EpochNotice, Message
@@ -154,8 +153,8 @@ class DatagramTransport:
                 and cluster == mine
                 and receiver == ANY_SERVER
             ):  # the most frequent datagrams
-                origin = new_tuple(Origin if sender.name else UnversionedOrigin, (address, process))
-                requests.append(new_tuple(ReceivedRequest, (origin, request, cluster)))
+                origin = (Origin if sender.name else UnversionedOrigin)(address, process)
+                requests.append(ReceivedRequest(origin, request, cluster))
                 self.received[type(request)] += 1
                 continue
             self._open(opened, address, arrivals, now_us)
@@ -195,7 +194,7 @@ class DatagramTransport:
                 self._peer_paths.note_sent(opened.sender.name, WORTHWHILE_BYTES)
         else:
             kind = Origin if opened.sender.name else UnversionedOrigin
-            origin = new_tuple(kind, (address, opened.process))
+            origin = kind(address, opened.process)
             if isinstance(message, AddressRequest):
                 known = self._addresses.numeric_address_of(message.server)
                 self.send_answers([AnswerTo(origin, AddressAnswer(message.request, known))])
@@ -209,9 +208,7 @@ class DatagramTransport:
                 isinstance(message, PartsArrived)
                 and self._client_paths.acknowledge(origin, message, now_us)
             ):
-                arrivals.requests.append(
-                    new_tuple(ReceivedRequest, (origin, message, opened.cluster))
-                )
+                arrivals.requests.append(ReceivedRequest(origin, message, opened.cluster))
         self.received[message_class] += count
 
     def _hold(

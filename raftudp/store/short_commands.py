@@ -14,7 +14,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from raftudp.common.quick import new_tuple
 from raftudp.store.commands import (
     CompareAndSet,
     Delete,
@@ -76,19 +75,21 @@ def work_of(operation: ShortCommand) -> int:
 
 
 def _put(_: KeyValueStore, put: Put | PlainPut) -> _Translation:
-    return new_tuple(Changes, ((put,), (), ()))
+    return Changes(puts=(put,), deletes=(), times_to_live=())
 
 
 def _delete(store: KeyValueStore, delete: Delete) -> _Translation:
     is_absent = store.records.get(delete.key) is None
-    return Outcome.ABSENT if is_absent else new_tuple(Changes, ((), (delete.key,), ()))
+    return (
+        Outcome.ABSENT if is_absent else Changes(puts=(), deletes=(delete.key,), times_to_live=())
+    )
 
 
 def _compare_and_set(store: KeyValueStore, operation: CompareAndSet) -> _Translation:
     key, expected, value = operation
     if not store.has_value(key, expected):
         return _DIFFERENT
-    return new_tuple(Changes, (((key, value),), (), ()))
+    return Changes(puts=((key, value),), deletes=(), times_to_live=())
 
 
 def _transaction(store: KeyValueStore, transaction: Transaction) -> _Translation:
@@ -96,14 +97,14 @@ def _transaction(store: KeyValueStore, transaction: Transaction) -> _Translation
     for key, content in expected:
         if not _is_met(store, key, content):
             return _DIFFERENT
-    return new_tuple(Changes, (puts, deletes, ()))
+    return Changes(puts=puts, deletes=deletes, times_to_live=())
 
 
 def _put_leased(store: KeyValueStore, operation: PutLeased) -> _Translation:
     key, value, ttl_ms, expected, _ = operation
     if expected is not None and not _is_met(store, key, expected):
         return _DIFFERENT
-    return new_tuple(Changes, (((key, value),), (), ((key, ttl_ms),)))
+    return Changes(puts=((key, value),), deletes=(), times_to_live=((key, ttl_ms),))
 
 
 def _with_token(store: KeyValueStore, put: _Translation, minimum: int, index: int) -> _Translation:
@@ -114,14 +115,14 @@ def _with_token(store: KeyValueStore, put: _Translation, minimum: int, index: in
         return put
     ((key, value),), _, times_to_live = put
     value = b"%d %b" % (store.leases.next_token(minimum), value)
-    return new_tuple(Changes, (((key, value),), (), times_to_live))
+    return Changes(puts=((key, value),), deletes=(), times_to_live=times_to_live)
 
 
 def _renew(store: KeyValueStore, renewal: RenewLease) -> _Translation:
     key, expected, ttl_ms = renewal
     if store.leases.get(key) is None or not _is_met(store, key, expected):
         return _DIFFERENT
-    return new_tuple(Changes, ((), (), ((key, ttl_ms),)))
+    return Changes(puts=(), deletes=(), times_to_live=((key, ttl_ms),))
 
 
 def _expire(store: KeyValueStore, expiry: ExpireLease) -> _Translation:
@@ -129,7 +130,7 @@ def _expire(store: KeyValueStore, expiry: ExpireLease) -> _Translation:
     lease = store.leases.get(expiry.key)
     if lease is None or lease.renewed_at != expiry.renewed_at:
         return _DIFFERENT
-    return new_tuple(Changes, ((), (expiry.key,), ()))
+    return Changes(puts=(), deletes=(expiry.key,), times_to_live=())
 
 
 def _is_met(store: KeyValueStore, key: bytes, expected: bytes | int) -> bool:

@@ -9,7 +9,6 @@ from itertools import chain
 from typing import Any, Final, assert_never
 
 from raftudp import native
-from raftudp.common.quick import new_tuple
 from raftudp.compat.data.entries import CommandParts, raise_level
 from raftudp.compat.data.formats import format_at
 from raftudp.errors import DecodeError
@@ -173,7 +172,7 @@ class ReplicatedState:
         if command and 0 < self._skipped < index and type(command[4]) in _FOR_MACHINES:
             self._sessions.admit(command, index)  # later writes of keys depend on the session
             command = None
-        result = new_tuple(Result, (Outcome.INVALID, index))
+        result = Result(Outcome.INVALID, index)
         self.is_applying = True
         try:
             if command is not None:
@@ -427,7 +426,7 @@ class ReplicatedState:
             outcome = self._call(operation, index)
         if session is not None:
             self._sessions.record(session, sequence, outcome, index)
-        return new_tuple(Result, (outcome, index))
+        return Result(outcome, index)
 
     def _apply_at_once(self, command: Command, index: int) -> Result | None:
         """Apply a command that opens a session, is about the user's state machine as a whole, or

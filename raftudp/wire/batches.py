@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
-from raftudp.common.quick import new_tuple
 from raftudp.congestion.runs import (
     RUN_BYTES_MAXIMUM,
     RUN_PIECES_MAXIMUM,
@@ -59,7 +58,7 @@ def decrypt_batch(
             opened = decryptor.decrypt(datagram)
         except EnvelopeError as error:
             return error.reason
-        return new_tuple(DecryptedDatagram, (*opened[:-1], decode_body(opened.kind, opened.body)))
+        return DecryptedDatagram(*opened[:-1], message=decode_body(opened.kind, opened.body))
 
     if CODEC is not None:
         return CODEC.decrypt(datagrams, decryptor.processes, _NUMBER_AT, decrypt, decode_body)

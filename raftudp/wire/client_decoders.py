@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from raftudp.common.quick import new_tuple
 from raftudp.encoding.fields import (
     address,
     array,
@@ -109,7 +108,7 @@ def _write(fields: tuple[object, ...]) -> Write:
     for command in commands:
         if type(command) is not bytes or len(command) > COMMAND_BYTES_MAXIMUM:
             raise DecodeError("not a command in a Write")
-    return new_tuple(Write, (process, attempt, commands))
+    return Write(process, attempt, commands)
 
 
 def _read(fields: tuple[object, ...]) -> Read:
@@ -134,8 +133,8 @@ def _read(fields: tuple[object, ...]) -> Read:
             and len(wanted) <= KEY_BYTES_MAXIMUM
         ):
             raise DecodeError("not a get")
-        taken.append(new_tuple(GetRequest, (request, wanted)))
-    return new_tuple(Read, (stale, tuple(taken)))
+        taken.append(GetRequest(request, wanted))
+    return Read(stale, tuple(taken))
 
 
 def _action(value: object) -> wire.Action:
@@ -187,10 +186,9 @@ def _written(fields: tuple[object, ...]) -> WriteAnswer:
         if not _are_write_results(results):
             raise DecodeError("not the results of writes")
     taken = [
-        new_tuple(WriteResult, (sequence, _OUTCOMES[code], revision))
-        for sequence, code, revision in results
+        WriteResult(sequence, _OUTCOMES[code], revision) for sequence, code, revision in results
     ]
-    return new_tuple(WriteAnswer, (client_id, tuple(taken)))
+    return WriteAnswer(client_id, tuple(taken))
 
 
 def _are_write_results(results: tuple[Any, ...]) -> bool:
@@ -247,12 +245,12 @@ def _read_answer(fields: tuple[object, ...]) -> ReadAnswer:
         ):
             raise DecodeError("not the result of a get")
         if len(result) == 3:
-            taken.append(new_tuple(GetResult, result))
+            taken.append(GetResult(*result))
         elif value is not None and type(result[3]) is bytes and len(result[3]) == NUMBERS.size:
-            taken.append(new_tuple(LongGetResult, result[:4]))
+            taken.append(LongGetResult(*result[:4]))
         else:
             raise DecodeError("not the result of a get")
-    return new_tuple(ReadAnswer, (applied_index, tuple(taken)))
+    return ReadAnswer(applied_index, tuple(taken))
 
 
 def _word(value: object) -> str:

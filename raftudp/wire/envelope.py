@@ -20,7 +20,6 @@ from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from cryptography.exceptions import InvalidTag
 
-from raftudp.common.quick import new_tuple
 from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.encoding.fields import is_name
 from raftudp.errors import EnvelopeError, RaftudpError
@@ -305,8 +304,9 @@ class DatagramDecryptor:
             raise EnvelopeError("replayed")
         kind, sender, receiver, cluster, _ = known
         key_id = datagram[KEY_ID]
-        fields = (kind, sender, receiver, cluster, process_id, key_id, number, body, None)
-        return new_tuple(DecryptedDatagram, fields)
+        return DecryptedDatagram(
+            kind, sender, receiver, cluster, process_id, key_id, number, body, message=None
+        )
 
     def _cipher_for(self, datagram: bytes) -> Cipher:
         cipher = _cipher(self._keys, datagram[KEY_ID], datagram[_PROCESS])

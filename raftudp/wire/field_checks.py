@@ -6,7 +6,6 @@ from collections.abc import Callable
 from operator import call
 from typing import Any, TypeAlias, TypeVar
 
-from raftudp.common.quick import new_tuple
 from raftudp.encoding.fields import each, integer, octets
 from raftudp.errors import DecodeError
 from raftudp.limits import INTEGER_MAXIMUM
@@ -27,14 +26,13 @@ def record(kind: type[RecordT], /, **checks: Check[object]) -> Check[RecordT]:
     """
     in_order = [checks.pop(field, integer) for field in vars(kind)["_fields"]]
     assert not checks, "each check is for a field"
-    count = len(in_order)
-    required = count - len(vars(kind)["_field_defaults"])
+    required = len(in_order) - len(vars(kind)["_field_defaults"])
 
     def decode(value: object) -> RecordT:
         if type(value) is not tuple or len(value) < required:
             raise DecodeError(f"not an array of at least {required}")
         fields: Any = map(call, in_order, value)
-        return new_tuple(kind, fields) if len(value) >= count else kind(*fields)
+        return kind(*fields)
 
     return decode
 

@@ -7,7 +7,6 @@ function calls.
 
 from __future__ import annotations
 
-from raftudp.common.quick import new_tuple
 from raftudp.consensus import messages
 from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse, Message
 from raftudp.consensus.vocabulary import MembershipPosition, ObservedState
@@ -70,7 +69,7 @@ def _append_entries_response(fields: tuple[object, ...]) -> AppendEntriesRespons
     for number in fields[:2] + fields[3:9]:
         if type(number) is not int or not 0 <= number <= INTEGER_MAXIMUM:
             raise DecodeError("not an AppendEntriesResponse")
-    return new_tuple(AppendEntriesResponse, fields[:9])
+    return record(AppendEntriesResponse, success=boolean)(fields)
 
 
 def _discovery_response(response: messages.DiscoveryResponse) -> messages.DiscoveryResponse:

@@ -54,7 +54,6 @@ SHARED = {
     "raftudp.errors",
     "raftudp.feature_level",
     "raftudp.limits",
-    "raftudp.common.quick",
     *(f"raftudp.machines.{path.stem}" for path in MACHINES),
 }
 FORBIDDEN_CALLS = {

@@ -20,7 +20,6 @@ from raftudp.client.session.refusals import TEXTS
 from raftudp.client.session.request_transport import Outgoing
 from raftudp.client.session.roster import Source
 from raftudp.common.clock import monotonic_us
-from raftudp.common.quick import new_tuple
 from raftudp.congestion.path import NEVER
 from raftudp.congestion.runs import Run, split_segments
 from raftudp.consensus.vocabulary import Cluster, ServerId
@@ -272,7 +271,7 @@ class Link:
             and self._paths.acknowledge(address, answer, time_us)
         ):
             return False
-        source = new_tuple(Source, (server, sender, process, cluster))
+        source = Source(server, sender, process, cluster)
         try:  # noqa: SIM105  # a context manager is slow, and this runs for each datagram
             session.receive_answer(source, answer, time_us)
         except RemoteError:

@@ -51,7 +51,6 @@ from raftudp.client.results import (
     Written,
 )
 from raftudp.client.session.range_reads import STARTS_MAXIMUM, too_many_changes
-from raftudp.common.quick import new_tuple
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.errors import (
@@ -156,10 +155,10 @@ class Keyspace:
         if not stale and _is_plain_key(wanted) and await self._has_floor(timeout):
             # A get tells the same. Gets share datagrams, and cost much less.
             cluster = self._floor_in
-            item, revision = await self.call(new_tuple(Get, (wanted.key, False)), Found, timeout)
+            item, revision = await self.call(Get(wanted.key, stale=False), Found, timeout)
             if self._cluster() == cluster:  # a recovery may have lost the level
                 items = () if item is None else (_key_value(item),)
-                return new_tuple(RangeResult, (revision, items, False, len(items)))
+                return RangeResult(revision, items, more=False, total=len(items))
         read = ReadRange(ranges.fetch_of(wanted), max(wanted.revision, 0), stale=stale)
         found = await self._read_range(read, timeout)
         return ranges.result_of(wanted, found.current, found.items, found.total)
@@ -205,9 +204,9 @@ class Keyspace:
         if lease or keeps_value or keeps_lease or not USER_KEYS.shows(key):
             return (await self.txn(Txn((), (wanted,)), within=within, timeout=timeout)).steps[0]
         timeout_s = call_timeout(timeout, self._timeout_s)
-        written = await self._result_of(new_tuple(commands.PlainPut, (key, value)), timeout_s)
+        written = await self._result_of(commands.PlainPut(key, value), timeout_s)
         if isinstance(written, Written):
-            return new_tuple(StepResult, (written.revision, (), 0))
+            return StepResult(written.revision, items=(), total=0)
         raise written if isinstance(written, ClientError) else error_of(Failure.FORGOTTEN)
 
     async def put_with_lease(
@@ -571,8 +570,7 @@ def _is_plain_key(wanted: Range) -> bool:
 
 def _key_value(item: Item) -> KeyValue:
     key, value, revision = item
-    fields = (key, value, item.create_revision, revision, item.version, item.lease)
-    return new_tuple(KeyValue, fields)
+    return KeyValue(key, value, item.create_revision, revision, item.version, item.lease)
 
 
 def renewed_in_log(lease: int, outcome: Value | ClientError) -> LeaseInfo | ClientError:

@@ -24,7 +24,6 @@ from raftudp.client.requests import (
     check_limits,
 )
 from raftudp.client.results import Change, Changes, Listing, RangeKeys, Value
-from raftudp.common.quick import new_tuple
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, InvalidRequest
 from raftudp.limits import INTEGER_MAXIMUM, RESERVED_PREFIX
@@ -163,7 +162,7 @@ class WatchProgress:
             if not contents:
                 self.revision = self._contents_at if changes else self._read
             numbers = (item.create_revision, item.version, item.lease)
-            return new_tuple(Change, (*item, bool(contents))).with_numbers(numbers)
+            return Change(*item, more=bool(contents)).with_numbers(numbers)
         if not changes:
             return None
         change = changes.popleft()
@@ -176,7 +175,7 @@ class WatchProgress:
 def as_change(change: KeyChange, *, more: bool) -> Change:
     """A change as users get it."""
     key, value, revision, create_revision, version, lease, _ = change
-    made = new_tuple(Change, (key, value, revision, more))
+    made = Change(key, value, revision, more)
     # A new key needs no numbers.
     if value is None or create_revision != revision or version > 1 or lease:
         return made.with_numbers((create_revision, version, lease))

@@ -49,7 +49,6 @@ from raftudp.client.session.response_timer import ResponseTimers
 from raftudp.client.session.roster import KnownServer, Roster, Source
 from raftudp.client.session.timers import Deadlines, Timers
 from raftudp.client.session.writes import RECOVERED, RENEWALS, PendingWrite, Writes
-from raftudp.common.quick import new_tuple
 from raftudp.compat.clients import previous_replicas
 from raftudp.congestion.runs import Run
 from raftudp.diagnosis.commands import NOWHERE, Places
@@ -173,7 +172,7 @@ class Session:
         if type(operation) is Put or type(operation) is PlainPut:  # the most frequent operations
             self._writes.submit(handle, operation, now_us)
             return
-        submission = new_tuple(Submission, (self._requests, handle, now_us))
+        submission = Submission(self._requests, handle, now_us)
         if isinstance(operation, Get):
             PendingGet(submission, operation, self._gets)
             return
@@ -456,7 +455,7 @@ class Session:
         if handle in self._read_ahead.asked and not self._read_ahead.complete(handle, value):
             return
         self._endings.releases.discard(handle)
-        self._completions.append(new_tuple(Completion, (handle, value)))
+        self._completions.append(Completion(handle, value))
 
     def cancel(self, handle: int) -> None:
         """End an operation as if its time were over, because the caller no longer waits.

@@ -20,7 +20,6 @@ from raftudp.client.session.request_transport import Delivery, Outgoing
 from raftudp.client.session.response_timer import SentRequest
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.client.session.writes import WriteSession
-from raftudp.common.quick import new_tuple
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.encoding.records import encode_put
 from raftudp.limits import BODY_BYTES_MINIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
@@ -159,12 +158,11 @@ class FastPathSession(Session):
             request.number = sequence = writes.next_idle_sequence()
             request.attempt = self._writes.next_attempt()
             command = encode_put(writes.client_id, writes.opened_at, sequence, sequence, operation)
-            write = (process, request.attempt, (command,))
-            message: messages.Request = new_tuple(messages.Write, write)
+            message: messages.Request = messages.Write(process, request.attempt, (command,))
         else:
             request.number = next(self._numbers)
-            get = new_tuple(GetRequest, (request.number, operation.key))
-            message = new_tuple(Read, (False, (get,)))
+            get = GetRequest(request.number, operation.key)
+            message = Read(stale=False, gets=(get,))
         request.asked_us = now_us
         request.due_us = min(now_us + self._response_timers.soonest_us, request.deadline_us)
         return path.leader.address, cluster, message
@@ -195,7 +193,7 @@ class FastPathSession(Session):
             if len(results) == 1 and client_id == writes.client_id:
                 sequence, outcome, revision = results[0]
                 if sequence == request.number and outcome is Outcome.DONE:
-                    value = new_tuple(Written, (revision, f"{writes.request_prefix}{sequence}"))
+                    value = Written(revision, f"{writes.request_prefix}{sequence}")
         elif not is_write and type(answer) is ReadAnswer and len(answer.results) == 1:
             if answer.results[0].request == request.number:
                 value = found(operation.key, answer.results[0], answer.applied_index)
@@ -205,7 +203,7 @@ class FastPathSession(Session):
         leader.answered_us, leader.unanswered_count = now_us, 0
         self._response_timers.answered(leader, request.asked_us)
         self._request = None
-        self._completions.append(new_tuple(Completion, (request.handle, value)))
+        self._completions.append(Completion(request.handle, value))
         return True
 
     def handle_timer(self, now_us: int) -> None:

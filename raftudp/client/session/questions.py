@@ -22,7 +22,6 @@ from raftudp.client.session.refusals import (
 from raftudp.client.session.request_table import REQUESTS, Scope
 from raftudp.client.session.request_transport import Delivery
 from raftudp.client.session.roster import KnownServer, Source
-from raftudp.common.quick import new_tuple
 from raftudp.errors import BackupGone, NoAnswer, NotDone
 from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM, RIGHTS_PREFIXES
 from raftudp.store.keys.items import Item
@@ -228,10 +227,10 @@ class PendingGet(PendingQuestion):
 
 def found(key: bytes, result: GetResult | LongGetResult, applied_index: int) -> Found:
     """The result of a get."""
-    item = None if result.value is None else new_tuple(Item, (key, result.value, result.revision))
+    item = None if result.value is None else Item(key, result.value, result.revision)
     if type(result) is LongGetResult and item is not None:
         item.with_numbers(NUMBERS.unpack(result.numbers))
-    return new_tuple(Found, (item, applied_index))
+    return Found(item, applied_index)
 
 
 class GetBatches:

@@ -12,7 +12,6 @@ from raftudp.client.session.request_table import REQUESTS
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.client.session.timers import Deadlines
 from raftudp.client.session.window import Window
-from raftudp.common.quick import new_tuple
 from raftudp.errors import ClientError, Compacted, FutureRevision, NoAnswer
 from raftudp.limits import (
     INTEGER_MAXIMUM,
@@ -147,9 +146,10 @@ class PendingRange(PendingQuestion):
             size_bytes = 0 if self._first is None else LIST_PAGES_BYTES_MAXIMUM
         else:
             size_bytes = min(max(size_bytes - self._size_bytes, 0), LIST_PAGES_BYTES_MAXIMUM)
-        fetch = new_tuple(Range, (self._start, end, limit, keys_only))
-        fields = (self.number, stale, fetch, self._revision, entries, self._for_etcd, size_bytes)
-        return new_tuple(wire.RangePages, fields)
+        fetch = Range(self._start, end, limit, keys_only)
+        return wire.RangePages(
+            self.number, stale, fetch, self._revision, entries, self._for_etcd, size_bytes
+        )
 
     # ---- answers
 
@@ -238,8 +238,8 @@ class PendingRange(PendingQuestion):
     def _complete(self) -> None:
         assert self._first is not None
         items, first = self._items[: self.wanted.fetch.limit], self._first
-        fields = (first.failure, self._revision, first.current, items, first.page.total)
-        self.finish(new_tuple(RangeKeys, (*fields, self.requests.roster.cluster)))
+        total, cluster = first.page.total, self.requests.roster.cluster
+        self.finish(RangeKeys(first.failure, self._revision, first.current, items, total, cluster))
 
     def _failure(self, page: wire.RangePage) -> Value | ClientError:
         return RangeKeys(page.failure, page.revision, page.current, (), 0)

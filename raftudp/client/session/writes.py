@@ -34,7 +34,6 @@ from raftudp.client.session.request_transport import Delivery
 from raftudp.client.session.response_timer import ResponseTimer, SentRequest
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.client.session.window import Window
-from raftudp.common.quick import new_tuple
 from raftudp.encoding.keyspace import decode_result
 from raftudp.encoding.records import encode_command, encode_put
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, SessionExpired, StoreFull
@@ -149,9 +148,9 @@ class PendingWrite(PendingOperation):
     def value_of(self, result: WriteResult) -> Value:
         """The result for the caller."""
         if isinstance(self.operation, Put):  # the most frequent, and faster than a pattern
-            return new_tuple(Written, (result.revision, self.request_id))
+            return Written(result.revision, self.request_id)
         if is_keyspace_operation(self.operation):  # a Called answers all but PlainPut
-            return new_tuple(Written, (result.revision, self.request_id))
+            return Written(result.revision, self.request_id)
         match self.operation:
             case PutLeased(expected=None):
                 return Written(result.revision, self.request_id)

@@ -10,7 +10,6 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import Any, Final
 
-from raftudp.common.quick import new_tuple
 from raftudp.compat.clients import messages as old
 from raftudp.compat.clients.changes import encode_changes
 from raftudp.compat.limits import KEY_BYTES_OLD, MESSAGE_BYTES_OLD, VALUE_BYTES_OLD
@@ -64,7 +63,7 @@ def range_answer(
         return None
     number_of = index_of if page.has_indexes else revision_of
     items = [
-        new_tuple(Item, (key, record[head_bytes(record) :], number_of(record)))
+        Item(key, record[head_bytes(record) :], number_of(record))
         for key, record in zip(keys, records, strict=True)
     ]
     answer = old.ListAnswer(page.request, page.revision, tuple(items), total > count)
@@ -133,8 +132,8 @@ def _values(answer: wire.ReadAnswer) -> wire.Answer:
         return _refusal(first.request)
     if wire.LongGetResult not in map(type, answer.results):
         return answer
-    results = [new_tuple(wire.GetResult, result[:3]) for result in answer.results]
-    return new_tuple(wire.ReadAnswer, (answer.applied_index, tuple(results)))
+    results = [wire.GetResult(one.request, one.value, one.revision) for one in answer.results]
+    return wire.ReadAnswer(answer.applied_index, tuple(results))
 
 
 def _lease(answer: wire.LeaseAnswer) -> wire.Answer:

@@ -9,7 +9,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from raftudp.common.quick import new_tuple
 from raftudp.compat.clients import answers
 from raftudp.compat.clients import messages as old
 from raftudp.compat.clients.locks import OldLocks
@@ -95,7 +94,7 @@ def translate_answers(taken: list[AnswerTo]) -> list[AnswerTo]:
         if adapt is None:
             translated.append(one)
         elif adapted := adapt(answer):
-            translated.append(new_tuple(AnswerTo, (origin, adapted)))
+            translated.append(AnswerTo(origin, adapted))
     return translated
 
 
@@ -105,7 +104,7 @@ def with_plain_number(report: RequestReport) -> RequestReport:
 
 
 def _adapted(origin: Origin, adapt: Callable[[Any], Any]) -> AdaptedOrigin:
-    adapted = new_tuple(AdaptedOrigin, origin)
+    adapted = AdaptedOrigin(*origin)
     adapted.adapt = adapt
     return adapted
 

@@ -3,7 +3,6 @@
 from enum import IntEnum
 from typing import NamedTuple
 
-from raftudp.common.quick import new_tuple
 from raftudp.store.keys.commands import StoredEvent
 from raftudp.store.keys.records import KeyValue, key_value_of
 
@@ -51,6 +50,14 @@ def change_of(event: StoredEvent) -> KeyChange:
     revision, key, record, previous = event
     before = key_value_of(key, previous) if previous else None
     if not record:
-        return new_tuple(KeyChange, (key, None, revision, 0, 0, 0, before))
+        return KeyChange(
+            key,
+            value=None,
+            revision=revision,
+            create_revision=0,
+            version=0,
+            lease=0,
+            previous=before,
+        )
     _, value, create_revision, _, version, lease = key_value_of(key, record)
-    return new_tuple(KeyChange, (key, value, revision, create_revision, version, lease, before))
+    return KeyChange(key, value, revision, create_revision, version, lease, before)

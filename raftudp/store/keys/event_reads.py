@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from raftudp.common.quick import new_tuple
 from raftudp.limits import (
     LIST_ITEMS_MAXIMUM,
     REVISION_BYTES,
@@ -146,7 +145,7 @@ class _Events:
                         yield work
                         return reached
                     stored = b"" if record[0] & 0x80 else record
-                    events.append(new_tuple(StoredEvent, (revision, key, stored, kept)))
+                    events.append(StoredEvent(revision, key, stored, kept))
                     self._latest = block.first + at
                     work += work_of(2, size_bytes)
                 if work >= STEP_WORK:

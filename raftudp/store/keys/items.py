@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple, Self
 
-from raftudp.common.quick import new_tuple
 from raftudp.limits import REVISION_BYTES
 from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, NUMBERS, NUMBERS_AT
 
@@ -60,6 +59,6 @@ class Item(KeyNumbers, _ItemFields):
 def item_of(key: bytes, record: bytes, revision: int) -> Item:
     """The item of a record."""
     if not record[0] & LONG_FLAG:
-        return new_tuple(Item, (key, record[REVISION_BYTES:], revision))
-    item = new_tuple(Item, (key, record[LONG_HEAD_BYTES:], revision))
+        return Item(key, record[REVISION_BYTES:], revision)
+    item = Item(key, record[LONG_HEAD_BYTES:], revision)
     return item.with_numbers(NUMBERS.unpack_from(record, NUMBERS_AT))

@@ -13,7 +13,6 @@ import zlib
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from raftudp.common.quick import new_tuple
 from raftudp.limits import REVISION_BYTES
 
 LONG_FLAG: Final = 0x40
@@ -70,9 +69,9 @@ def key_value_of(key: bytes, record: bytes) -> KeyValue:
     if record[0] & LONG_FLAG:
         _, modified, created, version, lease = _LONG_HEAD.unpack_from(record)
         value = record[LONG_HEAD_BYTES:]
-        return new_tuple(KeyValue, (key, value, created, modified, version, lease))
+        return KeyValue(key, value, created, modified, version, lease)
     index = int.from_bytes(record[:REVISION_BYTES])
-    return new_tuple(KeyValue, (key, record[REVISION_BYTES:], index, index, 1, 0))
+    return KeyValue(key, record[REVISION_BYTES:], index, index, version=1, lease=0)
 
 
 def checksum_with(checksum: int, item: KeyValue) -> int:
