@@ -18,7 +18,7 @@ TESTS = sorted(ROOT.glob("tests/**/*.py"))
 pytestmark = pytest.mark.thorough
 
 FUNCTION_LINES_MAXIMUM = 70
-WITH_PROCESSES = {"integration", "live", "kubernetes", "programs", "benchmarks"}
+WITH_PROCESSES = {"integration", "live", "kubernetes", "programs", "benchmarks", "calls"}
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 TOP_LEVEL = {
     "raftudp",
