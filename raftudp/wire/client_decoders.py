@@ -2,12 +2,9 @@
 
 They check the number, types and ranges of all fields, and raise `DecodeError` if anything is wrong.
 The tables at the end have a row for each type code. Fields that a row does not name are integers.
-Writes and reads are nearly all of the traffic, so they have faster functions of their own.
 """
 
 from __future__ import annotations
-
-from typing import Any
 
 from raftudp.encoding.fields import (
     address,
@@ -19,6 +16,7 @@ from raftudp.encoding.fields import (
     key,
     name,
     octets,
+    stored_value,
     text,
 )
 from raftudp.encoding.keyspace import (
@@ -43,9 +41,6 @@ from raftudp.limits import (
     EVENTS_MAXIMUM,
     FIGURES_MAXIMUM,
     HEARD_MAXIMUM,
-    IDENTIFIER_BYTES,
-    INTEGER_MAXIMUM,
-    KEY_BYTES_MAXIMUM,
     LEASE_ID_BYTES,
     LIST_ITEMS_MAXIMUM,
     LIST_PAGES_BYTES_MAXIMUM,
@@ -56,7 +51,6 @@ from raftudp.limits import (
     QUERY_RESULT_BYTES_MAXIMUM,
     STATUS_TEXT_BYTES_MAXIMUM,
     TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM,
-    VALUE_BYTES_MAXIMUM,
     WATCH_WAIT_MS_MAXIMUM,
 )
 from raftudp.store.commands import CallStatus, Outcome
@@ -64,18 +58,7 @@ from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.commands import StoredEvent
 from raftudp.store.keys.records import NUMBERS
 from raftudp.wire import client_messages as wire
-from raftudp.wire.client_messages import (
-    GetRequest,
-    GetResult,
-    LeaderHint,
-    LongGetResult,
-    Read,
-    ReadAnswer,
-    RefusalReason,
-    Write,
-    WriteAnswer,
-    WriteResult,
-)
+from raftudp.wire.client_messages import LeaderHint, RefusalReason
 from raftudp.wire.field_checks import (
     Row,
     array_of,
@@ -90,51 +73,6 @@ from raftudp.wire.field_checks import (
 _OUTCOMES = tuple(Outcome)
 assert all(outcome == place for place, outcome in enumerate(_OUTCOMES))
 _REASONS = {int(reason): reason for reason in RefusalReason}
-
-
-def _write(fields: tuple[object, ...]) -> Write:
-    if len(fields) < 3:
-        raise DecodeError("not a Write")
-    process, attempt, commands = fields[:3]
-    if not (
-        type(process) is bytes
-        and len(process) == IDENTIFIER_BYTES
-        and type(attempt) is int
-        and 0 <= attempt <= INTEGER_MAXIMUM
-        and type(commands) is tuple
-        and len(commands) <= COMMANDS_PER_REQUEST_MAXIMUM
-    ):
-        raise DecodeError("not a Write")
-    for command in commands:
-        if type(command) is not bytes or len(command) > COMMAND_BYTES_MAXIMUM:
-            raise DecodeError("not a command in a Write")
-    return Write(process, attempt, commands)
-
-
-def _read(fields: tuple[object, ...]) -> Read:
-    if len(fields) < 2:
-        raise DecodeError("not a Read")
-    stale, gets = fields[:2]
-    if (
-        type(stale) is not bool
-        or type(gets) is not tuple
-        or len(gets) > COMMANDS_PER_REQUEST_MAXIMUM
-    ):
-        raise DecodeError("not a Read")
-    taken = []
-    for get in gets:
-        if type(get) is not tuple or len(get) < 2:
-            raise DecodeError("not a get")
-        request, wanted = get[:2]
-        if not (
-            type(request) is int
-            and 0 <= request <= INTEGER_MAXIMUM
-            and type(wanted) is bytes
-            and len(wanted) <= KEY_BYTES_MAXIMUM
-        ):
-            raise DecodeError("not a get")
-        taken.append(GetRequest(request, wanted))
-    return Read(stale, tuple(taken))
 
 
 def _action(value: object) -> wire.Action:
@@ -170,87 +108,27 @@ def _leader_hint(value: object) -> LeaderHint:
     return LeaderHint(name(leader), address(leader_address))
 
 
-def _written(fields: tuple[object, ...]) -> WriteAnswer:
-    if len(fields) < 2:
-        raise DecodeError("not a WriteAnswer")
-    client_id, results = fields[:2]
-    if not (
-        type(client_id) is bytes
-        and len(client_id) == IDENTIFIER_BYTES
-        and type(results) is tuple
-        and len(results) <= COMMANDS_PER_REQUEST_MAXIMUM
-    ):
-        raise DecodeError("not a WriteAnswer")
-    if not _are_write_results(results):
-        results = tuple([one[:3] if type(one) is tuple else one for one in results])
-        if not _are_write_results(results):
-            raise DecodeError("not the results of writes")
-    taken = [
-        WriteResult(sequence, _OUTCOMES[code], revision) for sequence, code, revision in results
-    ]
-    return WriteAnswer(client_id, tuple(taken))
-
-
-def _are_write_results(results: tuple[Any, ...]) -> bool:
-    """Whether all results are valid. Checking many together takes a third of the time."""
-    if len(results) <= 1:
-        return all(_is_write_result(result) for result in results)
-    if set(map(type, results)) != {tuple} or set(map(len, results)) != {3}:
-        return False
-    numbers = [number for result in results for number in result]
-    return (
-        set(map(type, numbers)) == {int}
-        and 0 <= min(numbers) <= max(numbers) <= INTEGER_MAXIMUM
-        and max(numbers[1::3]) < len(_OUTCOMES)
-    )
-
-
-def _is_write_result(result: Any) -> bool:
-    if type(result) is not tuple or len(result) != 3:
-        return False
-    sequence, code, revision = result
-    return (
-        type(sequence) is type(code) is type(revision) is int
-        and 0 <= sequence <= INTEGER_MAXIMUM
-        and 0 <= code < len(_OUTCOMES)
-        and 0 <= revision <= INTEGER_MAXIMUM
-    )
+def _outcome(value: object) -> Outcome:
+    return _OUTCOMES[integer(value, len(_OUTCOMES) - 1)]
 
 
 def _reason(value: object) -> RefusalReason:
     return _REASONS.get(integer(value), RefusalReason.UNKNOWN)
 
 
-def _read_answer(fields: tuple[object, ...]) -> ReadAnswer:
-    if len(fields) < 2:
-        raise DecodeError("not a ReadAnswer")
-    applied_index, results = fields[:2]
-    if not (
-        type(applied_index) is int
-        and 0 <= applied_index <= INTEGER_MAXIMUM
-        and type(results) is tuple
-        and len(results) <= COMMANDS_PER_REQUEST_MAXIMUM
-    ):
-        raise DecodeError("not a ReadAnswer")
-    taken: list[GetResult | LongGetResult] = []
-    for result in results:
-        if type(result) is not tuple or len(result) < 3:
-            raise DecodeError("not the result of a get")
-        request, value, revision = result[:3]
-        if not (
-            type(request) is type(revision) is int
-            and 0 <= request <= INTEGER_MAXIMUM
-            and 0 <= revision <= INTEGER_MAXIMUM
-            and (value is None or (type(value) is bytes and len(value) <= VALUE_BYTES_MAXIMUM))
-        ):
-            raise DecodeError("not the result of a get")
-        if len(result) == 3:
-            taken.append(GetResult(*result))
-        elif value is not None and type(result[3]) is bytes and len(result[3]) == NUMBERS.size:
-            taken.append(LongGetResult(*result[:4]))
-        else:
-            raise DecodeError("not the result of a get")
-    return ReadAnswer(applied_index, tuple(taken))
+def _numbers_of_key(value: object) -> bytes:
+    if type(value) is not bytes or len(value) != NUMBERS.size:
+        raise DecodeError("not the numbers of a key")
+    return value
+
+
+_short_result = record(wire.GetResult, value=or_none(stored_value))
+_long_result = record(wire.LongGetResult, value=stored_value, numbers=_numbers_of_key)
+
+
+def _get_result(value: object) -> wire.GetResult | wire.LongGetResult:
+    is_long = type(value) is tuple and len(value) > len(wire.GetResult._fields)
+    return _long_result(value) if is_long else _short_result(value)
 
 
 def _word(value: object) -> str:
@@ -322,8 +200,16 @@ _IN_BOTH_DIRECTIONS: dict[int, Row[wire.Part | wire.PartsArrived]] = {
 
 REQUESTS: dict[int, Row[wire.Request]] = {
     20: row(wire.Hello),
-    21: (Write, _write),
-    22: (Read, _read),
+    21: row(
+        wire.Write,
+        process=identifier,
+        commands=array_of(bytes_up_to(COMMAND_BYTES_MAXIMUM), COMMANDS_PER_REQUEST_MAXIMUM),
+    ),
+    22: row(
+        wire.Read,
+        stale=boolean,
+        gets=array_of(record(wire.GetRequest, key=key), COMMANDS_PER_REQUEST_MAXIMUM),
+    ),
     24: row(wire.Status),
     25: row(wire.ChallengeRequest),
     26: (wire.Admin, _admin),
@@ -364,7 +250,11 @@ REQUESTS: dict[int, Row[wire.Request]] = {
 
 ANSWERS: dict[int, Row[wire.Answer]] = {
     40: row(wire.HelloAnswer, process=identifier, leader=_leader_hint, is_open=boolean),
-    41: (WriteAnswer, _written),
+    41: row(
+        wire.WriteAnswer,
+        client_id=identifier,
+        results=array_of(record(wire.WriteResult, outcome=_outcome), COMMANDS_PER_REQUEST_MAXIMUM),
+    ),
     42: row(
         wire.WriteRefused,
         client_id=identifier,
@@ -372,7 +262,7 @@ ANSWERS: dict[int, Row[wire.Answer]] = {
         leader=_leader_hint,
         sequences=_numbers,
     ),
-    43: (ReadAnswer, _read_answer),
+    43: row(wire.ReadAnswer, results=array_of(_get_result, COMMANDS_PER_REQUEST_MAXIMUM)),
     45: row(
         wire.RequestRefused,
         requests=_numbers,

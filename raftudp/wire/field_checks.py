@@ -6,7 +6,7 @@ from collections.abc import Callable
 from operator import call
 from typing import Any, TypeAlias, TypeVar
 
-from raftudp.encoding.fields import each, integer, octets
+from raftudp.encoding.fields import array, each, integer, octets
 from raftudp.errors import DecodeError
 from raftudp.limits import INTEGER_MAXIMUM
 
@@ -35,6 +35,12 @@ def record(kind: type[RecordT], /, **checks: Check[object]) -> Check[RecordT]:
         return kind(*fields)
 
     return decode
+
+
+def complete(kind: type[RecordT], /, **checks: Check[object]) -> Check[RecordT]:
+    """A `record` that must also have the fields with a default."""
+    decode, count = record(kind, **checks), len(vars(kind)["_fields"])
+    return lambda value: decode(array(value[:count], count))
 
 
 def row(

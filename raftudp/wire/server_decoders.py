@@ -1,8 +1,6 @@
 """Decoders for messages between servers.
 
 They check the number, types and ranges of all fields, and raise `DecodeError` if anything is wrong.
-AppendEntries and its response are nearly all of the traffic, so their checks are written without
-function calls.
 """
 
 from __future__ import annotations
@@ -27,6 +25,7 @@ from raftudp.wire.field_checks import (
     Row,
     array_of,
     bytes_up_to,
+    complete,
     in_range,
     or_empty,
     or_none,
@@ -35,41 +34,15 @@ from raftudp.wire.field_checks import (
 )
 
 
-def _append_entries(fields: tuple[object, ...]) -> AppendEntries:
-    if len(fields) < 6:
-        raise DecodeError("not an AppendEntries")
-    term, round_, previous_log_index, previous_log_term, leader_commit, entries = fields[:6]
-    if not (
-        type(term) is int
-        and type(round_) is int
-        and type(previous_log_index) is int
-        and type(previous_log_term) is int
-        and type(leader_commit) is int
-        and 0 <= term <= INTEGER_MAXIMUM
-        and 0 <= round_ <= INTEGER_MAXIMUM
-        and 0 <= previous_log_index <= INTEGER_MAXIMUM
-        and 0 <= previous_log_term <= INTEGER_MAXIMUM
-        and 0 <= leader_commit <= INTEGER_MAXIMUM
-    ):
-        raise DecodeError("not an AppendEntries")
-    taken = entries_from(entries)
-    if previous_log_index + len(taken) > INTEGER_MAXIMUM:
+def _append_entries(message: AppendEntries) -> AppendEntries:
+    if message.previous_log_index + len(message.entries) > INTEGER_MAXIMUM:
         raise DecodeError("the index of an entry is too large")
-    terms = [previous_log_term, *[entry[0] for entry in taken]]
+    terms = [message.previous_log_term, *[entry.term for entry in message.entries]]
     if terms != sorted(terms):
         raise DecodeError("the terms of the entries decrease")
-    if terms[-1] > term:
+    if terms[-1] > message.term:
         raise DecodeError("an entry has a later term than the leader")
-    return AppendEntries(term, round_, previous_log_index, previous_log_term, leader_commit, taken)
-
-
-def _append_entries_response(fields: tuple[object, ...]) -> AppendEntriesResponse:
-    if len(fields) < 9 or type(fields[2]) is not bool:
-        raise DecodeError("not an AppendEntriesResponse")
-    for number in fields[:2] + fields[3:9]:
-        if type(number) is not int or not 0 <= number <= INTEGER_MAXIMUM:
-            raise DecodeError("not an AppendEntriesResponse")
-    return record(AppendEntriesResponse, success=boolean)(fields)
+    return message
 
 
 def _discovery_response(response: messages.DiscoveryResponse) -> messages.DiscoveryResponse:
@@ -106,7 +79,7 @@ _piece_count = in_range(0, SNAPSHOT_PIECES_MAXIMUM)
 _piece_number = in_range(0, SNAPSHOT_PIECES_MAXIMUM - 1)
 
 MESSAGES: dict[int, Row[Message]] = {
-    1: (AppendEntries, _append_entries),
+    1: row(AppendEntries, _append_entries, entries=entries_from),
     3: row(messages.RequestVote),
     4: row(messages.RequestVoteResponse, vote_granted=boolean),
     5: row(messages.RequestPreVote),
@@ -162,6 +135,6 @@ MESSAGES: dict[int, Row[Message]] = {
         piece_bytes=in_range(1, DATAGRAM_BYTES_MAXIMUM),
         runs=array_of(in_range(0, ENTRY_PIECES_MAXIMUM), 2 * ENTRY_RUNS_MAXIMUM),
     ),
-    120: (AppendEntriesResponse, _append_entries_response),
+    120: (AppendEntriesResponse, complete(AppendEntriesResponse, success=boolean)),
 }
 """By type code. Fields that a row does not name are integers. Codes 2 and 18 are reserved."""

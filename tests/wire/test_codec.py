@@ -219,7 +219,7 @@ def test_reads_and_results_can_grow():
     """They have decoders of their own, which the random messages above may not reach."""
     assert decode_request(cbor.encode((22, False, ((1, b"k", 0),), 0))) == (False, ((1, b"k"),))
     assert decode_answer(cbor.encode((41, ID, ((1, 0, 2, b""),), 0))) == (ID, ((1, 0, 2),))
-    with pytest.raises(DecodeError, match="not a Read"):
+    with pytest.raises(DecodeError, match="not an array"):
         decode_request(cbor.encode((22, False)))
 
 
