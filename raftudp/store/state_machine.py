@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import chain
 from typing import Any, Final, assert_never
@@ -91,11 +91,12 @@ class ReplicatedState:
         self.last_applied = 0
         self.is_applying = False
         """Whether the next command has begun, and has not ended."""
-        self._level = 0
-        """The log's feature level."""
+        self.level = 0
+        """The feature level of the entries that were applied."""
         self._decode = decode
-        self._store = KeyValueStore(history_limits)
-        self.keyspace = KeyspaceExecutor(self._store)
+        self.store = KeyValueStore(history_limits)
+        """The keys. Others only read them. `swap` replaces this object."""
+        self.keyspace = KeyspaceExecutor(self.store)
         self._sessions = Sessions()
         self.own_machine = OwnMachine(machine)
         """The user's own state machine."""
@@ -115,7 +116,7 @@ class ReplicatedState:
     def apply_part(self, index: int, term: int, data: bytes) -> None:
         """Apply a part of a large command that continues in the next entry (COMMAND_PART)."""
         self._advance(index)
-        self._parts.add(term, data, self._level)
+        self._parts.add(term, data, self.level)
 
     def apply_puts(
         self, entries: list[Any], position: int, kind: int, applied: list[CommandKey] | None = None
@@ -126,13 +127,13 @@ class ReplicatedState:
         An entry is a tuple of its term, its kind and its bytes. `kind` is that of whole commands.
         Their keys are appended to `applied`. Each has the outcome DONE.
         """
-        is_frozen = self._store.unfrozen_records is None
+        is_frozen = self.store.unfrozen_records is None
         if APPLIER is None or is_frozen or self._parts.term or self._sessions.call_results:
             return 0  # the native module would not drop results of calls
         count = APPLIER.apply(
             self._sessions,
-            self._store,
-            self._store.revisions.offset if self._store.counts_versions else -1,
+            self.store,
+            self.store.revisions.offset if self.store.counts_versions else -1,
             SESSION_OUTSTANDING_MAXIMUM,
             SESSION_RESULTS_MAXIMUM,
             entries,
@@ -142,7 +143,7 @@ class ReplicatedState:
             applied,
         )
         if count:
-            self._store.changed_at = self.last_applied = self.last_applied + count
+            self.store.changed_at = self.last_applied = self.last_applied + count
         return count
 
     def apply_command(self, index: int, term: int, data: bytes) -> tuple[Command | None, Result]:
@@ -163,8 +164,8 @@ class ReplicatedState:
         assert index == self.last_applied + 1, "entries are applied in order, each once"
         command, size_bytes = None, len(data)
         try:
-            if self._level < FLOOR or self._parts.term:
-                command, size_bytes = self._parts.command(term, data, self._level, self._decode)
+            if self.level < FLOOR or self._parts.term:
+                command, size_bytes = self._parts.command(term, data, self.level, self._decode)
             elif size_bytes <= COMMAND_BYTES_MAXIMUM:
                 command = self._decode(data)
         except DecodeError:
@@ -192,36 +193,31 @@ class ReplicatedState:
     @property
     def is_half_applied(self) -> bool:
         """Whether the next command has made some of its changes."""
-        return self._store.changed_at > self.last_applied
+        return self.store.changed_at > self.last_applied
 
     def apply_other(self, index: int, term: int) -> None:  # noqa: ARG002  # like its siblings
         """Apply an entry that does not concern the store."""
         self._advance(index)
         self._parts = CommandParts()
 
-    @property
-    def level(self) -> int:
-        """The feature level of the entries that were applied."""
-        return self._level
-
     def apply_level(self, index: int, level: int) -> None:
         """Apply an entry that raises the log's feature level."""
         self._advance(index)
         self._parts = CommandParts()
-        raise_level(self._store, index, self._level, level)
-        self._level = max(self._level, level)
+        raise_level(self.store, index, self.level, level)
+        self.level = max(self.level, level)
 
     @property
     def revision(self) -> int:
         """The revision that the answer to a read names."""
-        return self._store.revision if self._level >= FLOOR else self.last_applied
+        return self.store.revision if self.level >= FLOOR else self.last_applied
 
     def revision_at(self, index: int) -> int:
         """The revision that names the keys as they were at this log index. It is never above the
         current one. Below the floor it is the index itself.
         """
-        store = self._store
-        if self._level < FLOOR:
+        store = self.store
+        if self.level < FLOOR:
             return index
         return store.revisions.of_index(min(index, store.changed_at))
 
@@ -235,21 +231,36 @@ class ReplicatedState:
         command = self._decode(data)
         return command[:3], command[4]
 
+    def new_puts(self, commands: Sequence[bytes]) -> list[CommandKey] | None:
+        """The keys of these commands, if all are ordinary puts of one session, all differ, and none
+        has a result. Otherwise, and without the native module, None.
+        """
+        if APPLIER is None:
+            return None
+        keys = [*filter(None, map(APPLIER.key_of, commands))]
+        if len({key[:2] for key in keys}) != 1:
+            return None
+        sequences = {sequence for _, _, sequence in keys}
+        session = self._sessions.by_client.get(keys[0][0])
+        are_new = session is None or session.results.keys().isdisjoint(sequences)
+        return keys if are_new and len(sequences) == len(commands) else None
+
     @property
     def keys_count(self) -> int:
         """The number of keys."""
-        return len(self._store)
+        return self.store.records.key_count
 
     @property
     def size_bytes(self) -> int:
         """The total size of all keys and values."""
-        return self._store.size_bytes
+        return self.store.size_bytes
 
     @property
     def memory_bytes(self) -> int:
         """An estimate of the memory that the keys and values take."""
-        store = self._store
-        return store.size_bytes + KEY_MEMORY_BYTES * (len(store) + len(store.shared_leases.times))
+        store = self.store
+        count = store.records.key_count + store.shared_leases.times.records.key_count
+        return store.size_bytes + KEY_MEMORY_BYTES * count
 
     def growth_of(self, operation: Operation) -> int:
         """By how much `memory_bytes` would grow if the operation was applied now. Negative if it
@@ -269,23 +280,18 @@ class ReplicatedState:
         return self.keyspace.work_of(operation) if is_keyspace_operation(operation) else CHANGE_WORK
 
     @property
-    def store(self) -> KeyValueStore:
-        """The keys, for reading."""
-        return self._store
-
-    @property
     def history(self) -> ChangeHistory:
         """The latest changes of keys."""
-        return self._store.history
+        return self.store.history
 
     @property
     def leases(self) -> Leases:
         """The keys that have a time to live."""
-        return self._store.leases
+        return self.store.leases
 
     def get(self, key: bytes) -> Item | None:
         """Return the item of `key`, or None if it is absent."""
-        return self._store.get(key)
+        return self.store.get(key)
 
     def save_machine(self) -> bytes | None:
         """The state of the user's own state machine, and the results that are kept. None if the log
@@ -315,12 +321,12 @@ class ReplicatedState:
         digest.add_sessions(session.frozen(client_id) for client_id, session in self._sessions)
         for content in self._machine_slices():
             digest.add(content)
-        digest.add(self._store.all_records())
+        digest.add(self.store.all_records())
         digest.add(self.leases.all_records())
-        digest.add(SharedLeasesSlice(*self._store.shared_leases.times.all_records()[1:]))
-        digest.add(RevisionsSlice(self._store.revisions, self._store.changed_at))
+        digest.add(SharedLeasesSlice(*self.store.shared_leases.times.all_records()[1:]))
+        digest.add(RevisionsSlice(self.store.revisions, self.store.changed_at))
         digest.add(self._parts_slice())
-        return digest.finish(self.last_applied, self._level)
+        return digest.finish(self.last_applied, self.level)
 
     def freeze(self) -> FrozenState:
         """Freeze the current state, so that it can be read in slices while commands are applied.
@@ -330,12 +336,12 @@ class ReplicatedState:
         """
         assert not self.is_applying, "the state is between two indexes"
         return FrozenState(
-            self._store,
+            self.store,
             self._sessions,
             self._machine_slices(),
             self._parts_slice(),
             index=self.last_applied,
-            level=self._level,
+            level=self.level,
         )
 
     def _machine_slices(self) -> Iterator[MachineSlice | CallResultsSlice]:
@@ -360,13 +366,13 @@ class ReplicatedState:
             case CallResultsSlice():
                 self._sessions.load_call_results(loaded)
             case RecordsSlice():
-                self._store.load(loaded)
+                self.store.load(loaded)
             case LeasesSlice():
                 self.leases.load(loaded)
             case SharedLeasesSlice():
-                self._store.shared_leases.times.load(LeasesSlice(0, *loaded))
+                self.store.shared_leases.times.load(LeasesSlice(0, *loaded))
             case RevisionsSlice():
-                self._store.revisions, self._store.changed_at = loaded
+                self.store.revisions, self.store.changed_at = loaded
             case PartsSlice():
                 self._parts = CommandParts(*loaded)
             case _:
@@ -377,18 +383,18 @@ class ReplicatedState:
         frozen, and `level` the log's feature level there.
         """
         assert self.last_applied == 0
-        has_versions = self._store.counts_versions = format_at(level).has_versions
-        self._store.finish_loading(self._store.changed_at if has_versions else index)
+        has_versions = self.store.counts_versions = format_at(level).has_versions
+        self.store.finish_loading(self.store.changed_at if has_versions else index)
         self.own_machine.finish_loading()
-        self.last_applied, self._level = index, level
+        self.last_applied, self.level = index, level
 
     def swap(self, other: ReplicatedState) -> None:
         """Swap the complete state with `other`, in constant time. Neither may be frozen."""
-        assert not self._store.is_frozen and not other._store.is_frozen
+        assert not self.store.is_frozen and not other.store.is_frozen
         self.last_applied, other.last_applied = other.last_applied, self.last_applied
         self.is_applying, other.is_applying = other.is_applying, self.is_applying
-        self._level, other._level = other._level, self._level
-        self._store, other._store = other._store, self._store
+        self.level, other.level = other.level, self.level
+        self.store, other.store = other.store, self.store
         self.keyspace, other.keyspace = other.keyspace, self.keyspace
         self.own_machine, other.own_machine = other.own_machine, self.own_machine
         self._sessions, other._sessions = other._sessions, self._sessions
@@ -400,7 +406,7 @@ class ReplicatedState:
         Used when this state machine is no longer needed. Freeing a million keys at once would block
         the event loop for longer than a heartbeat.
         """
-        return self._sessions.free_some() or self._store.free_some()
+        return self._sessions.free_some() or self.store.free_some()
 
     def _advance(self, index: int) -> None:
         assert index == self.last_applied + 1, "entries are applied in order, each once"
@@ -435,7 +441,7 @@ class ReplicatedState:
         operation = command.operation
         if type(operation) is OpenSession:
             return self._sessions.open(command.client_id, index)
-        if self._level < level_of(operation):
+        if self.level < level_of(operation):
             return Result(Outcome.INVALID, index)  # as in versions that don't know the operation
         if type(operation) is UseMachine or type(operation) is CompareMachines:
             self._apply_for_machine(operation, index)

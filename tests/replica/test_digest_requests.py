@@ -57,7 +57,7 @@ def test_replicas_have_the_same_digest_at_one_index(scene: Scene, ahead: int) ->
 def test_a_replica_that_differs_has_another_digest(scene: Scene) -> None:
     """One of its keys has another value."""
     node = scene.replicas.follower()
-    node.replica._state_machine._store.put(b"key-07", b"wrong", 9)
+    node.replica._state_machine.store.put(b"key-07", b"wrong", 9)
     index = scene.leader.replica.last_applied
     scene.ask_all(index)
     assert len(scene.digests(index)) == 2

@@ -59,12 +59,12 @@ class KeyValueStore:
         """
 
     def __len__(self) -> int:
-        return len(self.records)
+        return self.records.key_count
 
     @property
     def size_bytes(self) -> int:
         """The total size of all keys and values, without storage overhead."""
-        count = len(self.records) + self._leftovers.unvisited_keys
+        count = self.records.key_count + self._leftovers.unvisited_keys
         return self.records.size_bytes - REVISION_BYTES * count - self.long_heads_bytes
 
     @property

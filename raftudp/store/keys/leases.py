@@ -39,7 +39,7 @@ class Leases:
         self._frozen: FrozenKeys | None = None
 
     def __len__(self) -> int:
-        return len(self.records)
+        return self.records.key_count
 
     def get(self, key: bytes) -> Lease | None:
         """The time to live of a key, or None if it has none."""
@@ -55,7 +55,7 @@ class Leases:
 
     def end(self, key: bytes) -> None:
         """The key was deleted, or written without a time to live."""
-        if not len(self.records):
+        if not self.records.key_count:
             return
         if self._frozen is not None:
             self._frozen.save_before_change(key)

@@ -29,7 +29,7 @@ _MERGE_KEYS_MAXIMUM: Final = BLOCK_KEYS_MAXIMUM // 8
 class OrderedRecords:
     """A map from bytes to bytes. Finding a key takes one bisection. Ranges are sorted when read."""
 
-    __slots__ = ("_length", "blocks", "lower_bounds", "size_bytes")
+    __slots__ = ("blocks", "key_count", "lower_bounds", "size_bytes")
 
     def __init__(self) -> None:
         self.blocks: list[dict[bytes, bytes]] = [untracked({})]
@@ -40,12 +40,12 @@ class OrderedRecords:
         """The lowest key that belongs into each block. A key is in the last block whose entry is
         not above it.
         """
-        self._length = 0
+        self.key_count = 0
         self.size_bytes = 0
         """The total size of all keys and records."""
 
     def __len__(self) -> int:
-        return self._length
+        return self.key_count
 
     def get(self, key: bytes) -> bytes | None:
         """Return the record of `key`, or None if it is absent."""
@@ -71,7 +71,7 @@ class OrderedRecords:
 
         `size_bytes` is the size of the key and its record.
         """
-        self._length += 1
+        self.key_count += 1
         self.size_bytes += size_bytes
         if len(self.blocks[position]) > BLOCK_KEYS_MAXIMUM:
             self._split(position)
@@ -82,7 +82,7 @@ class OrderedRecords:
         block = self.blocks[position]
         record = block.pop(key, None)
         if record is not None:
-            self._length -= 1
+            self.key_count -= 1
             self.size_bytes -= len(key) + len(record)
             if len(block) <= _MERGE_KEYS_MAXIMUM and len(self.blocks) > 1:
                 self._merge(max(position, 1))
@@ -100,7 +100,7 @@ class OrderedRecords:
             end = taken + _HALF - len(block)
             block.update(zip(keys[taken:end], records[taken:end], strict=True))
             taken = min(end, len(keys))
-        self._length += len(keys)
+        self.key_count += len(keys)
         self.size_bytes += sum(map(len, keys)) + sum(map(len, records))
 
     def keys_from(self, key: bytes, *, inclusive: bool) -> Iterator[bytes]:
@@ -152,7 +152,7 @@ class OrderedRecords:
     def count_roughly(self, start: bytes, end: bytes) -> int:
         """An upper limit of that number. No key is visited."""
         first, last = self._positions(start, end)
-        return min(self._length, (last + 1 - first) * BLOCK_KEYS_MAXIMUM)
+        return min(self.key_count, (last + 1 - first) * BLOCK_KEYS_MAXIMUM)
 
     def cut(self, start: bytes, end: bytes) -> OrderedRecords:
         """Remove these keys and return them. Only the keys of the first and last block are visited.
@@ -168,8 +168,8 @@ class OrderedRecords:
             inside = {key: block.pop(key) for key in _inside(block, start, end)}
             taken.blocks[edge - first] = untracked(inside)
         del self.blocks[first + 1 : last], self.lower_bounds[first + 1 : last]
-        taken._length = sum(map(len, taken.blocks))
-        self._length -= taken._length
+        taken.key_count = sum(map(len, taken.blocks))
+        self.key_count -= taken.key_count
         self._drop_empty(first + 1, first)
         taken._drop_empty(last - first, 0)
         return taken
@@ -178,7 +178,7 @@ class OrderedRecords:
         """A copy that shares the blocks. Neither may change a block, but each can replace one."""
         copy = OrderedRecords()
         copy.blocks, copy.lower_bounds = self.blocks[:], self.lower_bounds[:]
-        copy._length = self._length
+        copy.key_count = self.key_count
         return copy
 
     def _positions(self, start: bytes, end: bytes) -> tuple[int, int]:
@@ -245,7 +245,7 @@ class OrderedRecords:
         assert len(self.blocks) == len(self.lower_bounds)
         assert self.lower_bounds[0] == b""
         assert all(lower < upper for lower, upper in pairwise(self.lower_bounds))
-        assert self._length == sum(map(len, self.blocks))
+        assert self.key_count == sum(map(len, self.blocks))
         assert self.size_bytes == sum(
             len(key) + len(record) for block in self.blocks for key, record in block.items()
         )
