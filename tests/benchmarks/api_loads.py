@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 import time
-from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from itertools import cycle
@@ -16,7 +16,7 @@ import uvloop
 from raftudp.etcd.messages import pb
 from raftudp.limits import ETCD_OPERATIONS_MAXIMUM
 from tests.benchmarks.etcd_members import etcd_generator
-from tests.benchmarks.measuring import AbsentError, processor_s
+from tests.benchmarks.measuring import AbsentError, children_s, processor_s
 from tests.benchmarks.sides import TIMEOUT_S, output_of
 from tests.benchmarks.stress.grpc_client import Call, CallError, Connection, connect, encoded
 
@@ -24,7 +24,9 @@ T = TypeVar("T")
 
 VALUE = b"v" * 64
 KEYS = 10_000
-READERS = 64
+CALLERS = 64
+OBJECT = b"v" * 2_000
+"""About the size of a pod, as Kubernetes stores it."""
 WARM_UP_S = 0.2
 WATCHES, WATCH_STREAMS = 1_000, 10
 LARGE_VALUE = b"v" * 100_000
@@ -54,6 +56,7 @@ class Result(NamedTuple):
     rate_per_s: float
     server_s: float
     replicas_s: float
+    generator_s: float
 
     @property
     def total_s(self) -> float:
@@ -67,16 +70,16 @@ class Meter:
         self._target = target
         self._start = self._read()
 
-    def _read(self) -> tuple[float, float, float]:
-        target = self._target
-        return time.monotonic(), processor_s(target.servers), processor_s(target.replicas)
+    def _read(self) -> tuple[float, ...]:
+        used_s = map(processor_s, (self._target.servers, self._target.replicas))
+        return time.monotonic(), *used_s, time.process_time() + children_s()
 
     def result(self, calls: int) -> Result:
         if not calls:
             raise AbsentError("no call was answered in time: give more --seconds")
         readings = zip(self._start, self._read(), strict=True)
-        took_s, server_s, replicas_s = (end - start for start, end in readings)
-        return Result(calls / took_s, server_s / calls, replicas_s / calls)
+        took_s, *used_s = (end - start for start, end in readings)
+        return Result(calls / took_s, *(each / calls for each in used_s))
 
 
 class Generated:
@@ -147,29 +150,67 @@ def fill(target: Target, keys: int) -> None:
         target.keys = keys
 
 
-def read_keys(target: Target, seconds: float) -> Result:
-    """Each reader has a connection. No two read the same key at the same time."""
-    requests = cycle([pb.RangeRequest(key=key(number)) for number in range(KEYS)])
+def _by_callers(
+    target: Target, seconds: float, call: Callable[[int, Connection], Awaitable[bool]]
+) -> Result:
+    """Each caller has a number and a connection. `call` returns whether it counts."""
 
-    async def read(connection: Connection, until_s: float) -> int:
+    async def repeat(number: int, connection: Connection, until_s: float) -> int:
         calls = 0
         while time.monotonic() < until_s:
-            response = await connection.ask("KV/Range", next(requests))
-            assert response.count == 1
-            calls += 1
+            calls += await call(number, connection)
         return calls
 
-    async def read_for(connections: Sequence[Connection], duration_s: float) -> int:
+    async def call_for(connections: Sequence[Connection], duration_s: float) -> int:
         until_s = time.monotonic() + duration_s
-        return sum(await asyncio.gather(*(read(each, until_s) for each in connections)))
+        return sum(await asyncio.gather(*(repeat(*one, until_s) for one in enumerate(connections))))
 
     async def load() -> Result:
-        async with _connections(target, READERS) as connections:
-            await read_for(connections, WARM_UP_S)
+        async with _connections(target, CALLERS) as connections:
+            await call_for(connections, WARM_UP_S)
             meter = Meter(target)
-            return meter.result(await read_for(connections, seconds))
+            return meter.result(await call_for(connections, seconds))
 
     return run(load())
+
+
+def read_keys(target: Target, seconds: float) -> Result:
+    """No two callers read the same key at the same time."""
+    requests = cycle([pb.RangeRequest(key=key(number)) for number in range(KEYS)])
+
+    async def read(_number: int, connection: Connection) -> bool:
+        response = await connection.ask("KV/Range", next(requests))
+        assert response.count == 1
+        return True
+
+    return _by_callers(target, seconds, read)
+
+
+def kubernetes_update(name: bytes, revision: int, value: bytes) -> Any:
+    """Write the key if it still has this revision, or else read it."""
+    return pb.TxnRequest(
+        compare=[{"key": name, "target": "MOD", "result": "EQUAL", "mod_revision": revision}],
+        success=[{"request_put": {"key": name, "value": value}}],
+        failure=[{"request_range": {"key": name}}],
+    )
+
+
+def update_objects(target: Target, seconds: float) -> Result:
+    """Each caller has its own key. Only its first comparison, in the warm-up, may fail."""
+    names = [b"/registry/pods/default/pod-%02d" % number for number in range(CALLERS)]
+    requests = [kubernetes_update(name, 0, OBJECT) for name in names]
+
+    async def update(number: int, connection: Connection) -> bool:
+        response = await connection.ask("KV/Txn", requests[number])
+        comparison = requests[number].compare[0]
+        if response.succeeded:
+            comparison.mod_revision = response.header.revision
+        else:
+            assert comparison.mod_revision == 0
+            comparison.mod_revision = response.responses[0].response_range.kvs[0].mod_revision
+        return response.succeeded
+
+    return _by_callers(target, seconds, update)
 
 
 class WatchStream:

@@ -1,4 +1,4 @@
-"""Counts the rows of one way to the cluster. `table.measure` runs it, in a process of its own."""
+"""Counts rows of the table. `table.measure` runs it, in a process of its own."""
 
 from __future__ import annotations
 
@@ -44,12 +44,14 @@ def _count_row(
 def main(rows: list[tuple[str, str, int]], *, has_disks: bool, libraries: bool) -> None:
     gc.disable()
     install()
-    from tests.calls import client_loads, programs  # after `install`
+    from tests.calls import client_loads, programs, server_loads  # after `install`
 
     loads = {
         "Client": client_loads.blocking_load,
         "AsyncClient": client_loads.async_load,
         "AsyncClients": partial(client_loads.async_load, shares_client=False),
+        "etcd": partial(server_loads.server_load, server_loads.EtcdCaller),
+        "gateway": partial(server_loads.server_load, server_loads.GatewayCaller),
     }
     cluster = programs.Cluster(has_disks=has_disks)
     counted = []

@@ -17,7 +17,8 @@ from raftudp.marker.file_marker import FileMarker
 from raftudp.network.udp import UdpSocket
 from raftudp.runtime import replica_process
 from raftudp.runtime.configuration import configuration_from
-from raftudp.serving.access.token_file import create_token_file, read_token_file
+from raftudp.serving.access.management import add_token, rights_from
+from raftudp.serving.access.token_file import create_token_file
 from raftudp.serving.running import Api, serve
 from raftudp.serving.server_log import ServerLog
 from raftudp.serving.settings import ServerSettings
@@ -33,6 +34,7 @@ KEYS = [f"key-{number:02}" for number in range(64)]
 """One for each caller."""
 LIST_LENGTH = 10
 WATCHED = "watched"
+TOKEN_NAME = "load"
 
 
 class LocalSocket(socket.socket):
@@ -40,6 +42,9 @@ class LocalSocket(socket.socket):
 
     def getsockname(self) -> tuple[str, int]:
         return HOST, 1
+
+    def setsockopt(self, *_: object) -> None:
+        pass
 
     def accept(self) -> tuple[socket.socket, tuple[str, int]]:
         return LocalSocket(fileno=super().accept()[0].detach()), (HOST, 2)
@@ -52,7 +57,6 @@ class Cluster:
         KEY_FILE.write_text(KeyRing.generate_text(os.urandom(32)))
         KEY_FILE.chmod(0o600)
         create_token_file(TOKEN_FILE)
-        self.token = read_token_file(TOKEN_FILE)[0]
         UdpSocket.route_bytes = lambda *_: ETHERNET_BYTES
         sockets = [UdpSocket(HOST, 0, is_server=True) for _ in REPLICAS]
         sockets.sort(key=lambda one: str(one.local_address))  # clients sort addresses
@@ -75,6 +79,7 @@ class Cluster:
         create_cluster(servers, FileMarker(Path("marker")), self.helper)
         if self.helper.status()[0].answer.role != "leader":
             self.helper.transfer(REPLICAS[0])
+        self.token = add_token(self.helper, TOKEN_NAME, rights_from([""], [""], []))
         for key in KEYS:
             keys = [key, *(f"{key}/{number}" for number in range(LIST_LENGTH))]
             self.helper.transact(put=dict.fromkeys(keys, VALUE))
@@ -104,7 +109,7 @@ class Cluster:
             listener.bind(str(SOCKET_FILE))
             serving = serve(settings, api, listener, ServerLog("json", "info"), on_start)
             thread = _start("front", partial(asyncio.run, serving))
-            time.sleep(0.3)
+            time.sleep(0.05)
             yield
             stops[0]()
             thread.join()

@@ -36,6 +36,8 @@ _real_poll = select.poll
 class Thread:
     """Replaces `threading.Thread`."""
 
+    name = "scheduled"
+
     def __init__(self, target: Callable[[], object] | None = None, **_: object) -> None:
         self._target = target
         self.program = ""
@@ -184,6 +186,7 @@ def install() -> None:
     """There is no way back."""
     os.sched_setaffinity(0, [random.choice([*os.sched_getaffinity(0)])])  # see `run_next`
     threading.Thread, threading.Condition, queue.SimpleQueue = Thread, Condition, SimpleQueue
+    threading.current_thread = lambda: scheduler.threads[0]
     select.poll, selectors.DefaultSelector = Poll, Selector
     time.sleep = lambda seconds: scheduler.wait(bool, seconds)
     time.clock_gettime_ns = time.monotonic_ns = time.thread_time_ns = lambda *_: scheduler.now_ns

@@ -12,7 +12,13 @@ from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 PAGE = Path(__file__).with_name("COUNTS.md")
-WAYS = {"Client": (1,), "AsyncClient": (1, 64), "AsyncClients": (64,)}
+WAYS = {
+    "Client": (1,),
+    "AsyncClient": (1, 64),
+    "AsyncClients": (64,),
+    "etcd": (1, 64),
+    "gateway": (1, 64),
+}
 """With the numbers of callers."""
 OPERATIONS = ("put", "get", "list", "transaction", "watch")
 PROGRAMS = {
