@@ -50,6 +50,7 @@ class Flight:
         "_probe_serial",
         "_quiet_since_us",
         "_serial",
+        "may_have_losses",
         "path",
     )
 
@@ -61,6 +62,8 @@ class Flight:
         self._serial = 0
         self._arrived_serial = 0
         """The highest serial number that is known to have arrived."""
+        self.may_have_losses = False
+        """False if no datagram in flight was overtaken, so that `take_overtaken` has no work."""
         self._quiet_since_us = 0
         """The latest time when a datagram was sent or acknowledged, or a timeout passed."""
         self._probe_key, self._probe_serial = -1, 0
@@ -124,6 +127,7 @@ class Flight:
         elif timed is not None:
             timed.measures_base = measures_base  # they arrived together, so it met no queue either
         self._arrived_serial = max(self._arrived_serial, latest_serial)
+        self.may_have_losses = self.overtaken_deadline_us() != NEVER
         self._quiet_since_us = now_us
         self.path.arrived(count, size_bytes, timed, now_us)
         return count
@@ -192,10 +196,11 @@ class Flight:
         begin, end = self._divide_at(keys.start), self._divide_at(keys.stop)
         runs, in_order = self._by_key[begin:end], self._in_order
         del self._by_key[begin:end]
-        for run in runs:
-            del in_order[
-                0 if in_order[0] is run else bisect_left(in_order, run.serial, key=_SERIAL)
-            ]
+        if runs == in_order[: len(runs)]:
+            del in_order[: len(runs)]
+        else:
+            for run in runs:
+                del in_order[bisect_left(in_order, run.serial, key=_SERIAL)]
         return runs
 
     def _divide_at(self, key: int) -> int:

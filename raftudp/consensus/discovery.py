@@ -33,7 +33,9 @@ def is_due(state: State, now_us: int) -> bool:
         return False
     # Call `may_take_part` first, because it can end the check. Others accept this server's new
     # address only after that.
-    is_asking = not rollback_detection.may_take_part(state, now_us)
+    is_asking = state.rollback_check is not None and not rollback_detection.may_take_part(
+        state, now_us
+    )
     return is_asking or state.leader is None or state.has_wrong_address
 
 

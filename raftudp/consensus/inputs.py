@@ -172,7 +172,7 @@ class LogCompacted(NamedTuple):
     index: Index  # type: ignore[assignment]  # hides tuple.index
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class EntriesPersisted:
     """The log is durable up to `index`. Only then does a leader count itself.
 

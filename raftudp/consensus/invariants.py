@@ -6,14 +6,15 @@ members, but not with the log. Invariants *between* servers are checked by the s
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from dataclasses import dataclass
 
 from raftudp.consensus.state import NEVER, State
 from raftudp.consensus.vocabulary import Cluster, Index, Role, ServerId, Term
 from raftudp.limits import LEARNERS_MAXIMUM, REORDER_BYTES_MAXIMUM
 
 
-class BeforeStep(NamedTuple):
+@dataclass(slots=True)
+class BeforeStep:
     """Values that a step may only change in certain ways."""
 
     cluster: Cluster | None

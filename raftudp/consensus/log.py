@@ -37,6 +37,16 @@ def entry_bytes(entry: Entry) -> int:
     return ENTRY_OVERHEAD_BYTES + 48
 
 
+def entry_sizes(entries: Sequence[Entry]) -> list[int]:
+    """`entry_bytes` of each entry."""
+    return [
+        len(data) + ENTRY_OVERHEAD_BYTES
+        if type(data := entry.data) is bytes
+        else entry_bytes(entry)
+        for entry in entries
+    ]
+
+
 class Log:
     """The entries after a base. Everything up to the base is committed and applied."""
 
@@ -55,6 +65,7 @@ class Log:
         "membership",
         "membership_index",
         "membership_term",
+        "size_bytes",
         "skips",
     )
 
@@ -76,6 +87,8 @@ class Log:
         """The total size of all entries up to each one (`entry_bytes`). The first value is for the
         base.
         """
+        self.size_bytes = 0
+        """The total size of the entries (`entry_bytes`)."""
         self._memberships: list[tuple[Index, Term, Membership]] = []
         self._openings: list[tuple[Index, Cluster]] = []
         self._levels: list[tuple[Index, int]] = []
@@ -98,11 +111,6 @@ class Log:
     def __len__(self) -> int:
         """The number of entries."""
         return len(self._entries)
-
-    @property
-    def size_bytes(self) -> int:
-        """The total size of the entries (`entry_bytes`)."""
-        return self._ends[-1] - self._ends[0]
 
     def bytes_between(self, first: Index, last: Index) -> int:
         """The size of the entries from `first` to `last`, both included. The log must
@@ -285,9 +293,10 @@ class Log:
         return self.base.membership_index, self.base.membership_term, self.base.membership
 
     def _cache_end(self) -> None:
-        """Cache the last term, the level and the latest membership, because every step needs
-        them.
+        """Cache the size, the last term, the level and the latest membership, because every step
+        needs them.
         """
+        self.size_bytes = self._ends[-1] - self._ends[0]
         base = self.base
         self.last_term = self._entries[-1].term if self._entries else base.term
         self.level = self._levels[-1][1] if self._levels else base.level

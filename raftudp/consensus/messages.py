@@ -105,17 +105,8 @@ def acceptance(
     term: Term, round_: int, match_index: Index, machine: int, level: int
 ) -> AppendEntriesResponse:
     """The answer that the follower's log matches the leader's up to `match_index`."""
-    return AppendEntriesResponse(
-        term,
-        round_,
-        success=True,
-        match_index=match_index,
-        rejected_index=0,
-        hint_index=0,
-        hint_term=0,
-        level=level,
-        machine=machine,
-    )
+    no_rejection = (0, 0, 0)
+    return AppendEntriesResponse(term, round_, True, match_index, *no_rejection, level, machine)
 
 
 def rejection(

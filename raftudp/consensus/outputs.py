@@ -78,7 +78,7 @@ class Refusal(IntEnum):
     """A member does not run the leader's state machine, or an earlier version of it."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Proposal:
     """The result of a request with a token. For reads, see ReadGrant."""
 

@@ -19,11 +19,6 @@ ROUND_WAIT_US: Final = 3_000
 """A round that takes longer is late. Reads then no longer wait for it alone."""
 
 
-def refusal(state: State) -> Refusal | None:
-    """Why this leader can't accept a read now, or None if it can."""
-    return None if state.is_open else Refusal.NOT_OPEN
-
-
 def accept(state: State, token: Hashable) -> None:
     """Accept a read. It gets its index and round at the end of the step."""
     state.unindexed_reads.append(token)
@@ -33,7 +28,7 @@ def index(state: State) -> bool:
     """Assign index and round to new reads. Returns whether that round must be sent."""
     # A new leader has all committed entries, but does not know yet how far they reach. If A commits
     # x=1 and dies, the commit index of its successor can still be before x=1.
-    if not state.unindexed_reads or state.commit_index < state.first_index_of_term:
+    if state.commit_index < state.first_index_of_term:
         return False
     for token in state.unindexed_reads:
         # The next round, not the current one. Followers may have answered that one before they
@@ -61,7 +56,7 @@ def choose_followers(state: State, now_us: int) -> Collection[ServerId]:
         rtt_us = progress.rtt_us
         if progress.acknowledged_round == state.round and rtt_us and rtt_us < ROUND_WAIT_US:
             fast.append((rtt_us, member))
-    needed = quorum_size(state.membership) - 1
+    needed = quorum_size(state.log.membership) - 1
     if len(fast) < needed:
         return state.progress
     state.read_deadline_us = now_us + ROUND_WAIT_US
@@ -77,7 +72,7 @@ def answered_round(state: State) -> int:
         if not p.has_lost_data
     }
     rounds[state.identity] = state.round
-    return quorum_value(state.membership, rounds, absent=0)
+    return quorum_value(state.log.membership, rounds, absent=0)
 
 
 def confirmed(state: State) -> list[ReadGrant]:

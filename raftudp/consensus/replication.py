@@ -62,7 +62,8 @@ def append_from_leader(state: State, message: AppendEntries) -> AppendEntriesRes
     last = previous + len(entries)
     # Entries that the log has are kept: a late message must not cut off what a later one brought.
     known = max(0, min(len(entries), log.base.index - previous))
-    while known < len(entries) and log.matches(previous + known + 1, entries[known].term):
+    overlap = min(len(entries), log.last_index - previous)
+    while known < overlap and log.matches(previous + known + 1, entries[known].term):
         known += 1
     if known < len(entries):
         if previous + known < log.last_index:
@@ -86,7 +87,7 @@ def handle_append_entries(state: State, message: AppendEntries) -> AppendEntries
         if message.previous_log_index > last_index:
             buffer.keep(message)
         return answer
-    if buffer:
+    if buffer.size_bytes:
         while (waiting := buffer.pop(state.current_term, answer.match_index)) is not None:
             answer = append_from_leader(state, waiting)._replace(round=message.round)
             assert answer.success, "it follows on what was just verified, in the same term"
@@ -277,15 +278,13 @@ def advance_commit_index(state: State) -> bool:
     """Commit the entries that a quorum has, if the last one is of the leader's own term (figure 2,
     "Rules for Servers", leaders).
     """
-    if not state.may_commit:
-        return False
     state.may_commit = False
     match_indexes = {
         identity: p.match_index for identity, p in state.progress.items() if not p.has_lost_data
     }
     # The leader sends entries while it writes them, so its own log may be ahead of its disk.
     match_indexes[state.identity] = state.persisted_index
-    index = quorum_value(state.membership, match_indexes, absent=0)
+    index = quorum_value(state.log.membership, match_indexes, absent=0)
     # An entry of an earlier term can be overwritten although a quorum has it (figure 8).
     if index <= state.commit_index or index < state.first_index_of_term:
         return False
@@ -319,7 +318,7 @@ def flush(
         transfer = progress.entries
         if heartbeat:
             progress.probe_sent = False
-        if transfer.flight:
+        if transfer.flight.may_have_losses:
             transfer.find_losses(now_us)
             due_us = transfer.flight.overtaken_deadline_us()
             state.send_deadline_us = min(state.send_deadline_us, due_us)
@@ -329,10 +328,15 @@ def flush(
         if needed_index <= state.log.base.index:
             progress.compacted(state.log.base.index)
         messages: list[ToFollower] = []
-        if needed_index <= last_index and (not level or progress.can_read(level)):
+        if needed_index <= last_index and progress.can_read(level):
             messages = _entries_for(state, progress, built, now_us)
         if not messages and (
-            heartbeat or (asked and follower in asked) or _is_notice_due(state, progress, now_us)
+            heartbeat
+            or (asked and follower in asked)
+            or (
+                progress.sent_commit_index < commit_index
+                and _is_notice_due(state, progress, now_us)
+            )
         ):
             previous = progress.next_index - 1
             messages.append(_build(state, previous, previous, built))
@@ -361,7 +365,7 @@ def _is_notice_due(state: State, progress: Progress, now_us: int) -> bool:
     """
     is_idle = progress.match_index == state.log.last_index
     delay_us = state.configuration.commit_notice_us
-    if not is_idle or not delay_us or progress.sent_commit_index >= _commit_index_to_send(state):
+    if not is_idle or not delay_us:
         return False
     if progress.notice_us is None:
         progress.notice_us = now_us + delay_us

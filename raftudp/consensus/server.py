@@ -13,9 +13,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Hashable, Sequence
 from random import Random
-from typing import assert_never
+from typing import Any, assert_never
 
-from raftudp.congestion.runs import message_of, piece_of
+from raftudp.congestion.runs import Run, message_of, piece_of
 from raftudp.consensus import (
     discovery,
     election,
@@ -179,10 +179,12 @@ class Server:
         self._finish(now_us)
         if before.cluster != state.cluster:
             outputs.joined_cluster = state.cluster
-        if (before.current_term, before.voted_for) != (state.current_term, state.voted_for):
+        if before.current_term != state.current_term or before.voted_for != state.voted_for:
             outputs.hard_state = HardState(state.current_term, state.voted_for)
         outputs.truncate_after, outputs.first_index, outputs.entries = state.log.take_unwritten()
-        self._deliver_committed(outputs)
+        outputs.first_committed = state.delivered_index + 1
+        if state.commit_index != state.delivered_index:
+            self._deliver_committed(outputs)
         if state.configuration.machine:
             skipping.advance_decided_index(state)
             if skipping.has_applied_skipped(state):
@@ -281,14 +283,15 @@ class Server:
         for progress in state.progress.values():
             if progress.match_index > state.persisted_index:
                 return True
-        return len(state.membership.members) == 1
+        return len(state.log.membership.members) == 1
 
     # ---- the log, for the runtime that compacts it
 
     @property
     def log_entries(self) -> int:
         """The number of entries in the log."""
-        return len(self._state.log)
+        log = self._state.log
+        return log.last_index - log.base.index
 
     @property
     def log_bytes(self) -> int:
@@ -342,7 +345,9 @@ class Server:
             return
         state = self._state
         sender = addressed.sender
-        message: Message = message_of(addressed.message)  # a run counts as its first piece here
+        content: Any = addressed.message
+        # A run counts as its first piece here.
+        message: Message = content.message if type(content) is Run else content
         if (
             sender not in state.joined_members
             and state.cluster is not None
@@ -356,7 +361,8 @@ class Server:
             if self._check_term(message.term, now_us) and state.role is Role.LEADER:
                 if replication.handle_response(state, sender, message, now_us):
                     self._send(sender, Evicted(state.current_term))
-                self._send_timeout_now(only_to=sender)
+                if state.transfer is not None:
+                    self._send_timeout_now(only_to=sender)
         elif isinstance(message, InstallSnapshot):
             self._on_install_snapshot(addressed, message, now_us)
         elif isinstance(message, PiecesReceived):
@@ -385,6 +391,8 @@ class Server:
             return False
         if state.cluster is None:
             return isinstance(message_of(message), ACCEPTED_WHILE_EMPTY)
+        if addressed.cluster == state.cluster:
+            return not isinstance(message, EpochNotice)
         return self._check_epoch(addressed, addressed.cluster)
 
     def _check_epoch(self, addressed: AddressedMessage, cluster: Cluster) -> bool:
@@ -396,7 +404,7 @@ class Server:
         state = self._state
         mine = state.cluster
         if mine is None or cluster == mine:
-            return mine is None or not isinstance(addressed.message, EpochNotice)
+            return True
         if cluster.cluster_id == mine.cluster_id:
             if isinstance(addressed.message, EpochNotice):
                 if cluster.epoch > mine.epoch:
@@ -501,18 +509,18 @@ class Server:
             return True
         return or_lower or term == state.current_term
 
-    def _join_if_empty(self, addressed: AddressedMessage, now_us: int) -> None:
+    def _join(self, addressed: AddressedMessage, now_us: int) -> None:
         """An empty server joins the cluster of a leader that addresses this instance."""
         assert addressed.cluster is not None
-        if self._state.cluster is None:
-            transitions.join_as_learner(self._state, addressed.cluster, now_us)
+        transitions.join_as_learner(self._state, addressed.cluster, now_us)
 
     def _on_append_entries(
         self, addressed: AddressedMessage, message: AppendEntries | EntryPiece, now_us: int
     ) -> None:
         """Pieces pass the same checks as a whole message, and reach the log only as one."""
         state, leader = self._state, addressed.sender
-        self._join_if_empty(addressed, now_us)
+        if state.cluster is None:
+            self._join(addressed, now_us)
         if not self._check_term(message.term, now_us):
             self._send(leader, replication.reject(state, message))
             return
@@ -548,7 +556,8 @@ class Server:
         self, addressed: AddressedMessage, message: InstallSnapshot, now_us: int
     ) -> None:
         state, leader = self._state, addressed.sender
-        self._join_if_empty(addressed, now_us)
+        if state.cluster is None:
+            self._join(addressed, now_us)
         if not self._check_term(message.term, now_us):
             self._send(leader, replication.reject_snapshot(state, message))
             return
@@ -659,12 +668,12 @@ class Server:
 
     def _handle_runtime_input(self, event: RuntimeInput, now_us: int) -> None:
         match event:
-            case CommandsProposed(token, commands):
-                self._propose(token, commands)
-            case ReadRequested(token):
-                self._read(token)
-            case EntriesPersisted(index, term):
-                state = self._state
+            case CommandsProposed():
+                self._propose(event.token, event.commands)
+            case ReadRequested():
+                self._read(event.token)
+            case EntriesPersisted():
+                state, index, term = self._state, event.index, event.term
                 # The report comes late. Another leader may have replaced that entry meanwhile, and
                 # then the entry that is now at this index may not be durable.
                 if (
@@ -793,13 +802,11 @@ class Server:
     def _read(self, token: Hashable) -> None:
         state = self._state
         if state.role is not Role.LEADER:
-            refusal: Refusal | None = self._not_leader_refusal()
+            self._outputs.reads.append(ReadGrant(token, self._not_leader_refusal()))
+        elif not state.is_open:
+            self._outputs.reads.append(ReadGrant(token, Refusal.NOT_OPEN))
         else:
-            refusal = reading.refusal(state)
-        if refusal is None:
             reading.accept(state, token)
-        else:
-            self._outputs.reads.append(ReadGrant(token, refusal))
 
     def _open(self, token: Hashable) -> None:
         state = self._state
@@ -973,20 +980,21 @@ class Server:
         """
         state = self._state
         if state.role is not Role.LEADER:
-            answer = snapshotting.respond(state)
-            if answer is not None:
+            if state.has_new_pieces and (answer := snapshotting.respond(state)) is not None:
                 self._send(*answer)
             return
-        replication.advance_commit_index(state)
+        if state.may_commit:
+            replication.advance_commit_index(state)
         if state.failed_index and skipping.may_decide(state):
             self._skip_failed()
         heartbeat = now_us >= state.heartbeat_deadline_us
         if heartbeat:
             self._update_membership(now_us)
         asked: Collection[ServerId] | None = None
-        if reading.index(state) or (state.waiting_reads and now_us >= state.read_deadline_us):
+        has_new_reads = state.unindexed_reads and reading.index(state)
+        if has_new_reads or (state.waiting_reads and now_us >= state.read_deadline_us):
             asked = reading.choose_followers(state, now_us)
-        if membership_change.needs_round(state):
+        if state.unconfirmed_answers and membership_change.needs_round(state):
             asked = state.progress
         for follower, message in replication.flush(state, heartbeat, asked, now_us):
             self._send(follower, message)
@@ -1031,12 +1039,11 @@ class Server:
 
     def _deliver_committed(self, outputs: Outputs) -> None:
         state = self._state
-        outputs.first_committed = state.delivered_index + 1
-        if state.commit_index == state.delivered_index:
-            return
         last = min(state.commit_index, state.delivered_index + COMMITTED_PER_STEP_MAXIMUM)
         outputs.committed = state.log.between(state.delivered_index + 1, last)
         for index, entry in enumerate(outputs.committed, outputs.first_committed):
+            if type(entry.data) is bytes:
+                continue  # a command or a NOOP
             if entry.kind is EntryKind.MEMBERSHIP:
                 assert isinstance(entry.data, Membership)
                 is_in_force = index == state.log.membership_index and state.is_caught_up

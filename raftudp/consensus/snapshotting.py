@@ -199,10 +199,9 @@ def handle_pieces(
 
 
 def respond(state: State) -> tuple[ServerId, PiecesReceived] | None:
-    """Return one answer to all pieces of this step."""
-    incoming, is_news = state.incoming, state.has_new_pieces
-    state.has_new_pieces = False
-    if not is_news or incoming is None or incoming.leader != state.leader:
+    """Return one answer to all pieces of this step. Call this if `has_new_pieces`."""
+    incoming, state.has_new_pieces = state.incoming, False
+    if incoming is None or incoming.leader != state.leader:
         return None
     fields = state.current_term, incoming.round, incoming.snapshot, incoming.received_below
     return incoming.leader, PiecesReceived(*fields, incoming.runs())

@@ -153,7 +153,7 @@ class MeteredCluster:
         records, decode = state.store.records, state._decode
         records.blocks = [untracked(block.copy()) for block in source.blocks]
         records.lower_bounds = source.lower_bounds.copy()
-        records._length, records.size_bytes = len(source), source.size_bytes
+        records.key_count, records.size_bytes = len(source), source.size_bytes
 
         def noting_decode(data: bytes) -> Command:
             command = decode(data)
