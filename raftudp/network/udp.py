@@ -378,11 +378,14 @@ class UdpSocket:
         """Send all datagrams in order. Consecutive datagrams of one size to one peer are sent in
         one call (GSO).
         """
-        if not self._gso_refused:
-            self._send_all(batch, self.has_gso)
-            return
-        for is_refused, some in groupby(batch, self._is_gso_refused):
-            self._send_all(list(some), self.has_gso and not is_refused)
+        if self._native is None:
+            self._send_rest(batch, self.has_gso)
+        elif self._gso_refused:
+            for is_refused, group in groupby(batch, self._is_gso_refused):
+                some, use_gso = list(group), self.has_gso and not is_refused
+                self._send_rest(some[self._send_natively(some, 0, use_gso) :], use_gso)
+        elif (position := self._native.send(batch, 0, self.has_gso)) < len(batch):
+            self._send_rest(batch[position:], self.has_gso)
 
     def _is_gso_refused(self, datagrams: Datagrams) -> bool:
         """Whether the kernel has refused GSO for this peer and size."""
@@ -390,11 +393,9 @@ class UdpSocket:
         size_bytes = data.segment_bytes if isinstance(data, Segments) else len(data)
         return size_bytes >= self._gso_refused.get(address, DATAGRAM_BYTES_RECEIVED_MAXIMUM)
 
-    def _send_all(self, batch: Sequence[Datagrams], use_gso: bool) -> None:
-        position = self._send_natively(batch, 0, use_gso)
-        if position == len(batch):
-            return
-        datagrams, position = split_segments(batch[position:]), 0
+    def _send_rest(self, batch: Sequence[Datagrams], use_gso: bool) -> None:
+        """Send what the native module has not sent."""
+        datagrams, position = split_segments(batch), 0
         while True:
             use_gso = use_gso and not self._gso_refused  # the kernel may just have refused it
             if (position := self._send_natively(datagrams, position, use_gso)) == len(datagrams):
@@ -522,8 +523,11 @@ class UdpSocket:
 
 def count_datagrams(batch: Sequence[Datagrams]) -> int:
     """How many datagrams a batch has on the network."""
-    joined = [content for content, _ in batch if type(content) is Segments]
-    return len(batch) + sum([(len(data) - 1) // size for data, size in joined])
+    count = len(batch)
+    for content, _ in batch:
+        if type(content) is Segments:
+            count += (len(content.data) - 1) // content.segment_bytes
+    return count
 
 
 def segments_length(datagrams: Sequence[Datagram], start: int) -> int:

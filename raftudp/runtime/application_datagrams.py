@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from raftudp.congestion.runs import Segments, datagram_count
+from raftudp.congestion.runs import datagram_count
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.limits import IDENTIFIER_BYTES
 from raftudp.network.udp import Datagrams, SocketAddress
@@ -47,9 +47,15 @@ class ApplicationDatagrams:
         for key_id, ring in rings.items():
             self._encryptors.setdefault(key_id, DatagramEncryptor(ring, self._process))
 
-    def is_from_application(self, content: bytes | Segments) -> bool:
-        """Whether a datagram names an application key. For segments, the first one decides."""
-        return (content if isinstance(content, bytes) else content.data)[KEY_ID] in self.key_ids
+    def split(self, datagrams: Sequence[Datagrams]) -> tuple[list[Datagrams], list[Datagrams]]:
+        """Those that name an application key, and the others. For segments, the first decides."""
+        own: list[Datagrams] = []
+        others: list[Datagrams] = []
+        for one in datagrams:
+            content = one[0]
+            key_id = (content if isinstance(content, bytes) else content.data)[KEY_ID]
+            (own if key_id in self.key_ids else others).append(one)
+        return own, others
 
     def decrypt(
         self, datagrams: Sequence[Datagrams]

@@ -6,10 +6,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from raftudp.compat.clients.figures import packed_figures
-from raftudp.congestion.runs import Run, datagram_count, split_segments
+from raftudp.congestion.runs import datagram_count, split_segments
 from raftudp.consensus.messages import AddressedMessage, DiscoveryMessage, EpochNotice, Message
 from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.diagnosis.path_figures import DATAGRAM_BYTES
@@ -17,9 +18,10 @@ from raftudp.limits import (
     DATAGRAM_BYTES_LOOPBACK,
     FIGURES_MAXIMUM,
     HEARD_MAXIMUM,
+    IDENTIFIER_BYTES,
     LARGE_DATAGRAM_BYTES,
 )
-from raftudp.network.addresses import AddressBook
+from raftudp.network.addresses import NAMES_MET_MAXIMUM, AddressBook
 from raftudp.network.paths import WORTHWHILE_BYTES, PathChange, Paths
 from raftudp.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
 from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest, UnversionedOrigin
@@ -31,15 +33,14 @@ from raftudp.wire.client_messages import (
     PROBE,
     AddressAnswer,
     AddressRequest,
+    Answer,
     DiagnosisAnswer,
     DiagnosisRequest,
     Figure,
     Heard,
     Part,
     PartsArrived,
-    Read,
     Request,
-    Write,
     probe_arrived,
 )
 from raftudp.wire.codec import (
@@ -58,6 +59,10 @@ from raftudp.wire.envelope import (
 
 HEARD_WITHIN_US: Final = 5_000_000
 """A diagnosis tells the size of datagrams only for peers that were heard within this time."""
+NOTE_INTERVAL_US: Final = 10_000
+"""A peer counts as heard once in this time, unless its process or its address changes."""
+_RECEIVER_NAME: Final = attrgetter("receiver.name")
+_ABOUT_TRANSPORT: Final = frozenset({AddressRequest, DiagnosisRequest, Part, PartsArrived})
 
 
 class Arrivals(NamedTuple):
@@ -85,6 +90,8 @@ class DatagramTransport:
         self.versions: Final = PeerVersions(self._send_request)
         self._translations: dict[str, Callable[[Message], Message] | None] = {}
         """By a peer's name: the one for its process that was heard last."""
+        self._noted: dict[str, object] = {}
+        """By a peer's name: the source and the time of the latest `_note_heard`."""
         self._has_path_news = False
         """Whether a peer has acknowledged a probe since the last `measure_paths`."""
         self._logged_bytes: dict[str, int] = {}
@@ -133,10 +140,7 @@ class DatagramTransport:
     def open_batch(self, datagrams: Sequence[Datagrams], now_us: int) -> Arrivals:
         """Decrypt and decode datagrams. Invalid ones are counted and get no answer."""
         arrivals = Arrivals([], [])
-        requests, mine = arrivals.requests, self.cluster
-        is_from_application = self._applications.is_from_application
-        if of_applications := [one for one in datagrams if is_from_application(one[0])]:
-            datagrams = [one for one in datagrams if not is_from_application(one[0])]
+        of_applications, datagrams = self._applications.split(datagrams)
         decrypted = decrypt_batch(self._decryptor, datagrams)
         if of_applications:
             decrypted += self._applications.decrypt(of_applications)
@@ -145,71 +149,89 @@ class DatagramTransport:
                 self.refused[opened] += 1
                 if opened == "unknown-key":
                     self._unknown_key_us = now_us
-                continue
-            _, sender, receiver, cluster, process, _, _, _, request = opened
-            if (
-                type(request) in (Write, Read)
-                and mine is not None
-                and cluster == mine
-                and receiver == ANY_SERVER
-            ):  # the most frequent datagrams
-                origin = (Origin if sender.name else UnversionedOrigin)(address, process)
-                requests.append(ReceivedRequest(origin, request, cluster))
-                self.received[type(request)] += 1
-                continue
-            self._open(opened, address, arrivals, now_us)
+            elif opened.kind is Kind.SERVER:
+                self._take_message(opened, address, arrivals, now_us)
+            elif opened.kind is Kind.REQUEST:
+                self._take_request(opened, address, arrivals, now_us)
+            elif opened.receiver.instance_id == self._process:
+                self._take_answer(opened, arrivals, now_us)
+            else:
+                self.refused["misaddressed"] += datagram_count(opened.message)[1]
         return arrivals
 
-    def _open(
+    def _take_message(
         self, opened: DecryptedDatagram, address: SocketAddress, arrivals: Arrivals, now_us: int
     ) -> None:
-        if opened.kind is Kind.ANSWER and opened.receiver.instance_id == self._process:
-            self._take_answer(opened, arrivals, now_us)
-            return
-        message = opened.message
+        """A server's message must be for this instance, or for any instance with its name."""
+        _, sender, receiver, cluster, process, _, _, _, message = opened
         message_class, count = datagram_count(message)
-        if not self._is_for_me(opened):
+        me = self._identity
+        if receiver not in (me, (me.name, ANY_INSTANCE)):
             self.refused["misaddressed"] += count
-            is_for_my_name = opened.receiver.name == self._identity.name
-            self.for_earlier_instances += count * (opened.kind is Kind.SERVER and is_for_my_name)
+            self.for_earlier_instances += count * (receiver.name == me.name)
             return
         if message is None:
             self.refused["malformed"] += 1
             return
-        if opened.kind is Kind.SERVER:
-            self.duplicate_processes.observe(opened.sender, opened.process, now_us)
-            addressed = AddressedMessage(opened.sender, opened.receiver, opened.cluster, message)
-            if opened.process in self.versions.accepted:
-                self._translations[opened.sender.name] = self.versions.accepted[opened.process]
-                arrivals.addressed_messages.append(addressed)
-            elif self._is_of_earlier_epoch(opened):  # the core only tells it of the recovery
-                arrivals.addressed_messages.append(addressed)
-            elif not self._hold(opened, addressed, address, now_us):
-                self.refused["misaddressed"] += count
-            if self.cluster is None or opened.cluster in (None, self.cluster):
-                if isinstance(message, DiscoveryMessage):
-                    self._addresses.add_if_unknown(opened.sender.name, message.address, now_us)
-                self._addresses.heard(opened.sender, address, now_us)
-                # The size must be known before it is needed, also by a follower that may soon lead.
-                self._peer_paths.note_sent(opened.sender.name, WORTHWHILE_BYTES)
-        else:
-            kind = Origin if opened.sender.name else UnversionedOrigin
-            origin = kind(address, opened.process)
-            if isinstance(message, AddressRequest):
-                known = self._addresses.numeric_address_of(message.server)
-                self.send_answers([AnswerTo(origin, AddressAnswer(message.request, known))])
-            elif isinstance(message, DiagnosisRequest) and not origin.is_application:
-                told = self._diagnose(message.request, now_us)
-                told = told if kind is Origin else packed_figures(told)
-                self.send_answers([AnswerTo(origin, told)])
-            elif type(message) is Part and message.transfer >= PROBE:
-                self.send_answers([AnswerTo(origin, probe_arrived(message))])
-            elif not (
-                isinstance(message, PartsArrived)
-                and self._client_paths.acknowledge(origin, message, now_us)
-            ):
-                arrivals.requests.append(ReceivedRequest(origin, message, opened.cluster))
         self.received[message_class] += count
+        addressed = AddressedMessage(sender, receiver, cluster, message)
+        if process in self.versions.accepted:
+            self._translations[sender.name] = self.versions.accepted[process]
+            arrivals.addressed_messages.append(addressed)
+        elif self._is_of_earlier_epoch(opened):  # the core only tells it of the recovery
+            arrivals.addressed_messages.append(addressed)
+        elif not self._hold(opened, addressed, address, now_us):
+            self.refused["misaddressed"] += count
+        source = (sender, process, address, cluster, now_us // NOTE_INTERVAL_US)
+        if source != self._noted.get(sender.name) or type(message) is DiscoveryMessage:
+            if len(self._noted) >= NAMES_MET_MAXIMUM:
+                self._noted.clear()
+            self._noted[sender.name] = source
+            self._note_heard(opened, address, now_us)
+
+    def _note_heard(self, opened: DecryptedDatagram, address: SocketAddress, now_us: int) -> None:
+        sender, message = opened.sender, opened.message
+        self.duplicate_processes.observe(sender, opened.process, now_us)
+        if self.cluster is None or opened.cluster in (None, self.cluster):
+            if isinstance(message, DiscoveryMessage):
+                self._addresses.add_if_unknown(sender.name, message.address, now_us)
+            self._addresses.heard(sender, address, now_us)
+            # The size must be known before it is needed, also by a follower that may soon lead.
+            self._peer_paths.note_sent(sender.name, WORTHWHILE_BYTES)
+
+    def _take_request(
+        self, opened: DecryptedDatagram, address: SocketAddress, arrivals: Arrivals, now_us: int
+    ) -> None:
+        _, sender, receiver, cluster, process, _, _, _, message = opened
+        message_class, count = datagram_count(message)
+        if (receiver != ANY_SERVER or cluster != self.cluster) and not self._is_for_me(opened):
+            self.refused["misaddressed"] += count
+            return
+        if message is None:
+            self.refused["malformed"] += 1
+            return
+        self.received[message_class] += count
+        origin = (Origin if sender.name else UnversionedOrigin)(address, process)
+        if not (type(message) in _ABOUT_TRANSPORT and self._handle_here(origin, message, now_us)):
+            arrivals.requests.append(ReceivedRequest(origin, message, cluster))
+
+    def _handle_here(self, origin: Origin, request: Request, now_us: int) -> bool:
+        """Returns False if the request is for the replica."""
+        answer: Answer
+        if isinstance(request, PartsArrived):
+            return self._client_paths.acknowledge(origin, request, now_us)
+        if isinstance(request, Part) and request.transfer >= PROBE:
+            answer = probe_arrived(request)
+        elif isinstance(request, AddressRequest):
+            known = self._addresses.numeric_address_of(request.server)
+            answer = AddressAnswer(request.request, known)
+        elif isinstance(request, DiagnosisRequest) and not origin.is_application:
+            told = self._diagnose(request.request, now_us)
+            answer = told if type(origin) is Origin else packed_figures(told)
+        else:
+            return False
+        self.send_answers([AnswerTo(origin, answer)])
+        return True
 
     def _hold(
         self,
@@ -250,20 +272,15 @@ class DatagramTransport:
         )
 
     def _is_for_me(self, opened: DecryptedDatagram) -> bool:
-        """Whether a datagram is for this instance, or for any instance with its name.
-
-        Requests of clients may name any server, but not another cluster. For a request with another
-        recovery epoch, the service sends a refusal.
+        """Whether a request is for this instance or any server, and names no other cluster. For
+        another recovery epoch, the service sends a refusal.
         """
         name, instance_id = opened.receiver
-        if opened.kind is Kind.ANSWER or instance_id not in (
-            self._identity.instance_id,
-            ANY_INSTANCE,
-        ):
-            return False
-        if opened.kind is Kind.SERVER:
-            return name == self._identity.name
-        return name in ("", self._identity.name) and self._is_of_my_cluster(opened)
+        return (
+            name in ("", self._identity.name)
+            and instance_id in (self._identity.instance_id, ANY_INSTANCE)
+            and self._is_of_my_cluster(opened)
+        )
 
     def _is_of_earlier_epoch(self, opened: DecryptedDatagram) -> bool:
         named, mine = opened.cluster, self.cluster
@@ -280,45 +297,37 @@ class DatagramTransport:
         dropped.
         """
         messages: list[tuple[tuple[SocketAddress, Route], Message]] = []
-        counted: list[tuple[SocketAddress, Message]] = []
-        for sender, receiver, cluster, message in addressed_messages:
+        kind = Kind.SERVER
+        for sender, receiver, cluster, message in sorted(addressed_messages, key=_RECEIVER_NAME):
+            message_class, count = datagram_count(message)
             address = self._addresses.address_of(receiver)
             if address is None:
-                self.without_address += datagram_count(message)[1]
+                self.without_address += count
                 continue
+            self.sent[message_class] += count
             translate = self._translations.get(receiver.name)
             sent = message if translate is None else translate(message)
-            messages.append(((address, (Kind.SERVER, sender, receiver, cluster)), sent))
-            counted.append((address, message))
-        self._count_sent(counted)
-        by_address: dict[SocketAddress, list[Datagrams]] = {}
-        for datagrams in encrypt_messages(self._encryptor, messages):
-            by_address.setdefault(datagrams[1], []).append(datagrams)
-        self._socket.send_batch([one for those in by_address.values() for one in those])
+            messages.append(((address, (kind, sender, receiver, cluster)), sent))
+        self._socket.send_batch(encrypt_messages(self._encryptor, messages))
 
     def send_answers(self, answers: Sequence[AnswerTo]) -> None:
         """Send answers to clients."""
-        self._count_sent(answers)
         datagrams = self._encrypt_answers(answers)
         self._socket.send_batch(datagrams)
+        for _, answer in answers:
+            message_class, count = datagram_count(answer)
+            self.sent[message_class] += count
         self._note_large_answers(answers, datagrams)
 
     def _encrypt_answers(self, answers: Sequence[AnswerTo]) -> list[Datagrams]:
         datagrams: list[Datagrams] = []
-        if to_applications := [one for one in answers if one.origin.is_application]:
+        if to_applications := [
+            one for one in answers if len(one.origin.process) > IDENTIFIER_BYTES
+        ]:
             answers = [one for one in answers if not one.origin.is_application]
             datagrams = self._applications.encrypt(self._identity, self.cluster, to_applications)
         datagrams += encrypt_answers(self._encryptor, self._identity, self.cluster, answers)
         return datagrams
-
-    def _count_sent(self, messages: Sequence[tuple[object, object]]) -> None:
-        sent = self.sent
-        for _, message in messages:
-            if type(message) is Run:
-                message_class, count = datagram_count(message)
-                sent[message_class] += count
-            else:
-                sent[type(message)] += 1
 
     # ---- the size of datagrams
 
