@@ -8,7 +8,8 @@ next one may succeed although data was lost.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Final, NamedTuple
+from dataclasses import dataclass, replace
+from typing import Final
 
 from raftudp.consensus.vocabulary import Cluster, HardState, Index, ServerId
 from raftudp.disk.files import ASIDE_PREFIX, Files
@@ -26,7 +27,8 @@ _NO_HARD_STATE: Final = HardState(0, None)
 _FIRST: Final = Place(1, 0)
 
 
-class LogState(NamedTuple):
+@dataclass(slots=True)
+class LogState:
     """The state of the log after the latest record. The header of the next segment contains it."""
 
     cluster: Cluster | None = None
@@ -76,7 +78,7 @@ class DiskLog:
 
         `tail`: the records after the latest of `snapshots`. `level`: the one in the manifest.
         """
-        self._identity, self._log_state, self._level = identity, log_state, level
+        self._identity, self._log_state, self._level = identity, replace(log_state), level
         self._last_index_before = dict(segments)
         self._snapshots = list(snapshots)
         self._roll(
@@ -110,11 +112,15 @@ class DiskLog:
         """Write a batch and make it durable. Only the first may install a snapshot, whose file must
         have its final name already.
         """
-        assert all(writing.installed is None for writing in writings[1:])
-        records = [record for writing in writings for record in writing.records]
-        size_bytes = sum(writing.size_bytes for writing in writings)
+        records: list[Record] = []
+        size_bytes, level, has_epoch = 0, 0, False
+        for writing in writings:
+            assert writing.installed is None or writing is writings[0]
+            records += writing.records
+            size_bytes += writing.size_bytes
+            level = max(level, writing.level)
+            has_epoch = has_epoch or writing.cluster is not None
         installed = writings[0].installed
-        level = max(writing.level for writing in writings)
         if level > self._level:
             self._raise_level(level)
         if installed is not None:
@@ -122,7 +128,7 @@ class DiskLog:
             # these entries: those that agree with the snapshot were acknowledged before, and are
             # written again here.
             self._roll(records, has_first_batch=True, covered=installed)
-        elif self._segment is not None and any(writing.cluster for writing in writings):
+        elif self._segment is not None and has_epoch:
             # A new recovery epoch must not appear without its first membership.
             self._roll(records, has_first_batch=True, covered=self._log_state.last_index)
         else:
@@ -164,14 +170,13 @@ class DiskLog:
 
     def _update_state(self, writing: Writing) -> None:
         assert self._segment is not None
-        before = self._log_state
-        self._log_state = LogState(
-            before.cluster if writing.cluster is None else writing.cluster,
-            before.hard_state if writing.hard_state is None else writing.hard_state,
-            before.last_index if writing.last_index is None else writing.last_index,
-            before.was_member or writing.names,
-            self._segment.place,
-        )
+        state = self._log_state
+        state.cluster = writing.cluster or state.cluster
+        state.hard_state = writing.hard_state or state.hard_state
+        if writing.last_index is not None:
+            state.last_index = writing.last_index
+        state.was_member |= writing.names
+        state.place = self._segment.place
 
     def _roll(
         self, tail: list[Record], *, has_first_batch: bool, covered: Index, room_for_bytes: int = 0
@@ -200,7 +205,7 @@ class DiskLog:
         self._segment = make_segment(self._files, header, ASIDE, for_large_batches=is_large)
         if tail:
             self._segment.append(tail)
-            self._log_state = log_state._replace(place=self._segment.place)
+            log_state.place = self._segment.place
         self._files.rename(ASIDE, segment_name(number))
         self._files.sync_names()
         write_manifest(self._files, Manifest(self._server, number, self._level))

@@ -68,7 +68,7 @@ class Segment:
     def fits(self, batch_bytes: int) -> bool:
         """Whether a batch of this size still fits."""
         free = self.header.size_bytes // SECTOR_BYTES - self._sector
-        return sectors_of(batch_bytes) <= free
+        return batch_bytes <= free * ROOM
 
     def append(self, records: list[Record]) -> None:
         """Write records as one batch and wait until they are durable. After an OSError it is

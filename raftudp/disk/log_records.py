@@ -23,11 +23,12 @@ import struct
 import zlib
 from bisect import bisect_right
 from collections.abc import Sequence
+from dataclasses import dataclass, field
 from enum import IntEnum
 from itertools import accumulate
 from typing import Final, NamedTuple
 
-from raftudp.consensus.log import entry_bytes
+from raftudp.consensus.log import entry_sizes
 from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.vocabulary import Cluster, Entry, HardState, Index, Membership, ServerId
 from raftudp.encoding import cbor
@@ -99,7 +100,8 @@ class Header(NamedTuple):
     """The position at which the previous segment ended."""
 
 
-class Writing(NamedTuple):
+@dataclass(slots=True)
+class Writing:
     """The encoded records of one step, and what they change in the next header."""
 
     records: list[Record]
@@ -111,11 +113,11 @@ class Writing(NamedTuple):
     """Whether a membership in the entries contains this instance."""
     level: int = 0
     """The highest feature level that the entries or the installed snapshot raise the log to."""
+    size_bytes: int = field(init=False)
+    """The size of all records."""
 
-    @property
-    def size_bytes(self) -> int:
-        """The size of all records."""
-        return sum(HEAD_BYTES + len(record.payload) for record in self.records)
+    def __post_init__(self) -> None:
+        self.size_bytes = sum([HEAD_BYTES + len(payload) for _, payload in self.records])
 
 
 # ---- bytes
@@ -208,7 +210,7 @@ def writing_of(outputs: Outputs, identity: ServerId) -> Writing:
 
 def entry_records(first: Index, entries: Sequence[Entry]) -> list[Record]:
     """Encode entries that start at an index, in as many records as necessary."""
-    ends = [0, *accumulate(map(entry_bytes, entries))]
+    ends = [0, *accumulate(entry_sizes(entries))]
     records, begin = [], 0
     while begin < len(entries):
         fitting = bisect_right(ends, ends[begin] + _ENTRIES_BYTES_MAXIMUM) - 1

@@ -198,9 +198,7 @@ def _read_state(
     if log_state.cluster is None:
         _start_empty(files, found, content)
         return
-    log_state = log_state._replace(
-        was_member=log_state.was_member or head.membership.is_filled_by(identity)
-    )
+    log_state.was_member |= head.membership.is_filled_by(identity)
     tail = [cut_record(index), *entry_records(index + 1, content.entries)]
     recovery.log.resume(identity, log_state, covered.items(), snapshots, tail, level=found.level)
     assert log_state.cluster is not None

@@ -12,6 +12,8 @@ zero, and a sector of zeros was never written.
 
 from __future__ import annotations
 
+import struct
+from itertools import chain
 from typing import Final
 
 from raftudp.limits import SECTOR_BYTES
@@ -21,6 +23,9 @@ CONTINUES: Final = 0x5C
 ROOM: Final = SECTOR_BYTES - 2
 """The bytes of data in one sector."""
 _ZERO: Final = bytes(SECTOR_BYTES)
+_BEGINS: Final = bytes([BEGINS])
+_CONTINUES: Final = bytes([CONTINUES])
+_PIECE: Final = struct.Struct(f"{ROOM}s")
 
 
 def sectors_of(length: int) -> int:
@@ -30,13 +35,14 @@ def sectors_of(length: int) -> int:
 
 def to_sectors(batch: bytes) -> bytes:
     """Convert a batch to sectors. The rest of the last sector is filled with zeros."""
-    edge, next_edge = bytes([BEGINS]), bytes([CONTINUES])
-    pieces: list[bytes] = []
-    for begin in range(0, len(batch), ROOM):
-        pieces += (edge, batch[begin : begin + ROOM], edge)
-        edge = next_edge
-    pieces[-2] = pieces[-2].ljust(ROOM, b"\0")
-    return b"".join(pieces)
+    if len(batch) <= ROOM:
+        return _BEGINS + batch.ljust(ROOM, b"\0") + _BEGINS
+    # The markers are between the pieces, so that Python takes no step for each sector.
+    last_at = (len(batch) - 1) // ROOM * ROOM
+    pieces = [*chain.from_iterable(_PIECE.iter_unpack(memoryview(batch)[ROOM:last_at]))]
+    pieces.append(batch[last_at:].ljust(ROOM, b"\0") + _CONTINUES)
+    pieces[0] = to_sectors(batch[:ROOM]) + _CONTINUES + pieces[0]
+    return (2 * _CONTINUES).join(pieces)
 
 
 class Sectors:

@@ -286,18 +286,14 @@ class DiskWriter:
         self._streams = 0
         self._snapshots = Worker("snapshot-writer", wake)
         self._writer = LogWorker(log, wake, writes_all=not may_block_loop)
+        self.write: Callable[[Writing], None] = self._writer.put
+        """Make this durable after all earlier writes. `take_durable` reports it."""
+        self.take_direct_write = self._writer.take_direct_write
+        """The write to a fast disk that the event loop must make now, if there is one."""
 
     def begin(self, identity: ServerId) -> None:
         """A new, empty instance starts."""
         self._writer.put(lambda: self._log.begin(identity))
-
-    def write(self, writing: Writing) -> None:
-        """Make this durable after all earlier writes. `take_durable` reports it."""
-        self._writer.put(writing)
-
-    def take_direct_write(self) -> Job | None:
-        """The write to a fast disk that the event loop must make now, if there is one."""
-        return self._writer.take_direct_write()
 
     def stream(self) -> SnapshotFileStream:
         """Start a new snapshot file."""
@@ -325,12 +321,10 @@ class DiskWriter:
         call raises StorageError.
         """
         self._writer.is_reported = False
-        for worker in (self._writer, self._snapshots):
-            failure = worker.failure
+        if (failure := self._writer.failure or self._snapshots.failure) is not None:
             if isinstance(failure, OSError):
                 raise self._error_of(failure) from failure
-            if failure is not None:
-                raise failure
+            raise failure
         durable = self._writer.durable
         news, self._reported = durable - self._reported, durable
         return news

@@ -19,6 +19,7 @@ import cbor2
 
 from raftudp.errors import DecodeError
 from raftudp.limits import CBOR_DEPTH_MAXIMUM
+from raftudp.native import encode_cbor
 
 
 def _reject(*_: object) -> NoReturn:
@@ -55,6 +56,8 @@ def encode(value: object) -> bytes:
 
     A NamedTuple is encoded as a tuple, and another object as the tuple of its `__match_args__`.
     """
+    if encode_cbor is not None and (encoded := encode_cbor(value)) is not None:
+        return encoded
     try:
         # without `default` it is a third faster, and only memberships need it
         return cbor2.dumps(value)

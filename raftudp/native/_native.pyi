@@ -5,6 +5,7 @@ from typing import Any, Final, final
 
 INTERFACE: Final[int]
 
+def encode_cbor(value: object, /) -> bytes | None: ...
 def encode_key_values(
     number: int, keys: tuple[bytes, ...], records: tuple[bytes, ...], /
 ) -> bytes: ...

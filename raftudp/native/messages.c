@@ -637,6 +637,15 @@ PyObject *encode_message(Codec *codec, PyObject *message)
     return finish(&writer, written);
 }
 
+/* encode_cbor(value) -> its bytes, or None if Python must encode it. */
+PyObject *encode_cbor(PyObject *Py_UNUSED(module), PyObject *value)
+{
+    Writer writer;
+    start_writer(&writer);
+    PyObject *encoded = finish(&writer, write_value(&writer, value, 0));
+    return encoded != NULL || PyErr_Occurred() ? encoded : Py_NewRef(Py_None);
+}
+
 PyObject *encode_piece(const Piece *piece, const char *data)
 {
     Writer writer; /* its first buffer has room for all heads */

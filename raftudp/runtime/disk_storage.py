@@ -5,11 +5,12 @@ the log, which another thread makes durable, and snapshots as files.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
 
 from raftudp.common.histogram import Histogram
-from raftudp.consensus.log import entry_bytes
+from raftudp.consensus.log import entry_sizes
 from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.vocabulary import Entry, Index, ServerId
 from raftudp.disk.data_directory import DataDirectory
@@ -37,14 +38,17 @@ class DiskStorage:
         self._identity = None if instance is None else instance.identity
         self._own: SnapshotFileStream | None = None
         self._arriving: SnapshotFileStream | None = None
-        self._snapshot_bytes = snapshot_bytes
-        """The size of the latest snapshot."""
         self._log_cost_bytes = 0 if instance is None else _cost_bytes(instance.state.entries)
         """The cost of reading all entries that were written since the start."""
-        self._cost_at_snapshot_bytes = 0
-        """The value of `_log_cost_bytes` when the latest snapshot was begun."""
         self._cost_at_own_bytes = 0
-        """The same for the snapshot that is being saved."""
+        """Its value when the snapshot that is being saved was begun."""
+        self._due_cost_bytes = 0
+        """Its value at which the next snapshot is due."""
+        self.is_due = False
+        """Whether the log after the latest snapshot has become so long that applying it at a start
+        takes long.
+        """
+        self._note_snapshot(snapshot_bytes, at_cost_bytes=0)
 
     def take_identity(self, identity: ServerId) -> None:
         """A new, empty instance starts."""
@@ -62,27 +66,26 @@ class DiskStorage:
             assert stream is not None
             stream.finish()
             self._writer.adopt(stream, installed.index)
-            self._snapshot_bytes = stream.given_bytes
-            self._cost_at_snapshot_bytes = self._log_cost_bytes
+            self._note_snapshot(stream.given_bytes, self._log_cost_bytes)
         self._log_cost_bytes += _cost_bytes(outputs.entries)
+        self.is_due = self._log_cost_bytes >= self._due_cost_bytes
         self._writer.write(writing_of(outputs, self._identity))
         return False
 
     def set_aside(self) -> None:
         """The instance has ended: set its files aside, after all earlier writes."""
-        self._snapshot_bytes = 0
-        self._cost_at_snapshot_bytes = self._log_cost_bytes
+        self._note_snapshot(0, self._log_cost_bytes)
         self._writer.set_aside()
 
     # ---- SnapshotFiles
 
-    @property
-    def is_due(self) -> bool:
-        """Whether the log after the latest snapshot has become so long that applying it at a start
-        takes long.
-        """
-        grown_bytes = self._log_cost_bytes - self._cost_at_snapshot_bytes
-        return grown_bytes >= max(SNAPSHOT_LOG_BYTES, self._snapshot_bytes // 4)
+    def _note_snapshot(self, size_bytes: int, at_cost_bytes: int) -> None:
+        self._due_cost_bytes = at_cost_bytes + self._log_bytes_after(size_bytes)
+        self.is_due = self._log_cost_bytes >= self._due_cost_bytes
+
+    def _log_bytes_after(self, snapshot_bytes: int, /) -> int:
+        """How far the log may grow after a snapshot of this size."""
+        return max(SNAPSHOT_LOG_BYTES, snapshot_bytes // 4)
 
     def begin_own(self) -> SnapshotFileStream:
         """Start to save a snapshot of this replica's own store."""
@@ -98,8 +101,7 @@ class DiskStorage:
         assert stream is not None
         stream.finish()
         self._writer.adopt(stream, index)
-        self._snapshot_bytes = stream.given_bytes
-        self._cost_at_snapshot_bytes = self._cost_at_own_bytes
+        self._note_snapshot(stream.given_bytes, self._cost_at_own_bytes)
 
     def begin_received(self) -> SnapshotFileStream:
         """Start to save a snapshot that a leader sends."""
@@ -108,13 +110,15 @@ class DiskStorage:
 
     # ---- for the event loop
 
-    def take_direct_write(self) -> Callable[[], None] | None:
-        """The write to a fast disk that the event loop must make now, if there is one."""
-        return self._writer.take_direct_write()
+    @cached_property
+    def take_direct_write(self) -> Callable[[], Callable[[], None] | None]:
+        """Returns the write to a fast disk that the event loop must make now, if there is one."""
+        return self._writer.take_direct_write
 
-    def take_durable(self) -> int:
-        """How many writes have become durable since the last call; raises StorageError."""
-        return self._writer.take_durable()
+    @cached_property
+    def take_durable(self) -> Callable[[], int]:
+        """Returns how many writes have become durable since the last call; raises StorageError."""
+        return self._writer.take_durable
 
     @property
     def latest_write_us(self) -> int:
@@ -174,4 +178,4 @@ def open_disk(
 
 
 def _cost_bytes(entries: Sequence[Entry]) -> int:
-    return sum(map(entry_bytes, entries)) + DISK_ENTRY_COST_BYTES * len(entries)
+    return sum(entry_sizes(entries)) + DISK_ENTRY_COST_BYTES * len(entries)

@@ -268,16 +268,13 @@ class SimulatedDiskStorage(DiskStorage):
         """Tell the writer which instance writes, then write."""
         self._process.pass_crash_point()
         self.writer.announced = (self._process.identity, outputs)
-        return super().write(outputs)
-
-    @property
-    def is_due(self) -> bool:
-        """Whether to save a snapshot: after much less data than in the product. Each one ends a
-        batch, so a very slow disk would never catch up with them.
-        """
+        is_durable = super().write(outputs)
         if self._process.environment.extra_sync_us.get(self._process.name):
-            return False
-        return self._log_cost_bytes - self._cost_at_snapshot_bytes >= SNAPSHOT_LOG_BYTES
+            self.is_due = False  # each snapshot ends a batch, so a slow disk would never catch up
+        return is_durable
+
+    def _log_bytes_after(self, _snapshot_bytes: int) -> int:
+        return SNAPSHOT_LOG_BYTES
 
 
 def open_disk(

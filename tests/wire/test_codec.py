@@ -216,7 +216,7 @@ def test_further_fields_are_ignored(
 
 
 def test_reads_and_results_can_grow():
-    """They have decoders of their own, which the random messages above may not reach."""
+    """The random messages above do not add fields to the elements of an array."""
     assert decode_request(cbor.encode((22, False, ((1, b"k", 0),), 0))) == (False, ((1, b"k"),))
     assert decode_answer(cbor.encode((41, ID, ((1, 0, 2, b""),), 0))) == (ID, ((1, 0, 2),))
     with pytest.raises(DecodeError, match="not an array"):

@@ -82,7 +82,7 @@ def _writing_without_cuts(outputs: Outputs, identity: ServerId) -> Writing:
     """Log entries that were truncated in memory stay on disk."""
     writing = writing_of(outputs, identity)
     kept = [record for record in writing.records if record.type is not RecordType.CUT]
-    return writing._replace(records=kept)
+    return replace(writing, records=kept)
 
 
 @bug("checksum-not-checked", ["durability"], script=part_schedules.changed_bit_on_a_disk)
