@@ -14,7 +14,7 @@ def test_an_update_keeps_the_other_sections(tmp_path: Path) -> None:
     page = tmp_path / "page"
     page.write_text(PAGE)
     for text in ("first b", "second b"):
-        update_results(page, {"B": text}, ["A", "B", "C", "D"], 0.0)
+        update_results(page, {"B": text}, ["A", "B", "C", "D"], 0.0, "Rounds: 1.")
     before, _, rest = page.read_text().partition("## B\n\nFrom a separate run of ")
     run, _, after = rest.partition("\n\nsecond b\n\n")
     assert before + after == PAGE

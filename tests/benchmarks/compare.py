@@ -26,7 +26,7 @@ from pathlib import Path
 from raftudp_shell.signals import ending_by_signals
 from tests.benchmarks import coordination, failover, growth, peers, start_up, values
 from tests.benchmarks.ethernet import enter_ethernet
-from tests.benchmarks.figures import ROOT, update_results, write_results
+from tests.benchmarks.figures import ROOT, runs_text, update_results, write_results
 from tests.benchmarks.measuring import AbsentError, tell
 from tests.benchmarks.sides import comparison_parser
 
@@ -41,7 +41,6 @@ QUICK = {"rounds": 1, "seconds": 0.5, "keys": 10_000}
 def parts(options: argparse.Namespace) -> dict[str, tuple[str, Callable[[], str]]]:
     """The title and the function of each section of the results, in their order."""
     quick, runs = options.quick, (options.rounds, options.seconds)
-    shorter_runs = options.rounds, 0.75 * options.seconds
     starts = 1 if quick else 5 * options.rounds
     kills = (3, 30) if quick else (50, 180)
     stores = [size for size in STORE_SIZES if size <= options.keys]
@@ -53,7 +52,7 @@ def parts(options: argparse.Namespace) -> dict[str, tuple[str, Callable[[], str]
     stress = ["watches", "nested", "--scale=0.1"] if quick else []
     return {
         "peers": ("Compared with other systems", lambda: peers.measure_systems(*runs)),
-        "values": ("Values of 64 bytes to 1 MB", lambda: values.measure(*shorter_runs)),
+        "values": ("Values of 64 bytes to 1 MB", lambda: values.measure(*runs)),
         "release": ("Compared with the release", lambda: peers.measure_release(*runs)),
         "programs": ("Used from Python programs", lambda: peers.measure_programs(*runs)),
         "coordination": ("Transactions, leases and watches", lambda: coordination.measure(*runs)),
@@ -135,6 +134,7 @@ def main() -> None:
 def measure(options: argparse.Namespace) -> list[str]:
     """Measure the selected parts. Returns those that failed."""
     sections, failed, load_before = {}, [], os.getloadavg()[0]
+    print(runs := runs_text(options.rounds, options.seconds), flush=True)
     for name, (title, run) in parts(options).items():
         if options.only and name not in options.only:
             continue
@@ -153,9 +153,9 @@ def measure(options: argparse.Namespace) -> list[str]:
         titles = {name: title for name, (title, _) in parts(options).items()}
         for name in failed:  # its earlier figures stay
             del sections[titles[name]]
-        update_results(options.results or RESULTS, sections, [*titles.values()], load_before)
+        update_results(options.results or RESULTS, sections, [*titles.values()], load_before, runs)
     elif file := options.results or (None if options.quick or options.only or failed else RESULTS):
-        write_results(file, sections, load_before)
+        write_results(file, sections, load_before, runs)
     return failed
 
 

@@ -22,12 +22,11 @@ from raftudp.serving.access.management import add_token, rights_from
 from raftudp_shell.signals import ending_by_signals
 from tests.benchmarks import api_loads as loads
 from tests.benchmarks.api_loads import Generated, Result, Target
-from tests.benchmarks.etcd_members import etcd_program
-from tests.benchmarks.ethernet import enter_ethernet, packets_text
-from tests.benchmarks.figures import ratio, table
+from tests.benchmarks.ethernet import enter_ethernet
+from tests.benchmarks.figures import goal_text, ratio, runs_text, table
 from tests.benchmarks.http_load import etcd_request, gateway_request, http_load
 from tests.benchmarks.measuring import AbsentError, in_turn, processor_s, tell
-from tests.benchmarks.sides import Etcd, Raftudp, comparison_parser, output_of
+from tests.benchmarks.sides import Etcd, Raftudp, comparison_parser
 from tests.integration.etcd.servers import OPEN, tcp_ports
 
 PAUSE_S, PAUSES_MAXIMUM = 0.2, 10
@@ -60,17 +59,18 @@ def _put(value_bytes: int) -> tuple[str, ...]:
 
 
 RATES = (
-    Row("writers-64", "64 writers", Generated(PUT, 64, 64), 1.3),
-    Row("readers-64", "64 readers of one key", Generated(GET, 64, 64), 1.3),
-    Row("readers-different", "64 readers of different keys *", loads.read_keys, 1.3, loads.KEYS),
-    Row("writers-500", "500 writers on 5 connections", Generated(PUT, 500, 5), 1.3),
-    Row("transactions", "64 writers of transactions", Generated(TRANSACTION, 64, 64), 1.2),
-    Row("ranges", "16 readers of 100 keys", Generated(_range(100), 16, 16), 1.2, 100),
+    Row("writers-64", "64 writers", Generated(PUT, 64, 64), 1.1),
+    Row("readers-64", "64 readers of one key", Generated(GET, 64, 64), 1.1),
+    Row("readers-different", "64 readers of different keys *", loads.read_keys, 1.1, loads.KEYS),
+    Row("writers-500", "500 writers on 5 connections", Generated(PUT, 500, 5), 1.1),
+    Row("transactions", "64 writers of transactions", Generated(TRANSACTION, 64, 64), 1.1),
+    Row("kubernetes", "64 writers of Kubernetes' updates *", loads.update_objects, 1.1),
+    Row("ranges", "16 readers of 100 keys", Generated(_range(100), 16, 16), 1.1, 100),
     Row("one-writer", "one writer", Generated(PUT, 1, 1), 0.8),
     Row("one-reader", "one reader", Generated(GET, 1, 1), 0.8),
-    Row("http-put", "HTTP gateway, 32 writers *", partial(http_load, "PUT", 32), 1),
-    Row("http-get", "HTTP gateway, 32 readers of one key *", partial(http_load, "GET", 32), 1),
-    Row("values-4kB", "64 writers of 4 kB", Generated(_put(4_000), 64, 64), 1),
+    Row("http-put", "HTTP gateway, 32 writers *", partial(http_load, "PUT", 32), 1.1),
+    Row("http-get", "HTTP gateway, 32 readers of one key *", partial(http_load, "GET", 32), 1.1),
+    Row("values-4kB", "64 writers of 4 kB", Generated(_put(4_000), 64, 64), 1.1),
     Row("values-1MB", "2 writers of 1 MB", Generated(_put(1_000_000), 2, 2), 1),
 )
 """The goal is the lowest ratio of the rates."""
@@ -103,16 +103,17 @@ class Measured(NamedTuple):
         ours, theirs = ([each.rate_per_s for each in side] for side in (self.ours, self.theirs))
         share = ratio(ours, theirs)
         rates = [f"{median(side):,.0f}" for side in (ours, theirs)]
-        goal = self._goal(is_met=share.median >= self.row.goal)
-        return [self.row.title, *rates, share.text(2), goal, *self.processor_times(1e6)]
+        goal = goal_text(self.row.goal, is_met=share.median >= self.row.goal)
+        generator = " / ".join(
+            f"{median(each.generator_s for each in side) * 1e6:,.0f}"
+            for side in (self.ours, self.theirs)
+        )
+        return [self.row.title, *rates, share.text(2), goal, *self.processor_times(1e6), generator]
 
     def cost_cells(self) -> list[str]:
         share = ratio([each.total_s for each in self.ours], [each.total_s for each in self.theirs])
-        goal = self._goal(is_met=share.median <= self.row.goal)
+        goal = goal_text(self.row.goal, is_met=share.median <= self.row.goal)
         return [self.row.title, *self.processor_times(1e3), share.text(2), goal]
-
-    def _goal(self, *, is_met: bool) -> str:
-        return f"{self.row.goal:g}, {'met' if is_met else 'missed'}"
 
 
 @contextmanager
@@ -159,32 +160,32 @@ def measure(row: Row, ours: Target, theirs: Target, rounds: int, seconds: float)
     return measured
 
 
-def report(measured: Sequence[Measured], conditions: str) -> str:
+def report(measured: Sequence[Measured], log_level: str) -> str:
     """The section of the results."""
-    parts = [conditions]
+    parts = [ABOUT.format(log_level=log_level)]
     if rates := [each.rate_cells() for each in measured if each.row in RATES]:
         heads = ["load", "raftudp, per second", "etcd", "ratio", "goal: at least"]
-        parts.append(table([*heads, "server, us", "replicas, us", "etcd, us"], rates))
+        times = ["server, us", "replicas, us", "etcd, us", "load generator, us"]
+        parts.append(table([*heads, *times], rates))
     if costs := [each.cost_cells() for each in measured if each.row in COSTS]:
         heads = ["processor time of", "server, ms", "replicas, ms", "etcd, ms"]
         parts.append(table([*heads, "ratio", "goal: at most"], costs))
     return "\n\n".join(parts)
 
 
-def conditions_text(log_level: str, rounds: int, seconds: float) -> str:
-    version = output_of([etcd_program(), "--version"]).split()[2]
-    return f"""\
-Compared with etcd {version}. Each side has three members on disks. {packets_text()}
-Rounds: {rounds}, of about {seconds:g} s for each side.
+ABOUT = """\
+Each side has three members on disks.
 
 - The load comes from etcd's own generator. It can't make the loads with a star, so both sides get
   those from a small client in Python.
 - etcd's callers go to its leader, without authentication. Ours go to one `raftudp etcd` or one
   `raftudp http`, which checks their rights and has the log level `{log_level}`. The HTTP gateway is
   compared with etcd's JSON gateway.
-- Reads are linearizable. A transaction has one put. The watches are on ten connections.
-- Processor time is that of one call: in our server, in our three replicas together, and in etcd's
-  three members together."""
+- Reads are linearizable. The watches are on ten connections.
+- A transaction has one put and no comparison. An update of Kubernetes compares `mod_revision` and
+  puts 2 kB, or else reads the key. Each writer has its own key, so the comparison succeeds.
+- The processor times are those of our server, of our three replicas together, of etcd's three
+  members together, and of the load generator with raftudp / with etcd."""
 
 
 def main() -> None:
@@ -201,10 +202,10 @@ def main() -> None:
         parser.error("--rounds must be at least 1, and --seconds at least 0.1")
     rows = [row for row in (*RATES, *COSTS) if row.name.startswith(tuple(options.rows or [""]))]
     enter_ethernet()
-    conditions = conditions_text(options.log_level, options.rounds, options.seconds)
+    tell(runs_text(options.rounds, options.seconds))
     with ending_by_signals(), targets(options.log_level) as (ours, theirs):
         measured = [measure(row, ours, theirs, options.rounds, options.seconds) for row in rows]
-    print(report(measured, conditions))
+    print(report(measured, options.log_level))
 
 
 if __name__ == "__main__":

@@ -16,7 +16,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftudp.benchmark.latencies import Latencies
+from tests.benchmarks.etcd_members import etcd_program
 from tests.benchmarks.ethernet import packets_text
+from tests.benchmarks.measuring import AbsentError
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 
@@ -81,6 +83,20 @@ def ratio(ours: Sequence[float], theirs: Sequence[float]) -> Spread:
     return Spread.of([our / their for our, their in zip(ours, theirs, strict=True)])
 
 
+def goal_text(goal: float, *, is_met: bool) -> str:
+    return f"{goal:g}, {'met' if is_met else 'missed'}"
+
+
+def runs_text(rounds: int, seconds: float) -> str:
+    """What all comparisons of one run have in common."""
+    text = f"Rounds: {rounds}, of about {seconds:g} s for each side. {packets_text()}"
+    try:
+        told = subprocess.check_output([etcd_program(), "--version"], text=True)
+    except AbsentError:
+        return text
+    return f"{text} etcd has version {told.split()[2]}."
+
+
 def table(heads: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     """A Markdown table with aligned columns."""
     lines = [heads, *rows]
@@ -94,24 +110,24 @@ def table(heads: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     return "\n".join([line(heads), ruler, *map(line, rows)])
 
 
-def write_results(path: Path, sections: Mapping[str, str], load_before: float) -> None:
+def write_results(path: Path, sections: Mapping[str, str], load_before: float, runs: str) -> None:
     """Replace the file with the sections of this run, by title. So it never mixes two commits.
 
-    `load_before` is the load average before the run.
+    `load_before` is the load average before the run. `runs` is from `runs_text`.
     """
     run = f"One run of `{_command()}`.\n\n{_circumstances(load_before)}"
     text = "".join(f"\n## {title}\n\n{body.strip()}\n" for title, body in sections.items())
-    method = METHOD.format(packets=packets_text())
+    method = METHOD.format(runs=runs)
     path.write_text(f"# Benchmark results\n\n{run}\n\n{method}{text}")
 
 
 def update_results(
-    path: Path, sections: Mapping[str, str], order: Sequence[str], load_before: float
+    path: Path, sections: Mapping[str, str], order: Sequence[str], load_before: float, runs: str
 ) -> None:
     """Replace or add only these sections. Each names its own run. `order` has all titles."""
     head, *rest = re.split(r"^## (.*)\n", path.read_text(), flags=re.MULTILINE)
     bodies = dict(zip(rest[::2], rest[1::2], strict=True))
-    run = f"From a separate run of `{_command()}`. {_circumstances(load_before)}"
+    run = f"From a separate run of `{_command()}`. {_circumstances(load_before)} {runs}"
     bodies |= {title: f"{run}\n\n{body}" for title, body in sections.items()}
     titles = [title for title in dict.fromkeys([*order, *bodies]) if title in bodies]
     text = "".join(f"\n## {title}\n\n{bodies[title].strip()}\n" for title in titles)
@@ -129,7 +145,8 @@ METHOD = """\
 and where the time goes.
 
 - If nothing else is said: three servers and the load generator on one machine, keys of 16 bytes,
-  values of 64 bytes, rates in operations per second. {packets}
+  values of 64 bytes, rates in operations per second.
+- {runs}
 - Absolute figures depend on the machine and on the other programs that ran. A ratio compares two
   sides that took turns within one run: it is the median of the rounds, with the lowest and the
   highest.

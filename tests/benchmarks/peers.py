@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftudp.errors import RaftudpError
-from tests.benchmarks.figures import Figure, Spread, ratio, table
+from tests.benchmarks.figures import Figure, Spread, goal_text, ratio, table
 from tests.benchmarks.measuring import AbsentError, in_turn, tell
 from tests.benchmarks.release import RELEASE, build_release
 from tests.benchmarks.sides import (
@@ -93,6 +93,8 @@ RATIOS = (
     *of_rates("writes, bare pipeline, in memory", MEMORY, BARE_MEMORY, TOGETHER),
     *of_rates("writes, bare pipeline, on disk", DISK, BARE_DISK, TOGETHER),
 )
+GOALS = {ALONE[0]: 1.2, ALONE[1]: 2.5, TOGETHER[0]: 3, READS[0]: 1.5, READS[1]: 2.2}
+"""The lowest ratios of our rates on disk to etcd's."""
 PROGRAM_RATIOS = tuple(
     Ratio(f"{load.kind}s with {style}, etcd", f"raftudp, {style}", f"etcd, {style}", load)
     for style in STYLES
@@ -149,7 +151,7 @@ def _measure(sides: Sides, ratios: Sequence[Ratio], rounds: int, seconds: float)
     for name, (make, _) in sides.items():
         side = make()
         try:
-            versions[side.version()] = None
+            versions |= dict.fromkeys(side.version().split(", "))
         except AbsentError as error:
             absent[name] = str(error)
         side.stop()
@@ -160,12 +162,10 @@ def _measure(sides: Sides, ratios: Sequence[Ratio], rounds: int, seconds: float)
                 with _noting(failed, f"{name}, {load}, round {number + 1}"):
                     figure = measured[name, load][number] = side.measure(load, seconds)
                     tell(f"round {number + 1} of {rounds}: {name}, {load}: {figure}")
-    peers = ", ".join(filter(None, versions)) or "no other system"
-    parts = [
-        f"{rounds} rounds of {seconds:g} s each; compared with {peers}.",
-        _ratios(ratios, measured),
-        _rates(measured),
-    ]
+    parts = [_ratios(ratios, measured), _rates(measured)]
+    # The top of the page has etcd's version.
+    if others := [each for each in versions if each and not each.startswith(ETCD)]:
+        parts.insert(0, f"With {', '.join(others)}.")
     lacking = [*(f"{name}: {why}" for name, why in absent.items()), *failed]
     if lacking:
         parts.append(f"Not measured: {'; '.join(lacking)}.")
@@ -184,12 +184,17 @@ def _ratios(ratios: Sequence[Ratio], measured: Measured) -> str:
     rows = []
     for each in ratios:
         ours, theirs = (measured.get((name, each.load), {}) for name in (each.ours, each.theirs))
-        text = "not measured"
+        text, verdict = "not measured", ""
         if both := ours.keys() & theirs.keys():
             figures = ([getattr(side[n], each.figure) for n in both] for side in (ours, theirs))
-            text = ratio(*figures).text(2)
-        rows.append([each.what, str(each.load), text])
-    return table(["raftudp compared with", "load", "ratio"], rows)
+            share = ratio(*figures)
+            text = share.text(2)
+            if each == Ratio(each.what, DISK, ETCD, each.load) and (goal := GOALS.get(each.load)):
+                verdict = goal_text(goal, is_met=share.median >= goal)
+        rows.append([each.what, str(each.load), text, verdict])
+    heads = ["raftudp compared with", "load", "ratio", "goal: at least"]
+    columns = len(heads) if any(row[-1] for row in rows) else -1
+    return table(heads[:columns], [row[:columns] for row in rows])
 
 
 def _rates(measured: Measured) -> str:

@@ -48,13 +48,13 @@ def _commands(rounds: int) -> str:
     }
     with LocalCluster() as cluster, ExitStack() as stack:
         cluster.client().put(KEY, "v" * 64)
-        etcd = stack.push(Etcd())
+        etcd, absent = stack.push(Etcd()), ""
         try:
-            peer = etcd.version()
+            etcd.version()
             etcd.start()
             commands["`etcdctl get KEY`"] = etcd.etcdctl("get", KEY)
         except AbsentError as error:
-            peer = f"etcd was not measured: {error}"
+            absent = f" etcd was not measured: {error}."
         settings = {
             "RAFTUDP_SERVERS": ",".join(cluster.addresses.values()),
             "RAFTUDP_KEY_FILE": str(cluster.key_file),
@@ -66,7 +66,7 @@ def _commands(rounds: int) -> str:
         [name, Spread.of(values).text(3), ratio(values, times_s[PYTHON]).text(1)]
         for name, values in times_s.items()
     ]
-    method = f"Whole processes with cached byte code, in turn. Rounds: {rounds}. {peer}."
+    method = f"Whole processes with cached byte code, in turn. Rounds: {rounds}.{absent}"
     return f"{method}\n\n{table(['command', 'processor time, s', 'ratio to Python'], rows)}"
 
 

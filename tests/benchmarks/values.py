@@ -16,8 +16,8 @@ from statistics import median
 from typing import NamedTuple
 
 from raftudp_shell.signals import ending_by_signals
-from tests.benchmarks.ethernet import enter_ethernet, packets_text
-from tests.benchmarks.figures import Figure, ratio, table
+from tests.benchmarks.ethernet import enter_ethernet
+from tests.benchmarks.figures import Figure, goal_text, ratio, runs_text, table
 from tests.benchmarks.measuring import AbsentError, in_turn, tell
 from tests.benchmarks.sides import EtcdWithGenerator, Load, Raftudp, comparison_parser
 
@@ -54,27 +54,26 @@ HEADS = ("load", "raftudp, per second", "etcd", "ratio", "goal: at least")
 TIME_HEADS = ("client, us", "leader, us", "each follower, us", "all, us", "etcd, all, us")
 
 ABOUT = """\
-{compared}Each side has three members on disks, with default settings. {packets}
-Rounds: {rounds}, of about {seconds:g} s for each side.
+Each side has three members on disks, with default settings.
 
 - One client has 64 operations at a time, or two with 1 MB. Ours is the Python client's session, and
   etcd gets its own load generator, which is written in Go.
 - Reads are linearizable, and all are for one key.
-- Processor time is that of one operation. `all` includes the client."""
+- The processor time `all` includes the client."""
 
 
 def measure(rounds: int, seconds: float, rows: Sequence[Row] = ROWS, *, etcd: bool = True) -> str:
     """The section of the results. Each round has new clusters. Raises AbsentError."""
-    compared = f"Compared with {EtcdWithGenerator().version()}. " if etcd else ""
+    if etcd:
+        EtcdWithGenerator().version()  # fails early if a program is missing
     figures: dict[tuple[str, Row], list[Figure]] = defaultdict(list)
     for number, name in in_turn(rounds, [OURS, THEIRS] if etcd else [OURS]):
         with Raftudp(on_disk=True) if name == OURS else EtcdWithGenerator() as side:
             for row in rows:
                 figures[name, row].append(figure := side.measure(row.load, seconds))
                 tell(f"round {number + 1} of {rounds}: {name}, {row.title}: {figure}")
-    about = ABOUT.format(compared=compared, packets=packets_text(), rounds=rounds, seconds=seconds)
     cells = [_cells(row, figures[OURS, row], figures[THEIRS, row]) for row in rows]
-    return f"{about}\n\n{table([*HEADS, *TIME_HEADS], cells)}"
+    return f"{ABOUT}\n\n{table([*HEADS, *TIME_HEADS], cells)}"
 
 
 def _cells(row: Row, ours: Sequence[Figure], theirs: Sequence[Figure]) -> list[str]:
@@ -82,10 +81,7 @@ def _cells(row: Row, ours: Sequence[Figure], theirs: Sequence[Figure]) -> list[s
     compared = ["", f"{row.goal:g}"]
     if theirs:
         share = ratio(our_rates, their_rates)
-        compared = [
-            share.text(2),
-            f"{row.goal:g}, {'met' if share.median >= row.goal else 'missed'}",
-        ]
+        compared = [share.text(2), goal_text(row.goal, is_met=share.median >= row.goal)]
     times_us = (
         [each.generator_us or 0 for each in ours],
         [each.leader_us or 0 for each in ours],
@@ -114,6 +110,7 @@ def main() -> None:
         parser.error("--rounds must be at least 1, and --seconds at least 0.1")
     rows = [row for row in ROWS if row.name.startswith(tuple(options.rows or [""]))]
     enter_ethernet()
+    tell(runs_text(options.rounds, options.seconds))
     with ending_by_signals():
         print(measure(options.rounds, options.seconds, rows, etcd=not options.without_etcd))
 

@@ -23,9 +23,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.benchmarks.etcd_members import etcd_program
+from tests.benchmarks.ethernet import enter_ethernet
 from tests.benchmarks.figures import table
 from tests.benchmarks.measuring import AbsentError, parser_for, tell
-from tests.benchmarks.sides import output_of
 from tests.benchmarks.stress import history, leases, long_commands, overload
 from tests.benchmarks.stress.systems import SYSTEMS, System
 from tests.benchmarks.stress.trial import Trial
@@ -160,7 +160,7 @@ def measure(
     if "etcd" in systems:
         try:
             etcd_program("etcdctl")
-            etcd = f"; {output_of([etcd_program(), '--version']).splitlines()[0]}"
+            etcd_program()
         except AbsentError as error:
             etcd = f". etcd was not measured, because {error}"
             systems = [system for system in systems if system != "etcd"]
@@ -196,6 +196,7 @@ def main() -> None:
     for number in (signal.SIGTERM, signal.SIGHUP):  # asyncio swallows most other exceptions
         signal.signal(number, signal.default_int_handler)
     try:
+        enter_ethernet()
         print(measure(names, options.system or [*SYSTEMS], scales, options.limit, options.keep))
     except AbsentError as error:
         sys.exit(f"not measured: {error}")

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 
+from tests.benchmarks.ethernet import HOST_VARIABLE
 from tests.integration.replicas import ROOT
 
 
@@ -12,7 +14,10 @@ def test_resumed_watches_are_confirmed() -> None:
     """The benchmark's own gRPC client writes and watches, and each row is in the table."""
     command = [sys.executable, "-m", "tests.benchmarks.stress", "watches", "python-watches"]
     command += ["--system=raftudp", "--scale=0.02", "--limit=60"]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True)
+    settings = {**os.environ, HOST_VARIABLE: "127.0.0.1"}
+    done = subprocess.run(
+        command, cwd=ROOT, env=settings, capture_output=True, text=True, check=True
+    )
     lines = [line for line in done.stdout.splitlines() if "| raftudp " in line]
     assert [line.split("|")[4].strip() for line in lines] == ["0 of 20", "0 of 10"], done.stderr
     assert "not " not in done.stderr

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+import gc
 import json
 from concurrent.futures import ThreadPoolExecutor
+from queue import SimpleQueue
 from urllib.parse import quote
 
 import pytest
+import uvloop
 
 from raftudp import Client, LocalCluster, LockHeld
 from raftudp.gateway.local_gateway import LocalGateway
@@ -208,3 +212,11 @@ def test_status_and_health(http: Http) -> None:
     until(lambda: anybody("GET /readyz").status == anybody("GET /livez").status == 200)
     metrics = anybody("GET /metrics").body
     assert b'route="/v1/keys/{key}",status="404"' in metrics and b"private" not in metrics
+
+
+def test_a_local_server_runs_as_the_commands_do(gateway: LocalGateway) -> None:
+    """`raftudp up` has the same event loop as `raftudp http`, and collects garbage as rarely."""
+    loops: SimpleQueue[asyncio.AbstractEventLoop] = SimpleQueue()
+    gateway._call(lambda _: loops.put(asyncio.get_running_loop()))
+    assert isinstance(loops.get(), uvloop.Loop)
+    assert gc.get_threshold()[0] >= 10_000
