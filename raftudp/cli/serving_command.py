@@ -41,8 +41,6 @@ if TYPE_CHECKING:
     from raftudp.serving.api_server import ApiServer
     from raftudp.serving.running import Api
 
-YOUNG_OBJECTS_MAXIMUM: Final = 10_000
-"""The garbage collector runs after so many new objects."""
 
 FILE: Final = click.Path(path_type=Path, dir_okay=False)
 _OPTIONS: Final = (
@@ -152,17 +150,13 @@ def server_settings(options: dict[str, Any]) -> ServerSettings:
 def run_server(settings: ServerSettings, api: Api, options: dict[str, Any]) -> None:
     """Serve until SIGTERM or Ctrl-C. Raises ConfigurationError."""
     with loading():
-        import uvloop  # noqa: PLC0415  # it is in the extra
-
-        from raftudp.serving.running import serve  # noqa: PLC0415  # it needs the extra
+        from raftudp.serving.running import run, serve  # noqa: PLC0415  # it needs the extra
     address = parse_host_port(options["listen"])
     log = ServerLog(options["log_format"], options["log_level"])
     logging.getLogger(key_file.__name__).disabled = True  # the log has `key_file_invalid`
-    # Thousands of waiting requests are no garbage. Scans of them would delay all others.
-    gc.freeze()
-    gc.set_threshold(YOUNG_OBJECTS_MAXIMUM)
+    gc.freeze()  # a collection need not scan the loaded modules
     with _listen(address) as listener:
-        uvloop.run(serve(settings, api, listener, log, _handle_signals))
+        run(serve(settings, api, listener, log, _handle_signals))
 
 
 def _listen(address: HostPort) -> socket.socket:

@@ -67,7 +67,7 @@ class LocalServer:
     def _run(self) -> None:
         import asyncio  # noqa: PLC0415  # the prompt does not wait for these imports
 
-        from raftudp.serving.running import serve  # noqa: PLC0415  # likewise
+        from raftudp.serving.running import run, serve  # noqa: PLC0415  # likewise
         from raftudp.serving.server_log import ServerLog  # noqa: PLC0415  # likewise
 
         def on_start(server: ApiServer) -> None:
@@ -80,6 +80,6 @@ class LocalServer:
         with self._listener, self._log:
             log = ServerLog("json", "info", self._log.fileno())
             try:
-                asyncio.run(serve(self._settings, self._api, self._listener, log, on_start))
+                run(serve(self._settings, self._api, self._listener, log, on_start))
             except Exception:
                 log.exception("http_failed", message="The server has ended because of an error.")

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import resource
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, Final, TypeAlias
+
+import uvloop
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.limits import HTTP_CONNECTIONS_MAXIMUM
@@ -25,6 +28,15 @@ from raftudp.version import __version__
 Api: TypeAlias = Callable[[ApiServer], Connections]
 """Makes a server the HTTP gateway, or the server for etcd's API."""
 _BACKLOG: Final = 2_048
+YOUNG_OBJECTS_MAXIMUM: Final = 10_000
+"""The garbage collector runs after so many new objects."""
+
+
+def run(serving: Coroutine[Any, Any, None]) -> None:
+    """Run a call of `serve` in a new event loop. Every command starts its servers this way."""
+    # Thousands of waiting requests are no garbage. Scans of them would delay all others.
+    gc.set_threshold(YOUNG_OBJECTS_MAXIMUM)
+    uvloop.run(serving)
 
 
 async def serve(
