@@ -231,7 +231,8 @@ class AddressBook:
         self._start = start
         self._places: dict[str, _Place] = {}
         self._sources: OrderedDict[ServerId, tuple[SocketAddress, int]] = OrderedDict()
-        self._answers: deque[tuple[str, str, list[SocketAddress]]] = deque()
+        self.answers: deque[tuple[str, str, list[SocketAddress]]] = deque()
+        """Those of DNS that wait for `refresh`. Other threads add them."""
         """Written by resolver threads (adding to a deque is thread-safe), read by `refresh`."""
         self._refreshed_us = 0
 
@@ -308,8 +309,8 @@ class AddressBook:
         return ""
 
     def refresh(self, now_us: int) -> None:
-        """Use the answers of DNS, and regularly resolve the names of silent peers again. This is
-        fast enough for each event-loop iteration.
+        """Use the answers of DNS, and regularly resolve the names of silent peers again. Call it
+        when there are `answers`, and several times a second.
         """
         self._take_answers(now_us)
         if now_us - self._refreshed_us >= REFRESH_US:
@@ -336,7 +337,7 @@ class AddressBook:
             # address that another server sent.
             with contextlib.suppress(OSError, UnicodeError, ConfigurationError):
                 found = self._look_up(*parse_host_port(host_port))
-            self._answers.append((name, host_port, found))
+            self.answers.append((name, host_port, found))
 
         if is_numeric(host_port):
             look_up()
@@ -346,8 +347,8 @@ class AddressBook:
 
     def _take_answers(self, now_us: int) -> None:
         """Use the answers of DNS."""
-        while self._answers:
-            self._take_answer(*self._answers.popleft(), now_us)
+        while self.answers:
+            self._take_answer(*self.answers.popleft(), now_us)
 
     def _take_answer(
         self, name: str, host_port: str, found: list[SocketAddress], now_us: int

@@ -23,8 +23,8 @@ class Backups:
 
     def __init__(self, state_machine: ReplicatedState) -> None:
         self._state_machine = state_machine
-        self._token: bytes | None = None
-        """Identifies the backup; chosen by the client."""
+        self.token: bytes | None = None
+        """Identifies the backup; chosen by the client. None if there is no backup."""
         self._asked_us = 0
         """When the client sent its latest request."""
         self._head: SnapshotHead | None = None
@@ -44,17 +44,17 @@ class Backups:
 
     def is_known(self, request: Backup | BackupSaved) -> bool:
         """Whether the request belongs to the current backup."""
-        return self._token == request.token
+        return self.token == request.token
 
     def begin(self, token: bytes, now_us: int) -> bool:
         """Start a backup, unless another client is downloading one. Returns whether it was
         started.
         """
         self.expire(now_us)
-        if self._token is not None and not self._is_fetched:
+        if self.token is not None and not self._is_fetched:
             return False
         self.drop()
-        self._token, self._asked_us = token, now_us
+        self.token, self._asked_us = token, now_us
         return True
 
     def answer(self, request: Backup, now_us: int) -> BackupBlock | None:
@@ -88,14 +88,9 @@ class Backups:
     # ---- production
 
     @property
-    def is_active(self) -> bool:
-        """Whether there is a backup."""
-        return self._token is not None
-
-    @property
     def is_wanted(self) -> bool:
         """Whether the store must be frozen for a backup."""
-        return self._token is not None and self._head is None
+        return self.token is not None and self._head is None
 
     @property
     def is_producing(self) -> bool:
@@ -133,11 +128,11 @@ class Backups:
         """Stop producing the backup, and free its memory. Its client must begin a new one."""
         if self._source is not None:
             self._source.abandon()
-        self._token = self._head = self._source = None
+        self.token = self._head = self._source = None
         self._blocks, self._rest, self._size_bytes = [], bytearray(), 0
         self._sent.clear()
 
     def expire(self, now_us: int) -> None:
         """Drop the backup if the client has stopped asking for it."""
-        if self._token is not None and now_us - self._asked_us >= BACKUP_TIMEOUT_US:
+        if self.token is not None and now_us - self._asked_us >= BACKUP_TIMEOUT_US:
             self.drop()

@@ -26,15 +26,18 @@ class Load(NamedTuple):
 
 
 class WorkBudget:
-    """What is left of each share in this iteration. Who does work subtracts it."""
+    """What is left of each share in this iteration. Parts get an allowance and return their work.
+    Only `Replica` subtracts it.
+    """
 
     __slots__ = (
         "_granted",
+        "_most_work",
+        "_peak",
         "answers",
         "commands",
         "dropped",
         "longest_wait",
-        "most_work",
         "reads",
         "requests",
         "share",
@@ -56,16 +59,17 @@ class WorkBudget:
         self._granted = 3 * share
         self.dropped = 0
         self.longest_wait = RecentMaximum(now_us)
-        self.most_work = RecentMaximum(now_us)
+        self._most_work = RecentMaximum(now_us)
+        self._peak = 0
+        """The most work of an iteration since the latest call of `load`."""
 
     def begin_iteration(self) -> None:
         """The first three shares are full again. The others keep what they owe."""
-        self.requests = self.commands = self.answers = self.share
-        self.reads, self.upkeep = self._debt(self.reads), self._debt(self.upkeep)
-        self._granted = 3 * self.share + self.reads + self.upkeep
-
-    def _debt(self, left: int) -> int:
-        return max(-self.share, min(left, 0))
+        share, self._peak = self.share, max(self._peak, self.work)
+        self.requests = self.commands = self.answers = share
+        self.reads = 0 if self.reads >= 0 else max(self.reads, -share)
+        self.upkeep = 0 if self.upkeep >= 0 else max(self.upkeep, -share)
+        self._granted = 3 * share + self.reads + self.upkeep
 
     def end_commands(self) -> None:
         """No more commands are applied in this iteration."""
@@ -91,3 +95,10 @@ class WorkBudget:
         """All work of this iteration so far."""
         left = self.requests + self.commands + self.answers + self.reads + self.upkeep
         return self._granted - left
+
+    def load(self, waiting: int, now_us: int) -> Load:
+        """How busy the replica is. Call this several times a second."""
+        self._most_work.note(max(self._peak, self.work), now_us)
+        self._peak = 0
+        self.longest_wait.note(0, now_us)
+        return Load(waiting, self.longest_wait.value, self.dropped, self._most_work.value)

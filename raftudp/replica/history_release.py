@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from raftudp.consensus.state import NEVER
 from raftudp.limits import MIB, REPEATED_WITHIN_US
+from raftudp.replica.alarms import NOW, Alarm
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import PASSED_PER_KEY
 
@@ -48,12 +49,14 @@ class HistoryRelease:
         self._recent = (0, 0)
         """A revision that was given up, and the time at which it becomes `_settled`."""
         self._settled = 0
-        self.next_deadline_us = NEVER
-        """When `step` must be called."""
+        self._next_step_us = NEVER
+        self.alarm: Final = Alarm(lambda: self._next_step_us)
+        """For `step`."""
 
     def note_compact(self) -> None:
         """Call this when the history's `given_up` differs."""
-        self.given_up, self.next_deadline_us = self._state_machine.history.given_up, 0
+        self.given_up, self._next_step_us = self._state_machine.history.given_up, NOW
+        self.alarm.set()
 
     def note_page(self, reader: Hashable, revision: int, *, is_first: bool, has_more: bool) -> None:
         """A page of a list was read. The last one may be lost, and be asked for again."""
@@ -94,5 +97,5 @@ class HistoryRelease:
         )
         if not work:
             is_done = self._settled == unread == self.given_up and not store.needs_clean_up
-            self.next_deadline_us = NEVER if is_done else now_us + INTERVAL_US
+            self._next_step_us = NEVER if is_done else now_us + INTERVAL_US
         return 1 + work + len(self._readers) // PASSED_PER_KEY

@@ -2,27 +2,33 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final, Protocol
 
 from raftudp.congestion.runs import Run
+from raftudp.consensus.state import NEVER
 from raftudp.consensus.vocabulary import Cluster
+from raftudp.errors import DecodeError
 from raftudp.limits import LEASE_ID_BYTES, SMALL_WORK, WAITING_WORK_MAXIMUM
+from raftudp.replica.alarms import NOW, Alarm
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.large_messages import parts_work
 from raftudp.replica.log_work import LogWork
-from raftudp.replica.received import Origin
+from raftudp.replica.received import Origin, ReceivedRequest
 from raftudp.replica.turns import Turns
 from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, Steps, work_of
 from raftudp.wire.client_messages import (
     Backup,
     HistoryRequest,
     Part,
+    PartsArrived,
     Read,
     RenewLeases,
     Request,
     Status,
     Write,
 )
+from raftudp.wire.codec import decode_request
 
 SMALL_COMMAND_BYTES: Final = 1_536
 """A Write with one such command, such as the renewal of a lock, never waits for its turn."""
@@ -58,38 +64,59 @@ class Intake:
         """Requests that an iteration had no budget for."""
         self._long_commands = Turns(budget, WAITING_WORK_MAXIMUM)
         """These wait until the log has room."""
+        self._left = 0
+        """Of the allowance, during `take_in`."""
+        self.alarm: Final = Alarm(self._deadline_us)
+        """For `take_in`. Reset it when the log has more room."""
 
     def __len__(self) -> int:
         return len(self._arrived) + len(self._long_commands)
 
-    @property
-    def has_work(self) -> bool:
-        """Whether `take_turns` has something to do."""
-        return bool(self._arrived or (self._long_commands and self._log_work.has_room))
+    def _deadline_us(self) -> int:
+        has_work = self._arrived.jobs or (self._long_commands.jobs and self._log_work.has_room)
+        return NOW if has_work else NEVER
 
-    def admit(
-        self, origin: Origin, request: Request | Run, cluster: Cluster | None, now_us: int
+    def take_in(self, requests: Sequence[ReceivedRequest], allowance: int, now_us: int) -> int:
+        """Handle new requests and those that wait. Returns the work."""
+        self._left, have_waited = allowance, now_us >= self.alarm.due_us
+        self._admit(requests, now_us)
+        # If none had waited, a large request may have been handled already. One is enough.
+        if now_us >= self.alarm.due_us and (have_waited or self._left > 0):
+            self._take_turns(now_us)
+        return allowance - self._left
+
+    def admit_joined(
+        self, origin: Origin, body: bytes, cluster: Cluster | None, now_us: int
     ) -> None:
-        """Handle a new request, or let it wait."""
-        budget, has_long = self._budget, bool(self._long_commands)
-        is_busy = budget.requests <= 0 or self._arrived or (has_long and self._log_work.has_room)
-        if is_busy and _is_large(request, budget):
-            self.postpone(origin, request, cluster, now_us, is_long=False)
-        else:
-            work = self._handle(origin, request, cluster, now_us, not has_long)
-            budget.requests -= work
+        """The handler has got the last part of a request. All parts name the same cluster."""
+        self._left -= work_of(0, len(body))
+        request = decode_request(body)
+        if isinstance(request, Part | PartsArrived):
+            raise DecodeError("a message in parts can't contain other parts")
+        self._left -= intake_work(request)  # to decode it
+        self._admit([ReceivedRequest(origin, request, cluster)], now_us)
 
-    def take_turns(self, now_us: int) -> None:
+    def _admit(self, requests: Sequence[ReceivedRequest], now_us: int) -> None:
+        """Handle new requests, or let them wait."""
+        for origin, request, cluster in requests:
+            is_busy = self._left <= 0 or now_us >= self.alarm.due_us
+            if is_busy and _is_large(request, is_overdrawn=self._left <= -self._budget.share):
+                self.postpone(origin, request, cluster, now_us, is_long=False)
+            else:
+                work = self._handle(origin, request, cluster, now_us, not self._long_commands.jobs)
+                self._left -= work
+
+    def _take_turns(self, now_us: int) -> None:
         """Handle requests that wait. New small ones have come first, but they can't take all."""
-        budget = self._budget
-        end = min(0, budget.requests - max(budget.share // 2, 1))
-        # A handler may subtract from the budget too, so it is checked after each turn.
-        while self.has_work and budget.requests > end:
-            if self._long_commands and self._log_work.has_room:
+        end = min(0, self._left - max(self._budget.share // 2, 1))
+        # A turn may call `admit_joined`, so what is left is checked after each one.
+        while now_us >= self.alarm.due_us and self._left > end:
+            if self._long_commands.jobs and self._log_work.has_room:
                 work = self._long_commands.run(1, now_us)
             else:
-                work = self._arrived.run(min(budget.requests - end, SMALL_WORK), now_us)
-            budget.requests -= work
+                work = self._arrived.run(min(self._left - end, SMALL_WORK), now_us)
+            self._left -= work
+            self.alarm.reset()
 
     def postpone(
         self,
@@ -118,17 +145,21 @@ class Intake:
         elif isinstance(request, Part | Run):
             size = intake_work(request)
         turns.add((origin.process, type(request)), name, steps(), now_us, size=size)
+        self.alarm.reset()
 
 
-def _is_large(request: Request | Run, budget: WorkBudget) -> bool:
-    """Whether a request may have to wait. The number of datagrams limits the work of all others."""
+def _is_large(request: Request | Run, *, is_overdrawn: bool) -> bool:
+    """Whether a request may have to wait. The number of datagrams limits the work of all others.
+
+    `is_overdrawn`: whether a second share is used up too.
+    """
     if type(request) is Write:
         commands = request.commands
         # A small command can be a transaction with many parts, so these have a limit too.
         is_small = len(commands) == 1 and len(commands[0]) <= SMALL_COMMAND_BYTES
-        return not is_small or budget.requests <= -budget.share
+        return not is_small or is_overdrawn
     if type(request) is Part or type(request) is Run:  # it may complete a large message
-        return budget.requests <= -budget.share
+        return is_overdrawn
     return len(request.gets) > SMALL_GETS if type(request) is Read else type(request) is Backup
 
 

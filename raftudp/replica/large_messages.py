@@ -19,6 +19,7 @@ from raftudp.limits import (
     TRANSFER_BYTES_PER_PEER_MAXIMUM,
     TRANSFERS_MAXIMUM,
 )
+from raftudp.replica.alarms import Alarm
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.range_requests import Series
 from raftudp.replica.received import AdaptedOrigin, AnswerTo, Origin
@@ -116,13 +117,16 @@ class LargeMessages:
         """By process. The one that was used last comes last."""
         self._timers: list[tuple[int, bytes]] = []
         """A heap of `due_us` and process. Entries with another time than the client's are stale."""
-        self.next_deadline_us = NEVER
-        """When `acknowledge` and `take_parts` must be called."""
+        self.alarm: Final = Alarm(self._deadline_us)
+        """For `acknowledge` and `take_parts`."""
         self._uplink = SharedUplink()
         self._transfer = 0
         self._outgoing_count = 0
         self.outgoing_bytes = 0
         """The size of all answers that have not arrived yet."""
+
+    def _deadline_us(self) -> int:
+        return min(self._timers[0][0] if self._timers else NEVER, self._unacknowledged.due_us)
 
     # ---- requests
 
@@ -135,7 +139,7 @@ class LargeMessages:
         self._unacknowledged.add(origin, part.transfer, len(part.data), now_us)
         if body is not None:  # the result may follow at once, and would end the client's transfer
             self._unacknowledged.due_us = now_us
-        self.next_deadline_us = min(self.next_deadline_us, self._unacknowledged.due_us)
+        self.alarm.set(self._unacknowledged.due_us)
         return body
 
     def acknowledge(self, now_us: int) -> None:
@@ -195,14 +199,14 @@ class LargeMessages:
             client.sender.acknowledge(acknowledgement, now_us)
             self._wake(client, now_us)
 
-    def take_parts(self, now_us: int, *, may_read: bool) -> list[AnswerTo]:
-        """The parts to send now, as far as the budget allows. Pages of lists are read from the
-        store only if `may_read`.
+    def take_parts(
+        self, taken: list[AnswerTo], allowance: int, now_us: int, *, may_read: bool
+    ) -> int:
+        """Add the parts to send now to `taken`, and return the work. Pages of lists are read from
+        the store only if `may_read`.
         """
-        taken: list[AnswerTo] = []
         served: list[_Client] = []
-        timers, budget = self._timers, self._budget
-        room = allowance = max(budget.answers, budget.share // 4)
+        timers, room = self._timers, allowance
         while timers and timers[0][0] <= now_us and room > 0:
             due_us, process = heapq.heappop(timers)
             client = self._clients.get(process)
@@ -228,12 +232,11 @@ class LargeMessages:
             # A run stands for its parts.
             taken += [AnswerTo(client.origin, cast("Part", one)) for one in parts]
             room -= sum(map(parts_work, parts))
-        budget.answers -= allowance - room
-        self.next_deadline_us = min(timers[0][0] if timers else NEVER, self._unacknowledged.due_us)
+        self.alarm.reset()
         for client in served:
             due_us = now_us if client.wants_page else client.sender.next_deadline_us()
             self._wake(client, max(due_us, now_us + 1))
-        return taken
+        return allowance - room
 
     def _resize(self, client: _Client, now_us: int) -> None:
         """Follow the size of the client's path."""
@@ -313,4 +316,4 @@ class LargeMessages:
         if when_us < client.due_us:
             client.due_us = when_us
             heapq.heappush(self._timers, (when_us, client.origin.process))
-            self.next_deadline_us = min(self.next_deadline_us, when_us)
+            self.alarm.set(when_us)

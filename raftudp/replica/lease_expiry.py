@@ -22,8 +22,10 @@ from heapq import heappop, heappush
 from typing import Final, NamedTuple
 
 from raftudp.consensus.inputs import CommandsProposed, Input
+from raftudp.consensus.state import NEVER
 from raftudp.encoding.records import encode_command
 from raftudp.limits import IDENTIFIER_BYTES, LEASE_ID_BYTES, SMALL_WORK
+from raftudp.replica.alarms import NOW, Alarm
 from raftudp.replica.log_work import LogWork
 from raftudp.replica.unapplied import UnappliedCommands
 from raftudp.store.commands import Command, ExpireLease, Operation
@@ -37,7 +39,6 @@ from raftudp.wire.client_messages import RenewalAnswer, RenewLeases
 
 PROPOSAL: Final = "expiries"
 """The token of the proposal. Its outcome does not matter: what did not expire is proposed again."""
-NEVER_US: Final = 2**62
 RETRY_US: Final = 1_000_000
 POSTPONED_US: Final = 100_000
 """A lease with many keys waits so long if the log has other long commands."""
@@ -80,19 +81,20 @@ class LeaseExpiry:
         self._loaded: bytes | None = None
         self._unused: list[dict[bytes, int] | list[tuple[int, bytes]]] = []
         """What an earlier leadership has left. It is freed in steps."""
+        self.alarm: Final = Alarm(self._deadline_us)
+        """For `step`."""
 
-    @property
-    def next_deadline_us(self) -> int:
-        """When `step` must be called at the latest."""
+    def _deadline_us(self) -> int:
         if self._is_loading or self._unused:
-            return 0
-        return self._queue[0][0] if self._queue else NEVER_US
+            return NOW
+        return self._queue[0][0] if self._queue else NEVER
 
     def lead(self) -> None:
         """This replica has become the leader: every time to live begins again."""
         self.stop()
         self._leases.take_renewed()
         self._is_leading = self._is_loading = True
+        self.alarm.set()
 
     def stop(self) -> None:
         """This replica is no longer the leader."""
@@ -101,6 +103,7 @@ class LeaseExpiry:
         self._unused += [one for one in (self._ends, self._queue, self._queued) if one]
         self._ends, self._queue, self._queued, self._proposed = {}, [], {}, {}
         self._leadership += 1
+        self.alarm.reset()
 
     def note_renewals(self, now_us: int) -> None:
         """Commands were applied: the time to live of renewed keys begins again."""
@@ -184,8 +187,9 @@ class LeaseExpiry:
 
     def _set_end(self, key: bytes, lease: Lease, now_us: int) -> None:
         end_us = self._ends[key] = now_us + self._wait_us(lease)
-        if end_us < self._queued.get(key, NEVER_US):
+        if end_us < self._queued.get(key, NEVER):
             self._enqueue(key)
+            self.alarm.set(end_us)
 
     def _enqueue(self, key: bytes) -> None:
         end_us = self._queued[key] = self._ends[key]

@@ -17,11 +17,13 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Final
 
+from raftudp.consensus.state import NEVER
 from raftudp.limits import WATCHES_MAXIMUM
+from raftudp.replica.alarms import NOW, Alarm
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.received import Origin
 from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.replica.watch_requests import NEVER_US, TICK_US
+from raftudp.replica.watch_requests import TICK_US
 from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY, REFUSAL_WORK, STEP_WORK, Steps
@@ -55,7 +57,7 @@ class _Queue:
 class LockQueues:
     """The queues of all locks, while this replica is the leader.
 
-    Call `answer` once in each iteration while `is_active`.
+    While there is a queue, set `alarm` when the store changes.
     """
 
     def __init__(
@@ -64,7 +66,7 @@ class LockQueues:
         self._budget = budget
         self._state_machine = state_machine
         self._responses = responses
-        self._queues: dict[bytes, _Queue] = {}
+        self.by_key: dict[bytes, _Queue] = {}
         """By the key of the lock."""
         self._count = 0
         """How many requests wait."""
@@ -74,13 +76,15 @@ class LockQueues:
         """The revision up to which changes were compared with the keys."""
         self._ticks: dict[int, dict[bytes, None]] = {}
         """By time: the keys of queues that must be looked at then."""
-        self.next_deadline_us = NEVER_US
-        """When `answer` must be called at the latest."""
+        self._work = 0
+        """What `answer` has not returned yet."""
+        self.alarm: Final = Alarm(self._deadline_us)
+        """For `answer`."""
 
-    @property
-    def is_active(self) -> bool:
-        """Whether there is any queue."""
-        return bool(self._queues or self._due)
+    def _deadline_us(self) -> int:
+        if self._due or (self.by_key and self._searched != self._state_machine.last_applied):
+            return NOW
+        return min(self._ticks, default=NEVER)
 
     def receive(self, origin: Origin, request: LockWait, now_us: int) -> None:
         """A client waits for its turn. It is told in this iteration if the lock is free."""
@@ -88,35 +92,36 @@ class LockQueues:
             self._budget.dropped += 1
             self._responses.add_refused(origin, RefusalReason.OVERLOADED, request.request)
             return
-        if not self._queues:
+        if not self.by_key:
             self._searched = self._state_machine.last_applied
-        queue = self._queues.get(request.key)
+        queue = self.by_key.get(request.key)
         if queue is None:
-            queue = self._queues[request.key] = _Queue()
+            queue = self.by_key[request.key] = _Queue()
         until_us = now_us + request.wait_ms * 1_000
         place = (origin.process, request.request)
         self._count += place not in queue.waiting
         queue.waiting[place] = _Waiting(origin, request, until_us)
         self._due.setdefault(request.key, False)
         self._look_at(request.key, until_us if request.wait_ms else 0)
+        self.alarm.set()
 
     def expect_releases(self, keys: Sequence[bytes], now_us: int) -> None:
         """These keys are about to be deleted. If one is a lock, tell the next client already: its
         attempt comes after the release in the log. Without budget, it is told after the release.
         """
-        budget = self._budget
         for key in keys:
-            queue = self._queues.get(key)
-            if queue is not None and queue.waiting and budget.answers > budget.share // 2:
+            queue = self.by_key.get(key)
+            if queue is not None and queue.waiting and 2 * self._work < self._budget.share:
                 self._tell_first(key, queue, now_us)
+                self.alarm.set()
 
     def refuse_all(self, reason: RefusalReason) -> None:
         """Refuse all requests, because this replica is not the leader any more."""
-        queues, self._queues = self._queues, {}
+        queues, self.by_key = self.by_key, {}
         self._responses.add_later(self._refuse(queues, reason))
         self._due.clear()
         self._ticks.clear()
-        self._count, self.next_deadline_us = 0, NEVER_US
+        self._count = 0
 
     def _refuse(self, queues: dict[bytes, _Queue], reason: RefusalReason) -> Steps[None]:
         for queue in queues.values():
@@ -124,36 +129,43 @@ class LockQueues:
                 self._responses.add_refused(each.origin, reason, each.request.request)
                 yield REFUSAL_WORK
 
-    def answer(self, now_us: int) -> None:
-        """Tell clients whose turn it is, and those whose time is up."""
-        budget, due = self._budget, self._due
-        due.update((key, False) for key in self._changed() if key not in due)
+    def answer(self, allowance: int, now_us: int) -> int:
+        """Tell clients whose turn it is, and those whose time is up. Returns the work, with that of
+        `expect_releases`. The search for changes may take twice the allowance.
+        """
+        if not self._state_machine.is_half_applied:
+            self._visit_due(allowance, now_us)
+        work, self._work = self._work, 0
+        return work
+
+    def _visit_due(self, allowance: int, now_us: int) -> None:
+        due = self._due
+        due.update((key, False) for key in self._changed(2 * allowance) if key not in due)
         for tick_us in [tick_us for tick_us in self._ticks if tick_us <= now_us]:
             due.update(dict.fromkeys(self._ticks.pop(tick_us), True))
-        end = budget.answers - max(budget.share // 4, 1)
-        while due and budget.answers > end:
+        end = self._work + allowance
+        while due and self._work < end:
             key, has_ticked = due.popitem(last=False)
-            budget.answers -= CHANGE_WORK
+            self._work += CHANGE_WORK
             if has_ticked:
                 self._end_waiting(key, now_us)
-            elif key in self._queues:
+            elif key in self.by_key:
                 self._tell_next(key, now_us)
-        if not self._queues:
+        if not self.by_key:
             self._ticks.clear()
-        self.next_deadline_us = now_us if due else min(self._ticks, default=NEVER_US)
 
-    def _changed(self) -> list[bytes]:
+    def _changed(self, allowance: int) -> list[bytes]:
         """The keys that were changed since the last call and have a queue."""
         since, self._searched = self._searched, self._state_machine.last_applied
         history = self._state_machine.history
         if since == self._searched:
             return []
-        keys = history.keys_after(since, self._budget.share * PASSED_PER_KEY // 2)
+        keys = history.keys_after(since, allowance * PASSED_PER_KEY)
         if keys is None:  # any of the locks may have been released
-            self._budget.answers -= 2 * len(self._queues) // PASSED_PER_KEY
-            return list(self._queues)
-        self._budget.answers -= len(keys) // PASSED_PER_KEY
-        return [key for key in keys if key in self._queues]
+            self._work += 2 * len(self.by_key) // PASSED_PER_KEY
+            return list(self.by_key)
+        self._work += len(keys) // PASSED_PER_KEY
+        return [key for key in keys if key in self.by_key]
 
     def _look_at(self, key: bytes, when_us: int) -> None:
         """Look at a queue at this time, or a moment later."""
@@ -161,7 +173,7 @@ class LockQueues:
 
     def _tell_next(self, key: bytes, now_us: int) -> None:
         """If the lock is free, and nobody was told a moment ago, tell the next client."""
-        queue = self._queues[key]
+        queue = self.by_key[key]
         is_free = self._state_machine.store.records.get(key) is None
         if queue.waiting and now_us >= queue.next_us and is_free:
             self._tell_first(key, queue, now_us)
@@ -170,7 +182,7 @@ class LockQueues:
         """Tell the client that has waited for longest."""
         first = min(queue.waiting.values(), key=attrgetter("request.after"))
         place = (first.origin.process, first.request.request)
-        self._budget.answers -= len(queue.waiting) // PASSED_PER_KEY
+        self._work += len(queue.waiting) // PASSED_PER_KEY
         self._responses.add(queue.waiting.pop(place).origin, LockTurn(place[1]))
         self._count -= 1
         queue.next_us = now_us + ATTEMPT_US
@@ -178,10 +190,10 @@ class LockQueues:
 
     def _end_waiting(self, key: bytes, now_us: int) -> None:
         """Answer the clients whose time is up, and tell another one if the lock is free."""
-        queue = self._queues.get(key)
+        queue = self.by_key.get(key)
         if queue is None:
             return
-        self._budget.answers -= len(queue.waiting) // PASSED_PER_KEY
+        self._work += len(queue.waiting) // PASSED_PER_KEY
         ended = [place for place, each in queue.waiting.items() if each.until_us <= now_us]
         if len(ended) > STEP_WORK // CHANGE_WORK:
             del ended[STEP_WORK // CHANGE_WORK :]
@@ -190,7 +202,7 @@ class LockQueues:
             origin, request = queue.waiting[place].origin, queue.waiting[place].request
             del queue.waiting[place]
             self._count -= 1
-            self._budget.answers -= CHANGE_WORK
+            self._work += CHANGE_WORK
             empty = WatchPage(place[1], Loss.NONE, request.after, Place(request.after), b"")
             self._responses.add(origin, empty)
         self._tell_next(key, now_us)
@@ -198,6 +210,6 @@ class LockQueues:
             # An empty queue is kept for a moment. A new one would tell the next client at once,
             # while the attempt of the previous one is still on its way.
             if queue.next_us + KEPT_US <= now_us:
-                del self._queues[key]
+                del self.by_key[key]
             else:
                 self._look_at(key, queue.next_us + KEPT_US)

@@ -25,11 +25,6 @@ class MachineComparison:
         self._state_machine = state_machine
         self._next_us = 0
 
-    @property
-    def is_wanted(self) -> bool:
-        """Whether commands were executed since the latest comparison."""
-        return self._state_machine.own_machine.has_new_results
-
     def core_inputs(self, now_us: int) -> list[CommandsProposed]:
         """A comparison, unless there was one shortly before. A server that does not lead refuses
         it.

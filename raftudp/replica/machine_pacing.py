@@ -10,8 +10,7 @@ from raftudp.consensus.inputs import EntriesApplied, Input, TransferRequested
 from raftudp.consensus.server import Server
 from raftudp.consensus.state import NEVER
 from raftudp.consensus.vocabulary import Index
-from raftudp.replica.applier import Applier
-from raftudp.replica.budget import WorkBudget
+from raftudp.replica.applier import AT_ONCE, Applier
 from raftudp.replica.skip_requests import SkipRequests
 from raftudp.replica.write_requests import WriteRequests
 from raftudp.store.machines.runner import MachineOutOfMemory
@@ -32,13 +31,11 @@ class MachinePacing:
         state_machine: ReplicatedState,
         writes: WriteRequests,
         applier: Applier,
-        budget: WorkBudget,
     ) -> None:
         self._server = server
         self._state_machine = state_machine
         self._writes = writes
         self._applier = applier
-        self._budget = budget
         self._reported = EntriesApplied(0, has_failed=False)
         self._failed_at: Index = 0
         self._retry_us = self._retry_interval_us = 0
@@ -60,37 +57,42 @@ class MachinePacing:
         self.next_deadline_us = now_us
         return self._skip_requests.refusal(now_us)
 
-    def advance(self, now_us: int) -> list[Input]:
-        """Apply the next entries. Returns inputs that the core must get before all others."""
-        store = self._state_machine
+    def advance(self, inputs: list[Input], allowance: int, now_us: int) -> int:
+        """Apply the next entries. Adds what the core must know to `inputs`; returns the work."""
+        store, work = self._state_machine, 0
         entries, is_skipped = self._server.applicable(store.last_applied)
-        inputs: list[Input] = []
+        handover: list[Input] = []
         if is_skipped:
             with store.skipping_next():
-                self._applier.apply(entries, now_us, at_once=True)
+                self._applier.apply(entries, AT_ONCE, now_us)
+            work = self._applier.work
             self._writes.refuse_pending(now_us)  # clients send the calls again that were left out
         elif entries and (not self.stopped_at or now_us >= self._retry_us):
             try:
-                self._applier.apply(entries, now_us)
+                self._applier.apply(entries, allowance, now_us)
             except MachineOutOfMemory:
-                inputs = self._handle_failure(now_us)
+                handover = self._handle_failure(now_us)
+            work = self._applier.work
         self.next_deadline_us = NEVER
         if self._server.applicable(store.last_applied).entries:
             self.next_deadline_us = self._retry_us if self.stopped_at else now_us
-        self._continue_skip_check(now_us)
+        work += self._continue_skip_check(allowance - work, now_us)
         applied = EntriesApplied(store.last_applied, has_failed=bool(self.stopped_at))
-        if applied == self._reported:
-            return inputs
-        self._reported = applied
-        return [applied, *inputs]
+        if applied != self._reported:
+            self._reported = applied
+            inputs.append(applied)
+        inputs += handover
+        return work
 
-    def _continue_skip_check(self, now_us: int) -> None:
+    def _continue_skip_check(self, allowance: int, now_us: int) -> int:
+        """No commands are applied meanwhile, so this uses their share. Returns the work."""
         requests = self._skip_requests
         if requests is None or requests.index != self.stopped_at:
             self._skip_requests = None
         elif requests.is_checking:
-            requests.advance(self._budget)
             self.next_deadline_us = now_us
+            return requests.advance(allowance)
+        return 0
 
     def _handle_failure(self, now_us: int) -> list[Input]:
         """Try again later. After the second failure, a leader that may not skip the command hands

@@ -33,6 +33,7 @@ from raftudp.limits import (
     SMALL_WORK,
 )
 from raftudp.replica import range_requests
+from raftudp.replica.alarms import NOW, Alarm
 from raftudp.replica.backup_requests import Backups
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.history_release import HistoryRelease
@@ -136,7 +137,8 @@ class Reads:
         self._has_saved_backup = False
         self._lease_expiry = lease_expiry
         self._responses = responses
-        self._batches: dict[int, _Batch] = {}
+        self.batches: dict[int, _Batch] = {}
+        """By token: those that wait for their read index, or until it is applied."""
         self._next_token = 0
         self._gathering: _Batch | None = None
         self._next_round_us = 0
@@ -156,6 +158,10 @@ class Reads:
         """Reads whose content turned out to be invalid. They get no answer."""
         self.durations = Durations()
         """From the arrival of a linearizable read to its answer."""
+        self.round_alarm: Final = Alarm(self._round_deadline_us)
+        """For `start_round`. It is never early."""
+        self.alarm: Final = Alarm(self._deadline_us)
+        """For `answer_due`."""
 
     def __len__(self) -> int:
         return self._pending + len(self._due)
@@ -174,6 +180,7 @@ class Reads:
                 self._responses.add_refused(origin, RefusalReason.EMPTY, one.request)
             elif request.stale and len(self) < PENDING_READS_MAXIMUM:
                 self._due.append((origin, one))
+                self.alarm.set()
             else:
                 is_token = type(one) is GetRequest and one.key.startswith(RIGHTS_PREFIXES)
                 self._gather(origin, one, now_us, is_urgent=is_token)
@@ -193,20 +200,20 @@ class Reads:
         else:
             self._gather(origin, request, now_us, is_urgent=type(request) is LeaseCheck)
 
-    def receive_backup(self, origin: Origin, request: Backup, now_us: int) -> None:
-        """A client asks for a block of the current backup, or for a new backup."""
+    def receive_backup(self, origin: Origin, request: Backup, now_us: int) -> int:
+        """A client asks for a block of the current backup, or for a new one. Returns the work."""
         if not self._backups.is_known(request):
             if request.number == 0:
                 self._gather(origin, request, now_us)
             else:
                 self._refuse(origin, request, RefusalReason.NO_BACKUP, 0)
-            return
+            return 0
         block = self._backups.answer(request, now_us)
         if block is None:
             self._refuse(origin, request, RefusalReason.NO_BACKUP, 0)
-        else:
-            self._responses.add(origin, block)
-            self._budget.requests -= work_of(0, len(block.data))
+            return 0
+        self._responses.add(origin, block)
+        return work_of(0, len(block.data))
 
     def receive_saved_backup(self, origin: Origin, request: BackupSaved) -> None:
         """A client reports that it has saved its backup."""
@@ -229,7 +236,9 @@ class Reads:
             self._budget.dropped += 1
             self._refuse(origin, one, RefusalReason.OVERLOADED, 0)
             return
-        self._gathering = self._gathering or _Batch(now_us)
+        if self._gathering is None:
+            self._gathering = _Batch(now_us)
+            self.round_alarm.set(self._next_round_us)
         if is_urgent:
             self._gathering.urgent.append((origin, one))
         else:
@@ -246,9 +255,7 @@ class Reads:
         for one in request.gets if isinstance(request, Read) else (request,):
             self._refuse(origin, one, reason, 0)
 
-    @property
-    def next_deadline_us(self) -> int:
-        """When `start_round` must be called."""
+    def _round_deadline_us(self) -> int:
         return NEVER if self._gathering is None else self._next_round_us
 
     def start_round(self, now_us: int) -> ReadRequested:
@@ -256,25 +263,29 @@ class Reads:
         assert self._gathering is not None
         self._next_round_us = now_us + ROUND_WAIT_US
         self._next_token += 1
-        self._batches[self._next_token] = self._gathering
+        self.batches[self._next_token] = self._gathering
         self._gathering = None
+        self.round_alarm.reset()
         return ReadRequested(self._next_token)
 
     def handle_grant(self, grant: ReadGrant, now_us: int) -> None:
         """The core granted or refused the read index of a batch."""
         assert isinstance(grant.token, int), "the core returns the token of ReadRequested"
-        batch = self._batches[grant.token]
+        batch = self.batches[grant.token]
         batch.read_index = grant.read_index
         # The latest round has ended, so the reads that arrived meanwhile need not wait longer.
         if grant.token == self._next_token:
             self._next_round_us = now_us
+            if self._gathering is not None:
+                self.round_alarm.set(now_us)
         if grant.refusal is not None:
-            del self._batches[grant.token]
+            del self.batches[grant.token]
             batch.wanted[:0] = batch.urgent
             reason = RefusalReason(grant.refusal)
             self._responses.add_later(self._refuse_batch(batch, reason, now_us))
         elif batch.urgent:
             self._with_urgent.append(batch)
+            self.alarm.set()
             self._note_wait(batch.urgent, now_us - batch.received_us)
 
     def _note_wait(self, reads: Sequence[tuple[Origin, ReadItem]], duration_us: int) -> None:
@@ -293,7 +304,7 @@ class Reads:
         if self._gathering is not None:
             self.start_round(now_us)
         self._with_urgent.clear()
-        for token in list(self._batches):
+        for token in list(self.batches):
             self.handle_grant(ReadGrant(token, Refusal.NOT_LEADER), now_us)
 
     def note_applied(self, now_us: int) -> None:
@@ -301,30 +312,29 @@ class Reads:
         applied = self._state_machine.last_applied
         due = [
             token
-            for token, batch in self._batches.items()
+            for token, batch in self.batches.items()
             if batch.read_index is not None and batch.read_index <= applied
         ]
         is_recovered = self._keyspace.epoch > FIRST_EPOCH
         for token in due:
-            batch = self._batches.pop(token)
+            batch = self.batches.pop(token)
             if is_recovered and (reason := self._keyspace.refusal_of_all()):
                 self._responses.add_later(self._refuse_batch(batch, reason, now_us))
             elif batch.wanted:
                 self._pending -= len(batch.wanted)
                 self._due += batch.wanted
+                self.alarm.set()
                 self._note_wait(batch.wanted, now_us - batch.received_us)
 
-    @property
-    def has_due(self) -> bool:
-        """Whether `answer_due` has something to do."""
-        return bool(self._due or self._with_urgent)
+    def _deadline_us(self) -> int:
+        return NOW if self._due or self._with_urgent else NEVER
 
-    def answer_due(self, now_us: int) -> None:
-        """Answer reads, or let them take turns, as far as the budget allows. In the middle of a
-        command, only urgent reads are answered.
+    def answer_due(self, allowance: int, now_us: int) -> int:
+        """Answer reads, or let them take turns. Returns the work. Urgent reads and the others each
+        get `allowance`. In the middle of a command, only urgent reads are answered.
         """
         due, records, work = self._due, self._state_machine.store.records, 0
-        revision, allowance = self._state_machine.revision, max(self._budget.share // 2, 1)
+        revision = self._state_machine.revision
         while self._with_urgent and work < allowance:
             work += self._take_urgent(allowance - work, now_us)
         allowance = 0 if self._state_machine.is_half_applied else allowance + work
@@ -336,7 +346,7 @@ class Reads:
                 work += self._answer_get(origin, one.request, record, revision)
             else:
                 work += self._add_turn(origin, one, self._large_get(origin, one), now_us)
-        self._budget.answers -= work
+        return work
 
     def _take_urgent(self, allowance: int, now_us: int) -> int:
         """Handle the next urgent read, or search the log for it. Returns the work."""

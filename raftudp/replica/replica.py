@@ -34,10 +34,10 @@ from raftudp.consensus.messages import (
 )
 from raftudp.consensus.outputs import Outputs, ServerStatus
 from raftudp.consensus.server import Server
-from raftudp.consensus.state import NEVER
 from raftudp.consensus.trace import TraceEvent
 from raftudp.consensus.vocabulary import Entry, Index, Role, ServerId
 from raftudp.limits import ITERATION_SHARE_WORK
+from raftudp.replica.alarms import NOW, Alarm
 from raftudp.replica.applier import Applier
 from raftudp.replica.budget import Load, WorkBudget
 from raftudp.replica.compaction import Compaction
@@ -49,6 +49,7 @@ from raftudp.replica.service import ClientService, leader_hint
 from raftudp.replica.snapshot_saving import SnapshotFiles
 from raftudp.replica.snapshot_work import SnapshotWork
 from raftudp.replica.storage import Storage
+from raftudp.replica.upkeep import Upkeep
 from raftudp.store.keys.history import HistoryReach
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire import replica_states
@@ -73,6 +74,7 @@ SIGNS_OF_LIFE_US: Final = range(50_000, 60_000_000)
 """A follower gives signs of life while its oldest write has taken so long. Before, they are not
 needed. Afterwards its disk counts as broken, and the leader must not count on it.
 """
+_WITH_ENTRIES: Final = frozenset({AppendEntries, EntryPiece, Run})
 
 
 class Transport(Protocol):
@@ -164,10 +166,8 @@ class Replica:
         self._snapshot_files = snapshot_files
         self._data_bytes_maximum = data_bytes_maximum
         self._now_us = identity.started_us
-        self._abandoned_writes = 0
-        """Writes of earlier instances that the storage has yet to report as durable. They are
-        ignored.
-        """
+        self.unfinished_writes = 0
+        """Writes that the storage has yet to report as durable, also of earlier instances."""
         self.expects_cluster = False
         """The marker file says that a cluster was created. The loop keeps it current."""
         self._ending: LeaveRequested | StopRequested | None = None
@@ -178,7 +178,6 @@ class Replica:
         """Messages that the core ignored, since the start."""
         self.instances_started = 0
         """Instances that this process has started."""
-        self._upkeep_turn = 0
         self.budget: Final = WorkBudget(identity.started_us, share_work)
         self._events = EventHistory()
         self._begin_instance()
@@ -200,7 +199,6 @@ class Replica:
             instance.server,
             instance.state_machine,
             make_state_machine=self._make_state_machine,
-            budget=self.budget,
             compaction=self._compaction,
             files=self._snapshot_files,
         )
@@ -227,15 +225,15 @@ class Replica:
             budget=self.budget,
             time_of_day_us=self._time_of_day_us,
         )
-        self._applier = Applier(
-            instance.state_machine, self.service.writes, self._snapshots, self.budget
-        )
+        self._applier = Applier(instance.state_machine, self.service.writes, self._snapshots)
+        self._upkeep = Upkeep(instance.state_machine, self.service, self._snapshots)
+        self._upkeep.note_changes(self._now_us)  # the store may come from a disk
         self._committed: Index = 0
         """The last index that the core has handed out as committed."""
         self._pacing: MachinePacing | None = None
         """Only with a user's state machine. It decides which committed entries are applied."""
         if instance.state_machine.own_machine.latest is not None:
-            self._pacing = MachinePacing(*instance, self.service.writes, self._applier, self.budget)
+            self._pacing = MachinePacing(*instance, self.service.writes, self._applier)
             self.service.administration.skip_refusal = self._pacing.skip_refusal
         self._transport.take_identity(self.latest_status.identity)
         self._observer.handle_instance(self.latest_status.identity, self._now_us)
@@ -251,21 +249,24 @@ class Replica:
         """Handle one iteration of the event loop: Raft's messages and timers, and as much other
         work as the budget allows.
         """
-        inputs: list[Input] = [
-            MessageReceived(addressed)
-            for addressed in self._snapshots.without_excess_pieces(addressed_messages)
-        ]
+        budget, service, snapshots = self.budget, self.service, self._snapshots
         self._now_us = now_us
-        self.budget.begin_iteration()
-        if self._snapshots.is_loading:
-            self._inputs += self._snapshots.load()
-        if requests or self.service.intake.has_work:
-            inputs += self.service.receive(requests, now_us)
-        if now_us >= self.service.reads.next_deadline_us:
-            inputs.append(self.service.reads.start_round(now_us))
-        self._step(inputs)
-        self.budget.grant_background(is_idle=not (addressed_messages or requests))
-        self._keep_up()
+        budget.begin_iteration()
+        is_idle = not (addressed_messages or requests)
+        if snapshots.is_transferring:
+            addressed_messages = snapshots.without_excess_pieces(addressed_messages)
+            self._load_snapshot()
+        inputs = self._inputs
+        inputs += map(MessageReceived, addressed_messages)
+        if requests or now_us >= service.intake.alarm.due_us:
+            budget.requests -= service.receive(requests, inputs, budget.requests, now_us)
+        if now_us >= service.reads.round_alarm.due_us:
+            inputs.append(service.reads.start_round(now_us))
+        if inputs or now_us >= self._step_deadline_us():
+            self._step()
+        budget.grant_background(is_idle=is_idle)
+        if now_us >= self._upkeep.alarms.due_us:
+            self._keep_up()
         self._answer()
 
     def handle_durable(self, count: int, now_us: int) -> None:
@@ -273,9 +274,9 @@ class Replica:
         self._now_us = now_us
         is_urgent = False
         for _ in range(count):
-            if self._abandoned_writes:
-                self._abandoned_writes -= 1
-                continue
+            self.unfinished_writes -= 1
+            if self.unfinished_writes >= len(self._awaiting_sync):
+                continue  # it is of an earlier instance
             addressed_messages, persisted, has_term_or_vote, _ = self._awaiting_sync.popleft()
             if addressed_messages:
                 self._transport.send_messages(addressed_messages)
@@ -322,100 +323,90 @@ class Replica:
 
     def next_deadline(self) -> int:
         """When `handle` must be called at the latest, in microseconds of the same clock."""
-        snapshots, state_machine = self._snapshots, self._state_machine
-        if (
-            self._committed > state_machine.last_applied
-            or snapshots.is_pending
-            or snapshots.is_loading
-            or state_machine.store.needs_clean_up
-        ):
-            return self._now_us
+        service = self.service
         return min(
-            self._server.next_deadline(),
-            self.service.next_deadline_us,
-            NEVER if self._pacing is None else self._pacing.next_deadline_us,
+            self._step_deadline_us(),
+            self._snapshots.load_alarm.due_us,
+            self._upkeep.alarms.due_us,
+            service.intake.alarm.due_us,
+            service.reads.round_alarm.due_us,
+            service.answer_alarms.due_us,
+            service.reading.alarm.due_us,
+            service.large_messages.alarm.due_us,
         )
+
+    @property
+    def alarms(self) -> list[Alarm]:
+        """Those of all parts, for the simulator's check."""
+        service = self.service
+        return [
+            self._snapshots.load_alarm,
+            *self._upkeep.alarms.alarms,
+            service.intake.alarm,
+            service.reads.round_alarm,
+            *service.answer_alarms.alarms,
+            service.reading.alarm,
+            service.large_messages.alarm,
+        ]
+
+    def _step_deadline_us(self) -> int:
+        """When a timer of the core is due, or entries must be applied."""
+        if self._committed > self._state_machine.last_applied:
+            return NOW
+        due_us = self._server.next_deadline()
+        return due_us if self._pacing is None else min(due_us, self._pacing.next_deadline_us)
 
     def _run(self, inputs: Sequence[Input]) -> None:
         """An iteration for something else than datagrams. It leaves the replica's own work to
         `handle`.
         """
         self.budget.begin_iteration()
-        self._step(inputs)
+        self._inputs += inputs
+        self._step()
         self.budget.grant_background(is_idle=False)
         self._answer()
 
-    def _step(self, inputs: Sequence[Input]) -> None:
-        """Run a step of the core if there is an input, a timer is due or entries must be applied.
-        Repeat it while the result must be reported to the core at once.
-        """
-        if self._inputs:
-            first, self._inputs = self._inputs, []
-            inputs = [*first, *inputs]
-        if not (
-            inputs
-            or self._now_us >= self._server.next_deadline()
-            or self._committed > self._state_machine.last_applied
-            or (self._pacing is not None and self._now_us >= self._pacing.next_deadline_us)
-        ):
-            return
-        while self._process_outputs(self._server.step(inputs, self._now_us)):
+    def _step(self) -> None:
+        """Run a step of the core. Repeat it while the result must be reported to it at once."""
+        is_urgent = True
+        while is_urgent:
             inputs, self._inputs = self._inputs, []
-        service, store = self.service, self._state_machine.store
-        if self.latest_status.role is Role.EMPTY:
-            service.is_total_loss = self.state(self._now_us) == "total-loss"
-        elif service.is_total_loss:
-            service.is_total_loss = False  # another cluster was created
-        if service.log_work.work and self.latest_status.role is not Role.LEADER:
-            service.log_work.clear()
-        elif service.log_work.work:
-            service.log_work.update(self._server.last_log_index, self._state_machine.last_applied)
-        if store.leases.has_renewed:
-            service.lease_expiry.note_renewals(self._now_us)
-        if store.shared_leases.times.has_renewed:
-            service.shared_expiry.note_renewals(self._now_us)
-        if store.history.given_up != service.history_release.given_up:
-            service.history_release.note_compact()
+            is_urgent = self._process_outputs(self._server.step(inputs, self._now_us))
+        service, is_empty = self.service, self.latest_status.role is Role.EMPTY
+        service.is_total_loss = is_empty and self.state(self._now_us) == "total-loss"
+        if service.log_work.work:
+            service.note_log(self._server.last_log_index)
+
+    def _load_snapshot(self) -> None:
+        if self._now_us >= self._snapshots.load_alarm.due_us:
+            self.budget.commands -= self._snapshots.load(self._inputs, self.budget.commands)
 
     def _keep_up(self) -> None:
-        """Do the replica's own work, as far as the budget allows. Its kinds take turns."""
-        budget, service, now_us = self.budget, self.service, self._now_us
-        store, snapshots = self._state_machine.store, self._snapshots
+        """Do the replica's own work, as far as the budget allows."""
         inputs: list[Input] = []
-        while budget.upkeep > 0:
-            is_due = (
-                now_us >= service.lease_expiry.next_deadline_us,
-                now_us >= service.shared_expiry.next_deadline_us,
-                store.needs_clean_up,
-                snapshots.is_pending,
-                now_us >= service.history_release.next_deadline_us,
-            )
-            if not any(is_due):
-                break
-            self._upkeep_turn = (self._upkeep_turn + 1) % len(is_due)
-            if is_due[self._upkeep_turn]:
-                budget.upkeep -= (
-                    lambda: service.lease_expiry.step(inputs, now_us),
-                    lambda: service.shared_expiry.step(inputs, now_us),
-                    store.clean_up,
-                    lambda: snapshots.step(inputs),
-                    lambda: service.history_release.step(now_us),
-                )[self._upkeep_turn]()
+        self.budget.upkeep -= self._upkeep.run(inputs, self.budget.upkeep, self._now_us)
         if inputs:
-            self._step(inputs)
+            self._inputs += inputs
+            self._step()
 
     def _answer(self) -> None:
-        """Read for the clients, send the answers, and report failed and slow requests."""
-        service, now_us = self.service, self._now_us
-        service.read(now_us, is_stopped=bool(self.machine_stopped_at))
-        if service.has_answers(now_us):
-            answers = service.take_answers(now_us)
-            if answers:
-                self._transport.send_answers(answers)
-            for report in service.reports:
+        """Read for the clients, after the commands of this iteration were applied."""
+        budget, service, now_us = self.budget, self.service, self._now_us
+        if now_us >= service.answer_alarms.due_us:
+            budget.answers -= service.answer_due(now_us)
+        if now_us >= service.reading.alarm.due_us:
+            budget.reads -= service.read(budget.reads, now_us)
+        if not service.responses.is_empty or now_us >= service.large_messages.alarm.due_us:
+            self._send_answers()
+            for report in service.reports:  # each comes with an answer
                 self._observer.handle_request(report, now_us)
             service.reports.clear()
-        self.budget.most_work.note(self.budget.work, now_us)
+
+    def _send_answers(self) -> None:
+        answers, work = self.service.take_answers(self.budget.answers, self._now_us)
+        self.budget.answers -= work
+        if answers:
+            self._transport.send_answers(answers)
 
     # ---- outputs, in order
 
@@ -430,57 +421,60 @@ class Replica:
             self._restart_empty(outputs)
             return False
         persisted = self._make_durable(outputs)
-        if outputs.installed is not None:
-            self._applier.abandon()
-            self.service.drop_reading()
-        snapshot_inputs = self._snapshots.handle_outputs(outputs)
-        self._inputs += snapshot_inputs
-        is_urgent = bool(snapshot_inputs)
-        if outputs.pieces:
-            identity, cluster = self.latest_status.identity, self.latest_status.cluster
-            self._transport.send_messages(self._snapshots.fill(outputs.pieces, identity, cluster))
-        applied = self._state_machine.last_applied
+        budget, snapshots, is_urgent = self.budget, self._snapshots, False
+        has_snapshot = outputs.wants_snapshot or outputs.pieces_received or outputs.installed
+        if has_snapshot or snapshots.is_transferring:
+            is_urgent = self._transfer_snapshots(outputs)
         if self._pacing is not None:
-            if progress := self._pacing.advance(self._now_us):
-                self._inputs += progress
-                is_urgent |= bool(self._pacing.stopped_at)
-        elif outputs.committed or self._committed > applied:
+            is_urgent |= self._apply_paced(self._pacing)
+        elif outputs.committed or self._committed > self._state_machine.last_applied:
             self._apply(outputs.first_committed, outputs.committed)
-        has_applied = self._state_machine.last_applied > applied or outputs.installed is not None
-        if has_applied or outputs.proposals or outputs.reads:
+        if outputs.proposals or outputs.reads:
             self.service.handle_core_answers(outputs.proposals, outputs.reads, self._now_us)
         self.misaddressed += outputs.misaddressed
         if outputs.trace:
             self._update_status()
             for event in outputs.trace:
                 self._note(event)
-        compacted = self._snapshots.compact(self._now_us)
-        if compacted is not None:
-            self._inputs.append(compacted)
+        if snapshots.begin_due(self._now_us):
+            self._upkeep.note_changes(self._now_us)
+        if outputs.entries or snapshots.is_log_long:
+            budget.upkeep -= snapshots.compact(self._inputs, budget.share // 4 or 1, self._now_us)
         if persisted is None or self.latest_status.role is not Role.LEADER:
             return is_urgent
         self._inputs.append(persisted)
         is_alone = len(self.latest_status.membership.members) == 1
-        sends = any(
-            isinstance(sent.message, (AppendEntries, EntryPiece, Run)) for sent in outputs.messages
-        )
+        sends = not _WITH_ENTRIES.isdisjoint([type(sent.message) for sent in outputs.messages])
         return is_urgent or is_alone or not sends
+
+    def _transfer_snapshots(self, outputs: Outputs) -> bool:
+        """Install, load and send snapshots. Returns whether there is news for the core."""
+        known = len(self._inputs)
+        if outputs.installed is not None:
+            self._applier.abandon()
+            self.service.drop_reading()
+        self.budget.upkeep -= self._snapshots.handle_outputs(outputs, self._inputs)
+        self._load_snapshot()
+        if outputs.pieces:
+            identity, cluster = self.latest_status.identity, self.latest_status.cluster
+            self._transport.send_messages(self._snapshots.fill(outputs.pieces, identity, cluster))
+        if outputs.installed is not None:
+            self.service.note_changes(self._now_us)
+        self._upkeep.note_changes(self._now_us)
+        return len(self._inputs) > known
 
     def _restart_empty(self, outputs: Outputs) -> None:
         """The instance has ended: start a new, empty one."""
         for event in outputs.trace:
             self._note(event)
-        self.service.refuse_pending(self._now_us)
-        answers = self.service.take_answers(self._now_us)
-        if answers:
-            self._transport.send_answers(answers)
-        self._abandoned_writes += len(self._awaiting_sync)
+        self.budget.answers -= self.service.refuse_pending(self._now_us)
+        self._send_answers()
         self._snapshots.abandon()
         self._storage.set_aside()
         # A request to stop is for the process, so it must outlast the instance.
-        stops = self.service.stop_requested
+        stops = self.service.administration.stop_requested
         self._begin_instance()
-        self.service.stop_requested = stops
+        self.service.administration.stop_requested = stops
 
     def _make_durable(self, outputs: Outputs) -> EntriesPersisted | None:
         """Write first, then send messages.
@@ -532,6 +526,7 @@ class Replica:
             self._votes_awaiting_sync += 1
             self._inputs.append(VoteSaving(True))
         if has_to_write:
+            self.unfinished_writes += 1
             self._awaiting_sync.append(
                 _AwaitingSync(messages, persisted, has_term_or_vote, self._now_us)
             )
@@ -570,7 +565,24 @@ class Replica:
             count = min(self._committed - applied, self.budget.commands)
             first, committed = self._server.latest_entries(applied + count, count)
             assert first == applied + 1, "the log has all entries that are not applied"
-        self._applier.apply(committed, self._now_us)
+        self._applier.apply(committed, self.budget.commands, self._now_us)
+        self._note_applied(self._applier.work)
+
+    def _apply_paced(self, pacing: MachinePacing) -> bool:
+        """The same with a user's state machine. Returns whether the core must hear of a failure."""
+        known = len(self._inputs)
+        self._note_applied(pacing.advance(self._inputs, self.budget.commands, self._now_us))
+        self.service.is_stopped = bool(pacing.stopped_at)
+        return self.service.is_stopped and len(self._inputs) > known
+
+    def _note_applied(self, work: int) -> None:
+        """Count the work of commands, and tell the parts that follow the store."""
+        self.budget.commands -= work
+        if self._applier.has_paused:
+            self._applier.has_paused = False
+            self.budget.end_commands()
+        self.service.note_changes(self._now_us)
+        self._upkeep.note_changes(self._now_us)
 
     def _update_status(self) -> None:
         """The core reported an event: role, term, leader, membership or openness may have
@@ -582,7 +594,7 @@ class Replica:
             self._joined_at = None
         elif status.membership_committed or self._joined_at is not None:
             self._joined_at = min(self._joined_at or status.last_log_index, status.last_log_index)
-        self.service.update(status, self._now_us)
+        self.budget.answers -= self.service.update(status, self._now_us)
 
     # ---- status
 
@@ -594,10 +606,7 @@ class Replica:
     @property
     def load(self) -> Load:
         """How busy this replica is."""
-        budget = self.budget
-        budget.longest_wait.note(0, self._now_us)
-        waiting, most_work = self.service.waiting, budget.most_work.value
-        return Load(waiting, budget.longest_wait.value, budget.dropped, most_work)
+        return self.budget.load(self.service.waiting, self._now_us)
 
     @property
     def log_entries(self) -> int:

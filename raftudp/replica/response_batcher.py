@@ -7,7 +7,9 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import compress
 from typing import Final, TypeVar
 
+from raftudp.consensus.state import NEVER
 from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM
+from raftudp.replica.alarms import NOW, Alarm
 from raftudp.replica.received import AnswerTo, Origin
 from raftudp.store.keys.records import NUMBERS
 from raftudp.store.work import Steps, work_of
@@ -63,14 +65,14 @@ class ResponseBatcher:
         self._write_refused: dict[tuple[Origin, bytes, int, RefusalReason], list[int]] = {}
         self._read_results: dict[tuple[Origin, int], list[GetResult | LongGetResult]] = {}
         self._refused: dict[tuple[Origin, RefusalReason], list[int]] = {}
-        self.later: Final[deque[Steps[None]]] = deque()
+        self._later: Final[deque[Steps[None]]] = deque()
         """See `add_later`."""
+        self.alarm: Final = Alarm(lambda: NOW if self._later else NEVER)
+        """For `add_some`."""
         self.has_large = False
         """Whether an answer may be too large for a datagram."""
         self.is_empty = True
-        """Whether there is nothing to send. Callers that add answers only in `take_answers` set it
-        to False before.
-        """
+        """Whether there is nothing to send."""
 
     def add(self, origin: Origin, answer: Answer) -> None:
         """Add an answer that is not combined with others."""
@@ -109,22 +111,22 @@ class ResponseBatcher:
         """These steps add answers, perhaps too many for one iteration. To a client, a late one is
         like a datagram that the network has delayed.
         """
-        self.is_empty = False
-        self.later.append(steps)
+        self._later.append(steps)
+        self.alarm.set()
 
     def add_some(self, allowance: int) -> int:
         """Do such steps until their work reaches `allowance`. Returns it."""
         work = 0
-        while self.later and work < allowance:
+        while self._later and work < allowance:
             try:
-                work += next(self.later[0])
+                work += next(self._later[0])
             except StopIteration:
-                self.later.popleft()
+                self._later.popleft()
         return work
 
     def take_answers(self, leader: LeaderHint) -> list[AnswerTo]:
         """Returns all answers. Refusals name `leader`."""
-        self.is_empty = not self.later
+        self.is_empty = True
         taken, self._answers = self._answers, []
         for (origin, client_id), written in self._write_results.items():
             if len(written) == 1:

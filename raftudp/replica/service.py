@@ -13,7 +13,7 @@ from raftudp.compat.clients.parts import FIRST_TRANSFER, PartReceiver, Unacknowl
 from raftudp.congestion.runs import Run
 from raftudp.consensus.inputs import Input
 from raftudp.consensus.outputs import Proposal, ReadGrant, ServerStatus
-from raftudp.consensus.vocabulary import Cluster, Role
+from raftudp.consensus.vocabulary import Cluster, Index, Role
 from raftudp.errors import DecodeError
 from raftudp.feature_level import FLOOR
 from raftudp.limits import (
@@ -21,6 +21,7 @@ from raftudp.limits import (
     PENDING_READS_MAXIMUM,
 )
 from raftudp.replica.admin_requests import Administration
+from raftudp.replica.alarms import Alarm, AlarmGroup
 from raftudp.replica.application_rights import ApplicationRights, visible_status
 from raftudp.replica.backup_requests import Backups
 from raftudp.replica.budget import WorkBudget
@@ -43,7 +44,7 @@ from raftudp.replica.watch_requests import Watches
 from raftudp.replica.write_requests import PROPOSAL, WriteRequests
 from raftudp.store.keys.changes import Place
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import CHANGE_WORK, work_of
+from raftudp.store.work import CHANGE_WORK
 from raftudp.wire import client_messages as wire
 from raftudp.wire.client_messages import (
     AddressRequest,
@@ -71,7 +72,7 @@ from raftudp.wire.client_messages import (
     StatusAnswer,
     Write,
 )
-from raftudp.wire.codec import decode_request, encode_answer
+from raftudp.wire.codec import encode_answer
 
 NOBODY: Final = LeaderHint("", "")
 SMALL: Final = frozenset(
@@ -105,9 +106,9 @@ _OnStore: TypeAlias = (
 class ClientService:
     """Answers clients by the state of the core and the store.
 
-    The order of calls in an iteration: `receive`; the core's step with the inputs that it returned;
-    then for each of the core's outputs `writes.applied` for each command, `handle_core_answers` and
-    `update`; at the end `read` and `take_answers`.
+    The order of calls in an iteration: `receive`; the core's step; for each of its outputs
+    `note_changes`, `handle_core_answers` and `update`; at the end `answer_due`, `read` and
+    `take_answers`. Each is called only if it has something to do.
     """
 
     def __init__(
@@ -133,7 +134,7 @@ class ClientService:
         self._process = process
         self._state_machine = state_machine
         self._budget = budget
-        self._reading = Turns(budget, PENDING_READS_MAXIMUM)
+        self.reading = Turns(budget, PENDING_READS_MAXIMUM)
         """Reads, watches and results that are being read from the store."""
         self._inputs: list[Input] = []
         """For the core, from the requests of this iteration."""
@@ -146,11 +147,11 @@ class ClientService:
         self._status = status
         self._leader = leader_hint(status)
         self._digests = digests
-        self._responses = ResponseBatcher(body_bytes)
+        self.responses = ResponseBatcher(body_bytes)
         self.reports: list[RequestReport] = []
         """Failed and slow requests, for the log. The caller empties the list."""
         self.large_messages = LargeMessages(
-            self._responses,
+            self.responses,
             body_bytes,
             budget,
             receiver=PartReceiver(),
@@ -159,10 +160,10 @@ class ClientService:
         )
         self._make_handlers(backups, data_limit, time_of_day_us)
         self.administration = Administration(
-            random_bytes, state_machine, self._responses, self.reports, self._keyspace.advance_for
+            random_bytes, state_machine, self.responses, self.reports, self._keyspace.advance_for
         )
         self._machine_comparison = MachineComparison(state_machine)
-        self._rights = ApplicationRights(self._responses, self.reports)
+        self._rights = ApplicationRights(self.responses, self.reports)
         self._malformed = 0
         self._has_floor = state_machine.level >= FLOOR
         self.is_total_loss = False
@@ -175,20 +176,20 @@ class ClientService:
     ) -> None:
         """Create the parts that handle the requests for the store."""
         state_machine, budget = self._state_machine, self._budget
-        self.door = Door(state_machine, self._responses)
-        self.lock_queues = LockQueues(state_machine, self._responses, budget)
+        self.door = Door(state_machine, self.responses)
+        self.lock_queues = LockQueues(state_machine, self.responses, budget)
         self._keyspace = KeyspaceRequests(state_machine, self.log_work, time_of_day_us)
         self._keyspace.note_status(self._status)
         self.writes = WriteRequests(
             self._process,
             state_machine,
-            self._responses,
+            self.responses,
             self.reports,
             data_limit,
             lock_queues=self.lock_queues,
             keyspace=self._keyspace,
             log_work=self.log_work,
-            turns=self._reading,
+            turns=self.reading,
             budget=budget,
             time_of_day_us=time_of_day_us,
             note_unversioned=self.door.note_command,
@@ -198,18 +199,36 @@ class ClientService:
         release = self.history_release = HistoryRelease(state_machine)
         self.reads = Reads(
             state_machine,
-            self._responses,
+            self.responses,
             self.reports,
             backups,
             self.lease_expiry,
             keyspace=self._keyspace,
             large_messages=self.large_messages,
-            turns=self._reading,
+            turns=self.reading,
             budget=budget,
             unapplied=self._unapplied,
             release=release,
         )
-        self.watches = Watches(state_machine, self._responses, self._reading, budget, release)
+        self.watches = Watches(
+            state_machine,
+            self.responses,
+            self.reading,
+            budget,
+            release,
+            refusal=self._refusal_of_quiet,
+        )
+        self.is_stopped = False
+        """Whether a user's state machine has stopped. The replica keeps it current."""
+        self._answering: list[tuple[Alarm, Callable[[int, int], int], int]] = [
+            (self.reads.alarm, self.reads.answer_due, 2),
+            (self.watches.alarm, self.watches.find_due, 4),
+            (self.lock_queues.alarm, self.lock_queues.answer, 4),
+            (self.responses.alarm, lambda allowance, _: self.responses.add_some(allowance), 2),
+        ]
+        """Who uses the share for answers. Its allowance is the share divided by the number."""
+        self.answer_alarms = AlarmGroup(alarm for alarm, _, _ in self._answering)
+        """For `answer_due`."""
 
     @property
     def refusals(self) -> Counter[str]:
@@ -219,64 +238,41 @@ class ClientService:
     @property
     def waiting(self) -> int:
         """How many requests wait for their turn."""
-        return len(self.intake) + len(self._reading)
-
-    @property
-    def next_deadline_us(self) -> int:
-        """When the next iteration must begin at the latest."""
-        if self._reading or self.reads.has_due or self.intake.has_work or self._responses.later:
-            return 0
-        return min(
-            self.reads.next_deadline_us,
-            self.large_messages.next_deadline_us,
-            self.watches.next_deadline_us,
-            self.lock_queues.next_deadline_us,
-            self.lease_expiry.next_deadline_us,
-            self.shared_expiry.next_deadline_us,
-            self.history_release.next_deadline_us,
-        )
+        return len(self.intake) + len(self.reading)
 
     def drop_reading(self) -> None:
         """The store was replaced. Reads that have begun on the old one can't continue."""
-        self._reading.clear()
+        self.reading.clear()
         self.large_messages.drop_pages()
 
-    @property
-    def stop_requested(self) -> bool:
-        """Whether an administrator asked this process to stop."""
-        return self.administration.stop_requested
-
-    @stop_requested.setter
-    def stop_requested(self, value: bool) -> None:
-        self.administration.stop_requested = value
-
-    def refuse_pending(self, now_us: int) -> None:
-        """The instance has ended: refuse all pending requests. Their outcome is unknown."""
+    def refuse_pending(self, now_us: int) -> int:
+        """The instance has ended: refuse all pending requests. Their outcome is unknown. Returns
+        the work.
+        """
         self.writes.refuse_pending(now_us)
         self.reads.refuse_pending(now_us)
-        self.watches.refuse_all(RefusalReason.NOT_READY)
+        work = self.watches.refuse_all(RefusalReason.NOT_READY)
         self.lock_queues.refuse_all(RefusalReason.NOT_READY)
         self.administration.refuse_pending()
+        return work + self.responses.add_some(max(self._budget.share // 2, 1))
 
-    def receive(self, requests: Sequence[ReceivedRequest], now_us: int) -> list[Input]:
-        """Handle new requests and those that wait, as far as the budget allows. Returns the inputs
-        for the core.
+    def receive(
+        self, requests: Sequence[ReceivedRequest], inputs: list[Input], allowance: int, now_us: int
+    ) -> int:
+        """Handle new requests and those that wait. Adds what the core must do to `inputs`, and
+        returns the work.
         """
-        writes = self.writes
-        writes.data_limit.begin_iteration(leads=self._status.role is Role.LEADER)
-        have_waited = self.intake.has_work
-        for origin, request, cluster in requests:
-            self.intake.admit(origin, request, cluster, now_us)
-        # If none had waited, a large request may have been handled already. One is enough.
-        if self.intake.has_work and (have_waited or self._budget.requests > 0):
-            self.intake.take_turns(now_us)
-        inputs, self._inputs = self._inputs, []
-        inputs += writes.core_inputs()
-        if self._keyspace.is_advance_wanted and self._status.role is Role.LEADER:
+        leads = self._status.role is Role.LEADER
+        self.writes.data_limit.begin_iteration(leads=leads)
+        work = self.intake.take_in(requests, allowance, now_us)
+        inputs += self._inputs
+        self._inputs.clear()
+        inputs += self.writes.core_inputs()
+        if leads and self._keyspace.is_advance_wanted:
             inputs += self._keyspace.core_inputs(now_us)
-        if self._machine_comparison.is_wanted:
+        if self._state_machine.own_machine.has_new_results:
             inputs += self._machine_comparison.core_inputs(now_us)
-        return inputs
+        return work
 
     def _handle(
         self,
@@ -311,14 +307,15 @@ class ClientService:
             ):
                 self.reads.receive(origin, part, False, now_us)
             elif part is not None:
-                self._inputs += self._dispatch(origin, part, cluster, now_us)
+                return self._dispatch(origin, part, cluster, now_us) + intake_work(request)
         except DecodeError:
             self._malformed += 1
         return intake_work(request)
 
     def _dispatch(  # noqa: C901, PLR0912  # one case for each request
         self, origin: Origin, request: Request | Run, cluster: Cluster | None, now_us: int
-    ) -> Sequence[Input]:
+    ) -> int:
+        """Returns the work beyond `intake_work`."""
         match request:
             case Write():
                 raise AssertionError("`_handle` takes these")
@@ -339,34 +336,34 @@ class ClientService:
             ):
                 self.reads.receive_lifetime(origin, request, now_us)
             case Backup():
-                self.reads.receive_backup(origin, request, now_us)
+                return self.reads.receive_backup(origin, request, now_us)
             case wire.BackupSaved():
                 self.reads.receive_saved_backup(origin, request)
             case wire.UnknownRequest(number):
-                self._responses.add_refused(origin, RefusalReason.UNKNOWN_REQUEST, number)
+                self.responses.add_refused(origin, RefusalReason.UNKNOWN_REQUEST, number)
             case Part() | Run():
                 body = self.large_messages.receive_part(origin, request, now_us)
                 if body is not None:
-                    self._admit_joined(origin, body, cluster, now_us)
+                    self.intake.admit_joined(origin, body, cluster, now_us)
             case PartsArrived():
                 self.large_messages.receive_acknowledgement(origin, request, now_us)
             case Hello(number) if self._loss is not None:
-                self._responses.add_refused(origin, self._loss, number)
+                self.responses.add_refused(origin, self._loss, number)
             case Hello(number):
                 is_open = self._status.is_open
                 answer = HelloAnswer(number, self._process, self._leader, is_open, wire.PROTOCOL)
-                self._responses.add(origin, answer)
+                self.responses.add(origin, answer)
             case Status() | HistoryRequest() | DigestRequest():
-                self._responses.add(origin, self._tell(origin, request, now_us))
+                self.responses.add(origin, self._tell(origin, request, now_us))
             case ChallengeRequest():
                 self.administration.challenge(origin, request, self._status, now_us)
             case Admin():
-                return self.administration.receive(origin, request, self._status, now_us)
+                self._inputs += self.administration.receive(origin, request, self._status, now_us)
             case AddressRequest() | DiagnosisRequest():
                 raise DecodeError("the transport answers this request, which is never in parts")
             case _:
                 assert_never(request)
-        return ()
+        return 0
 
     def _watch(self, origin: Origin, request: wire.ChangesRequest, now_us: int) -> None:
         """Let a client wait for changes, or for its turn to get a lock."""
@@ -392,17 +389,6 @@ class ClientService:
                 return self._digests.answer(request, now_us)
             case _:
                 assert_never(request)
-
-    def _admit_joined(
-        self, origin: Origin, body: bytes, cluster: Cluster | None, now_us: int
-    ) -> None:
-        """Handle a request that was sent in parts. All parts name the same cluster."""
-        self._budget.requests -= work_of(0, len(body))
-        request = decode_request(body)
-        if isinstance(request, Part | PartsArrived):
-            raise DecodeError("a message in parts can't contain other parts")
-        self._budget.requests -= intake_work(request)  # to decode it
-        self.intake.admit(origin, request, cluster, now_us)
 
     def _refusal_of(
         self,
@@ -438,7 +424,7 @@ class ClientService:
         """Refuse a read or a watch as a whole."""
         assert not isinstance(request, Write)
         if isinstance(request, wire.ChangesRequest | wire.BackupSaved):
-            self._responses.add_refused(origin, reason, request.request)
+            self.responses.add_refused(origin, reason, request.request)
         else:
             self.reads.refuse_all(origin, request, reason)
 
@@ -449,11 +435,35 @@ class ClientService:
             return RefusalReason.TOTAL_LOSS
         return RefusalReason.QUORUM_LOST if self._status.is_quorum_lost else None
 
+    def _refusal_of_quiet(self) -> RefusalReason | None:
+        """A replica that knows no leader may be cut off from the others, and would never learn of
+        changes. Nor would one whose state machine has stopped. So these refuse quiet watches.
+        """
+        is_cut_off = self._status.leader is None or self.is_stopped
+        return self._loss or (RefusalReason.NOT_READY if is_cut_off else None)
+
+    def note_changes(self, now_us: int) -> None:
+        """The store has changed: tell those who wait for that."""
+        self._has_floor = self._has_floor or self._state_machine.level >= FLOOR
+        if self.reads.batches:
+            self.reads.note_applied(now_us)
+        if self.watches.pending:
+            self.watches.alarm.set()
+        if self.lock_queues.by_key:
+            self.lock_queues.alarm.set()
+
+    def note_log(self, last_log_index: Index) -> None:
+        """Call this after the core's steps while `log_work` has any. There may be room for more."""
+        if self._status.role is Role.LEADER:
+            self.log_work.update(last_log_index, self._state_machine.last_applied)
+        else:
+            self.log_work.clear()
+        self.intake.alarm.reset()
+
     def handle_core_answers(
         self, proposals: Sequence[Proposal], grants: Sequence[ReadGrant], now_us: int
     ) -> None:
         """Handle the core's answers to earlier inputs."""
-        self._has_floor = self._has_floor or self._state_machine.level >= FLOOR
         for proposal in proposals:
             # The token of an administrative request is its challenge. No client waits for other
             # tokens.
@@ -465,23 +475,26 @@ class ClientService:
                 self.administration.handle_core_answer(proposal, self._leader, hint)
         for grant in grants:
             self.reads.handle_grant(grant, now_us)
-        self.reads.note_applied(now_us)
+        if grants:
+            self.reads.note_applied(now_us)
 
-    def update(self, status: ServerStatus, now_us: int) -> None:
+    def update(self, status: ServerStatus, now_us: int) -> int:
         """The server's status has changed. If it is no longer the leader of the same term, refuse
-        all pending writes.
+        all pending writes. Returns the work.
         """
         before, self._status = self._status, status
         self._leader = leader_hint(status)
         if status.is_open:
             self.administration.opened()
         self._keyspace.note_status(status)
+        work = 0
         if status.cluster != before.cluster:
-            self.watches.refuse_all(RefusalReason.OTHER_EPOCH)
+            work = self.watches.refuse_all(RefusalReason.OTHER_EPOCH)
         if before.role is Role.LEADER and (status.role, status.term) != (before.role, before.term):
             self.writes.refuse_pending(now_us)
             self.administration.refuse_pending()
             self.log_work.clear()
+            self.intake.alarm.reset()
             self.lease_expiry.stop()
             self.shared_expiry.stop()
             self.lock_queues.refuse_all(RefusalReason.NOT_LEADER)
@@ -489,51 +502,43 @@ class ClientService:
             self.lease_expiry.lead()
             self.shared_expiry.lead()
             self.shared_expiry.inherited_index = status.last_log_index
+        return work
 
-    def read(self, now_us: int, *, is_stopped: bool) -> None:
-        """Answer reads and watches, after the commands of this iteration were applied.
+    def answer_due(self, now_us: int) -> int:
+        """Call the parts that have something to answer. Returns the work."""
+        work = 0
+        for alarm, answer, divisor in self._answering:
+            if now_us >= alarm.due_us:
+                work += answer(self._budget.share // divisor or 1, now_us)
+                alarm.reset()
+        return work
 
-        A replica that knows no leader may be cut off from the others, and would never learn of
-        changes. Nor would one whose state machine has stopped. So these refuse quiet watches.
-        """
+    def read(self, allowance: int, now_us: int) -> int:
+        """Continue the reads and watches that take turns. Returns the work."""
         self.history_release.now_us = now_us
-        if self.reads.has_due:
-            self.reads.answer_due(now_us)
-        if self._state_machine.is_half_applied:
-            return
-        if self.watches.is_active:
-            refusal = self._loss
-            if refusal is None and (self._status.leader is None or is_stopped):
-                refusal = RefusalReason.NOT_READY
-            self.watches.find_due(now_us, refusal)
-        if self.lock_queues.is_active:
-            self.lock_queues.answer(now_us)
-        if self._reading:
-            self._budget.reads -= self._reading.run(self._budget.reads, now_us)
+        return 0 if self._state_machine.is_half_applied else self.reading.run(allowance, now_us)
 
-    def has_answers(self, now_us: int) -> bool:
-        """Whether `take_answers` must be called. Every report comes with an answer."""
-        return not self._responses.is_empty or now_us >= self.large_messages.next_deadline_us
-
-    def take_answers(self, now_us: int) -> list[AnswerTo]:
-        """Returns all small answers, and then the parts of large ones that may be sent now."""
+    def take_answers(self, allowance: int, now_us: int) -> tuple[list[AnswerTo], int]:
+        """Returns all small answers, then the parts of large ones that may be sent now; and the
+        work. Parts get a quarter of a share at least.
+        """
         large_messages = self.large_messages
-        large_messages.acknowledge(now_us)
-        if self._responses.later:
-            self._budget.answers -= self._responses.add_some(max(self._budget.share // 2, 1))
-        taken = self._responses.take_answers(self._leader)
+        if now_us >= large_messages.alarm.due_us:
+            large_messages.acknowledge(now_us)
+        taken = self.responses.take_answers(self._leader)
         if self.door.is_used:
             taken = translate_answers(taken)
         if self.reports:
             self.reports[:] = map(with_plain_number, self.reports)
-        if self._responses.has_large:
-            self._responses.has_large = False
+        if self.responses.has_large:
+            self.responses.has_large = False
             taken = [one for one in taken if not self._send_in_parts(*one, now_us)]
-        if now_us >= large_messages.next_deadline_us:
-            taken += large_messages.take_parts(
-                now_us, may_read=not self._state_machine.is_half_applied
-            )
-        return taken
+        if now_us < large_messages.alarm.due_us:
+            return taken, 0
+        self.history_release.now_us = now_us
+        allowance = max(allowance, self._budget.share // 4)
+        may_read = not self._state_machine.is_half_applied
+        return taken, large_messages.take_parts(taken, allowance, now_us, may_read=may_read)
 
     def _send_in_parts(self, origin: Origin, answer: Answer, now_us: int) -> bool:
         """Returns False if the answer fits into a datagram."""

@@ -8,7 +8,6 @@ from contextlib import suppress
 
 from raftudp.consensus.server import Server
 from raftudp.consensus.vocabulary import EntryKind, Role
-from raftudp.replica.budget import WorkBudget
 from raftudp.store.skip_check import SkipCheck
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import COMMAND_WORK
@@ -42,26 +41,30 @@ class SkipRequests:
         is_complete = self._check.last_applied == status.last_log_index
         return None if is_complete else RefusalReason.NOT_READY
 
-    def advance(self, budget: WorkBudget) -> None:
-        """Check the next entries. No commands are applied meanwhile, so this uses their share."""
+    def advance(self, allowance: int) -> int:
+        """Check the next entries. Returns the work."""
         check, self._check = self._check, None
         assert check is not None, "only called while `is_checking`"
-        with suppress(MemoryError):
-            self._apply_next(check, budget)
+        try:
+            work = self._apply_next(check, allowance)
             self._check = check if check.is_safe else None
+        except MemoryError:
+            return max(allowance, 1)
+        return work
 
-    def _apply_next(self, check: SkipCheck, budget: WorkBudget) -> None:
-        count = min(self._goal - check.last_applied, max(budget.commands, 1))
+    def _apply_next(self, check: SkipCheck, allowance: int) -> int:
+        count, work = min(self._goal - check.last_applied, max(allowance, 1)), 0
         first, entries = self._server.latest_entries(check.last_applied + count, count)
         for index, (term, kind, data) in enumerate(entries, first):
             if kind is EntryKind.COMMAND:
                 assert isinstance(data, bytes)
-                budget.commands -= COMMAND_WORK + sum(check.command_steps(index, term, data))
+                work += COMMAND_WORK + sum(check.command_steps(index, term, data))
             elif kind is EntryKind.COMMAND_PART:
                 assert isinstance(data, bytes)
                 check.apply_part(index, term, data)
             else:
                 check.apply_other(index, term)
-            budget.commands -= 1
-            if budget.commands <= 0:
-                return
+            work += 1
+            if work >= allowance:
+                break
+        return work

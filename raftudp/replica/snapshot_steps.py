@@ -14,7 +14,7 @@ from typing import Any
 
 from raftudp.congestion.ranges import Ranges
 from raftudp.congestion.runs import Run, only, piece_of, run_of
-from raftudp.consensus.inputs import SnapshotArrived, SnapshotDamaged, SnapshotProduced
+from raftudp.consensus.inputs import Input, SnapshotArrived, SnapshotDamaged, SnapshotProduced
 from raftudp.consensus.messages import InstallSnapshot
 from raftudp.consensus.outputs import PieceReceived, PieceToSend
 from raftudp.consensus.vocabulary import Index, ServerId, SnapshotHead
@@ -27,7 +27,6 @@ from raftudp.limits import (
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
     SNAPSHOT_PIECES_AHEAD_MAXIMUM,
 )
-from raftudp.replica.budget import WorkBudget
 from raftudp.replica.snapshot_saving import SnapshotFiles, SnapshotStream
 from raftudp.store.keys.range_reads import SEEK_WORK
 from raftudp.store.slices import slice_work
@@ -189,6 +188,8 @@ class _Transfer:
         self._waiting_bytes = 0
         self._next = 0
         """The first number of the next run to load. All pieces before it are loaded."""
+        self.work = 0
+        """That of the latest `load`."""
 
     @property
     def arrived(self) -> SnapshotHead | None:
@@ -225,11 +226,12 @@ class _Transfer:
             self._waiting[new.start] = new.stop, memoryview(data)
             self._waiting_bytes += len(data)
 
-    def load(self, budget: WorkBudget) -> None:
-        """Load pieces in order, as far as the budget allows. Raises DecodeError if the content is
-        invalid.
+    def load(self, allowance: int) -> None:
+        """Load pieces in order, until `work` reaches `allowance`. Raises DecodeError if the content
+        is invalid.
         """
-        while budget.commands > 0 and self._next in self._waiting:
+        self.work = 0
+        while self.work < allowance and self._next in self._waiting:
             end, rest = self._waiting.pop(self._next)
             # A run of small keys would be too much for one step.
             data = bytes(rest[:SNAPSHOT_PIECE_BYTES_MAXIMUM])
@@ -238,12 +240,12 @@ class _Transfer:
             else:
                 self._next = end
             self._waiting_bytes -= len(data)
-            budget.commands -= work_of(1, len(data))
+            self.work += work_of(1, len(data))
             if self.stream is not None:
                 self.stream.write(data)
             for each in self._decoder.feed(data):
                 self.state_machine.load(each)
-                budget.commands -= slice_work(each)
+                self.work += slice_work(each)
         head = self._decoder.head
         if head is not None and head.index != self.index:
             raise DecodeError("the index of the snapshot differs from that of its pieces")
@@ -262,11 +264,9 @@ class IncomingSnapshots:
     def __init__(
         self,
         make_state_machine: Callable[[], ReplicatedState],
-        budget: WorkBudget,
         files: SnapshotFiles | None = None,
     ) -> None:
         """`files` stores the snapshot, if there is a disk."""
-        self._budget = budget
         self._make_state_machine = make_state_machine
         self._files = files
         self._transfer: _Transfer | None = None
@@ -277,6 +277,11 @@ class IncomingSnapshots:
     def has_work(self) -> bool:
         """Whether `load` has something to do."""
         return self._transfer is not None and self._transfer.has_work
+
+    @property
+    def is_active(self) -> bool:
+        """Whether a snapshot is held, or a part of one."""
+        return self._transfer is not None
 
     @property
     def has_retired(self) -> bool:
@@ -295,8 +300,8 @@ class IncomingSnapshots:
             return transfer is not None and transfer.is_behind
         return transfer.stream.backlog_bytes >= SNAPSHOT_BACKLOG_BYTES
 
-    def receive(self, piece: PieceReceived) -> SnapshotArrived | SnapshotDamaged | None:
-        """Store a piece or a run, and load what the budget allows.
+    def receive(self, piece: PieceReceived) -> SnapshotDamaged | None:
+        """Store a piece or a run until it is loaded.
 
         A piece may arrive twice, and in any order. A piece of another leader or another snapshot
         starts a new transfer.
@@ -317,19 +322,23 @@ class IncomingSnapshots:
             transfer.keep(piece.message)
         except DecodeError:
             return self._reject(transfer)
-        return self.load()
+        return None
 
-    def load(self) -> SnapshotArrived | SnapshotDamaged | None:
-        """Load pieces that wait. After a gap was closed, there may be megabytes."""
+    def load(self, inputs: list[Input], allowance: int) -> int:
+        """Load pieces that wait. After a gap was closed, there may be megabytes. Adds what the core
+        must know to `inputs`, and returns the work.
+        """
         transfer = self._transfer
         if transfer is None or not transfer.has_work:
-            return None
+            return 0
         try:
-            transfer.load(self._budget)
+            transfer.load(allowance)
         except DecodeError:
-            return self._reject(transfer)
-        head = transfer.arrived
-        return None if head is None else SnapshotArrived(transfer.leader, transfer.snapshot, head)
+            inputs.append(self._reject(transfer))
+        else:
+            if transfer.arrived is not None:
+                inputs.append(SnapshotArrived(transfer.leader, transfer.snapshot, transfer.arrived))
+        return transfer.work
 
     def free_some(self) -> int:
         """Free a part of a state machine that is no longer used. Returns the work."""

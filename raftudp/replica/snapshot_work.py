@@ -7,26 +7,31 @@ the bytes. This module connects the two, and reports the results to the core.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from typing import Final
 
 from raftudp.congestion.runs import message_of
 from raftudp.consensus.inputs import Input, LogCompacted
 from raftudp.consensus.messages import AddressedMessage, InstallSnapshot
 from raftudp.consensus.outputs import Outputs, PieceToSend
 from raftudp.consensus.server import Server
+from raftudp.consensus.state import NEVER
 from raftudp.consensus.vocabulary import Cluster, ServerId, SnapshotHead
 from raftudp.limits import (
     SNAPSHOT_BACKLOG_BYTES,
     SNAPSHOT_NUMBER_FIRST,
     SNAPSHOTS_PER_PROCESS_BITS,
 )
+from raftudp.replica.alarms import NOW, Alarm
 from raftudp.replica.backup_requests import Backups
-from raftudp.replica.budget import WorkBudget
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.digest_requests import Digests
 from raftudp.replica.snapshot_saving import SnapshotFiles, SnapshotStream
 from raftudp.replica.snapshot_steps import IncomingSnapshots, OutgoingSnapshots, SnapshotSource
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import PASSED_PER_KEY
+
+DISK_WAIT_US: Final = 2_000
+"""Saving a snapshot pauses for so long when the disk is behind."""
 
 
 class SnapshotWork:
@@ -38,7 +43,6 @@ class SnapshotWork:
         state_machine: ReplicatedState,
         *,
         make_state_machine: Callable[[], ReplicatedState],
-        budget: WorkBudget,
         compaction: Compaction,
         files: SnapshotFiles | None,
     ) -> None:
@@ -51,8 +55,7 @@ class SnapshotWork:
         # the numbers of snapshots never repeat.
         number = server.status(0).term << SNAPSHOTS_PER_PROCESS_BITS | SNAPSHOT_NUMBER_FIRST
         self._outgoing = OutgoingSnapshots(state_machine, number)
-        self._incoming = IncomingSnapshots(make_state_machine, budget, files)
-        self._budget = budget
+        self._incoming = IncomingSnapshots(make_state_machine, files)
         self.backups = Backups(state_machine)
         """The backup that a client downloads."""
         self.digests = Digests(state_machine)
@@ -63,22 +66,26 @@ class SnapshotWork:
         """The snapshot that is being saved."""
         self._stream: SnapshotStream | None = None
         """The file of that snapshot."""
-        self._has_work = False
-        """Cached, because it is checked in each iteration."""
-        self._has_grown = True
-        """Entries were added to the log since its length was checked last."""
+        self._save_us = NOW
+        """When more of it may be written."""
+        self.is_log_long = True
+        """Whether `compact` must be called although the log has not grown."""
         self._is_wanted = False
         """A follower needs a snapshot, but the store is in the middle of a command."""
+        self.is_transferring = False
+        """Whether a snapshot is being sent or received."""
+        self.alarm: Final = Alarm(self._deadline_us)
+        """For `step`."""
+        self.load_alarm: Final = Alarm(lambda: NOW if self._incoming.has_work else NEVER)
+        """For `load`."""
 
-    @property
-    def is_pending(self) -> bool:
-        """Whether `step` has something to do."""
-        return self._has_work or (self._stream is not None and self._may_save)
-
-    @property
-    def is_loading(self) -> bool:
-        """Whether `load` has something to do."""
-        return self._incoming.has_work
+    def _deadline_us(self) -> int:
+        is_reading = (
+            self._outgoing.is_producing or self.backups.is_producing or self.digests.is_computing
+        )
+        if is_reading or self._incoming.has_retired:
+            return NOW
+        return NEVER if self._stream is None else self._save_us
 
     def without_excess_pieces(
         self, addressed_messages: Sequence[AddressedMessage]
@@ -95,7 +102,7 @@ class SnapshotWork:
             if not isinstance(message_of(addressed.message), InstallSnapshot)
         ]
 
-    def step(self, inputs: list[Input]) -> int:
+    def step(self, inputs: list[Input], now_us: int) -> int:
         """Produce or free a part of a snapshot. Adds what the core must know to `inputs`, and
         returns the work.
         """
@@ -110,46 +117,38 @@ class SnapshotWork:
             work = self.digests.compute()
         else:
             work = self._incoming.free_some() if self._incoming.has_retired else 1
-        self._update_has_work()
+        self._save_us = NOW if self._stream is None or self._may_save else now_us + DISK_WAIT_US
         return work
 
-    def load(self) -> list[Input]:
-        """Load pieces of a leader's snapshot that wait. Returns inputs for the core."""
-        arrived = self._incoming.load()
-        self._update_has_work()
-        return [] if arrived is None else [arrived]
+    def load(self, inputs: list[Input], allowance: int) -> int:
+        """Load pieces of a leader's snapshot. Adds to `inputs` like `step`; returns the work."""
+        work = self._incoming.load(inputs, allowance)
+        self._announce()
+        return work
 
-    def handle_outputs(self, outputs: Outputs) -> list[Input]:
-        """Process the snapshot outputs of a step, before its commands are applied. Returns inputs
-        for the core.
+    def handle_outputs(self, outputs: Outputs, inputs: list[Input]) -> int:
+        """Process the snapshot outputs of a step, before its commands are applied. Adds to `inputs`
+        like `step`, and returns the work. While `is_transferring`, call it after each step.
         """
-        inputs: list[Input | None] = []
-        if outputs.entries:
-            self._has_grown = True
-        is_needed = outputs.serves_snapshot or self._outgoing.index is None
-        is_wanted = outputs.wants_snapshot or self._is_wanted
-        if is_needed and not (outputs.installed or outputs.pieces_received or is_wanted):
-            return []
         if outputs.installed is not None:
             self._install(outputs.installed)
-        if outputs.pieces_received:
-            inputs += [self._incoming.receive(piece) for piece in outputs.pieces_received]
-        self._is_wanted = False
-        if outputs.wants_snapshot or (is_wanted and outputs.serves_snapshot):
+        inputs += filter(None, map(self._incoming.receive, outputs.pieces_received))
+        was_wanted, self._is_wanted, work = self._is_wanted, False, 0
+        if outputs.wants_snapshot or (was_wanted and outputs.serves_snapshot):
             self._begin()
             if not self._is_wanted:
-                inputs.append(self._outgoing.produce())
-                self._budget.upkeep -= self._outgoing.work
-        elif not outputs.serves_snapshot and self._outgoing.index is not None:
+                inputs += filter(None, [self._outgoing.produce()])
+                work = self._outgoing.work
+        elif not outputs.serves_snapshot:
             self._outgoing.release()
-        self._update_has_work()
-        return [each for each in inputs if each is not None]
+        self._announce()
+        return work
 
-    def _update_has_work(self) -> None:
-        is_reading = (
-            self._outgoing.is_producing or self.backups.is_producing or self.digests.is_computing
-        )
-        self._has_work = is_reading or self._incoming.has_retired
+    def _announce(self) -> None:
+        is_sending = self._is_wanted or self._outgoing.index is not None
+        self.is_transferring = is_sending or self._incoming.is_active
+        self.alarm.reset()
+        self.load_alarm.reset()
 
     def fill(
         self, pieces: Sequence[PieceToSend], identity: ServerId, cluster: Cluster | None
@@ -162,29 +161,32 @@ class SnapshotWork:
             if message is not None
         ]
 
-    def compact(self, now_us: int) -> LogCompacted | None:
-        """The part of a long log that the core should drop. The log on disk is shortened by saving
-        a snapshot.
+    def begin_due(self, now_us: int) -> bool:
+        """After the commands of a step: freeze the store for those who wait for that, and drop what
+        nobody needs any more. Returns whether a freeze may have ended.
         """
-        if self._incoming.is_overtaken(self._state_machine.last_applied):
+        applied, has_backup = self._state_machine.last_applied, self.backups.token is not None
+        if self.is_transferring and self._incoming.is_overtaken(applied):
             # Another leader has sent the entries. The core never installs this snapshot now.
             self._incoming.abandon()
-            self._update_has_work()
-        self._save_if_due()
-        if self.backups.is_active:
+            self._announce()
+        if self._files is not None and self._files.is_due and self._can_freeze:
+            self._begin_saving(self._files)
+        if has_backup:
             self._back_up(now_us)
-        if self.digests.next_index == self._state_machine.last_applied:
+        if self.digests.next_index == applied:
             self.begin_digest()
-        if not self._has_grown:
-            return None
+        return has_backup
+
+    def compact(self, inputs: list[Input], allowance: int, now_us: int) -> int:
+        """Tell the core in `inputs` which part of a long log to drop. Returns the work."""
         server = self._server
         entries, size_bytes = server.log_entries, server.log_bytes
-        if not self._compaction.is_due(entries, size_bytes):
-            self._has_grown = False
-            return None
+        self.is_log_long = self._compaction.is_due(entries, size_bytes)
+        if not self.is_log_long:
+            return 0
         first, applied = server.first_log_index, self._state_machine.last_applied
         first_needed_index = server.first_needed_index(now_us)
-        most = self._budget.share * PASSED_PER_KEY // 4
         last = self._compaction.drop_up_to(
             first,
             applied,
@@ -192,31 +194,31 @@ class SnapshotWork:
             entries,
             size_bytes,
             bytes_after=server.log_bytes_after,
-            count_maximum=most,
+            count_maximum=allowance * PASSED_PER_KEY,
         )
-        self._budget.upkeep -= max(0, last + 1 - first) // PASSED_PER_KEY
-        return LogCompacted(last) if last >= first else None
+        if last < first:
+            return 0
+        inputs.append(LogCompacted(last))
+        return (last + 1 - first) // PASSED_PER_KEY
 
-    def _save_if_due(self) -> None:
-        """Start to save a snapshot if the log on disk is long and the store is not frozen for
-        something else.
-        """
-        if self._files is not None and self._files.is_due and self._can_freeze:
-            head = self._server.snapshot_head(self._state_machine.last_applied)
-            self._source = SnapshotSource(self._state_machine, head)
-            self._stream = self._files.begin_own()
+    def _begin_saving(self, files: SnapshotFiles) -> None:
+        """The log on disk is long. Saving a snapshot shortens it."""
+        head = self._server.snapshot_head(self._state_machine.last_applied)
+        self._source = SnapshotSource(self._state_machine, head)
+        self._stream = files.begin_own()
+        self.alarm.reset()
 
     def _back_up(self, now_us: int) -> None:
         """Freeze the store for a client's backup as soon as it is not frozen for something else."""
         self.backups.expire(now_us)
         if self.backups.is_wanted and self._can_freeze:
             self.backups.freeze(self._server.snapshot_head(self._state_machine.last_applied))
-        self._update_has_work()
+        self.alarm.reset()
 
     def begin_digest(self) -> None:
         """The store has applied an index at which a client wants a digest."""
         self.digests.begin(is_frozen=not self._can_freeze)
-        self._update_has_work()
+        self.alarm.reset()
 
     @property
     def _can_freeze(self) -> bool:

@@ -14,8 +14,11 @@ from collections import deque
 from collections.abc import Callable, Hashable
 from heapq import heappop, heappush
 from itertools import count
+from typing import Final
 
+from raftudp.consensus.state import NEVER
 from raftudp.limits import REPEATED_WITHIN_US, SMALL_WORK, WAITING_PER_CALLER_DIVISOR
+from raftudp.replica.alarms import NOW, Alarm
 from raftudp.replica.budget import WorkBudget
 from raftudp.store.keys.range_reads import SEEK_WORK
 from raftudp.store.work import COMMAND_WORK, Steps
@@ -59,7 +62,8 @@ class Turns:
         self._budget = budget
         self._size_maximum = size_maximum
         self._size = 0
-        self._jobs: dict[Hashable, _Job] = {}
+        self.jobs: dict[Hashable, _Job] = {}
+        """By name."""
         self._queues: dict[tuple[Hashable, bool], _Queue] = {}
         """By caller, and whether it is for long work."""
         self._order: list[tuple[int, int, tuple[Hashable, bool]]] = []
@@ -69,13 +73,18 @@ class Turns:
         self._numbers = count()
         self.now_us = 0
         """The time of the current step."""
+        self.alarm: Final = Alarm(self._deadline_us)
+        """For `run`."""
+
+    def _deadline_us(self) -> int:
+        return NOW if self.jobs else NEVER
 
     def __len__(self) -> int:
-        return len(self._jobs)
+        return len(self.jobs)
 
     def repeat(self, name: Hashable, now_us: int) -> bool:
         """A caller asks again. Returns False if there is no such job."""
-        job = self._jobs.get(name)
+        job = self.jobs.get(name)
         if job is not None:
             job.asked_us = now_us
         return job is not None
@@ -107,9 +116,10 @@ class Turns:
         ):
             self._budget.dropped += 1
             return False
-        job = self._jobs[name] = _Job(name, steps, size, on_drop, now_us)
+        job = self.jobs[name] = _Job(name, steps, size, on_drop, now_us)
         self._size += size
         self._enqueue((caller, False), job, COMMAND_WORK)
+        self.alarm.set()
         return True
 
     def run(self, allowance: int, now_us: int) -> int:
@@ -127,11 +137,12 @@ class Turns:
                 heappush(order, (self._done + work, next(self._numbers), key))
             else:
                 del self._queues[key]
+        self.alarm.reset()
         return done
 
     def clear(self) -> None:
         """Drop all jobs. Their callers will ask again."""
-        jobs, self._jobs, self._size = self._jobs, {}, 0
+        jobs, self.jobs, self._size = self.jobs, {}, 0
         self._queues.clear()
         self._order.clear()
         for job in jobs.values():
@@ -178,7 +189,7 @@ class Turns:
 
     def _end(self, queue: _Queue, now_us: int) -> None:
         job = queue.jobs.popleft()
-        del self._jobs[job.name]
+        del self.jobs[job.name]
         queue.size -= job.size
         self._size -= job.size
         self._budget.longest_wait.note(now_us - job.added_us, now_us)

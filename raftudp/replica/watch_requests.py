@@ -12,11 +12,14 @@ and encoded once.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
+from raftudp.consensus.state import NEVER
 from raftudp.limits import LIST_ITEMS_MAXIMUM, WATCHES_MAXIMUM
+from raftudp.replica.alarms import NOW, Alarm
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.history_release import HistoryRelease
 from raftudp.replica.received import Origin
@@ -35,7 +38,6 @@ from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY, Steps
 from raftudp.wire.client_messages import RefusalReason, Watch
 
-NEVER_US: Final = 2**62
 TICK_US: Final = 50_000
 """Waiting ends at multiples of this time, so that many watches need few iterations of the loop."""
 SHARED_RESULTS_MAXIMUM: Final = 16
@@ -58,8 +60,8 @@ class _Watch:
 class Watches:
     """All watches that wait for an answer from this replica.
 
-    While `is_active`, call `find_due` in each iteration in which the store can be read, before the
-    turns are run.
+    While any is `pending`, set `alarm` when the store changes. Call `find_due` before the turns
+    are run.
     """
 
     def __init__(
@@ -69,13 +71,18 @@ class Watches:
         turns: Turns,
         budget: WorkBudget,
         release: HistoryRelease | None = None,
+        *,
+        refusal: Callable[[], RefusalReason | None] = lambda: None,
     ) -> None:
+        """`refusal` returns the reason why this replica may not learn of changes now. Watches
+        without changes are refused then, so that their clients ask another replica.
+        """
         self._release = release
         self._state_machine = state_machine
         self._responses = responses
         self._turns = turns
         self._budget = budget
-        self._watches: dict[tuple[bytes, int], _Watch] = {}
+        self.pending: dict[tuple[bytes, int], _Watch] = {}
         """By the client's process and the number of the request."""
         self._without_changes: dict[bytes, dict[_Watch, None]] = {}
         """By prefix: watches without changes up to `_searched`."""
@@ -89,22 +96,21 @@ class Watches:
         """By time: watches whose waiting ends then."""
         self._shared: dict[Search, Found] = {}
         """The latest results with changes. They are dropped when the store changes."""
-        self._now_us = 0
-        self._refusal: RefusalReason | None = None
-        self.next_deadline_us = NEVER_US
-        """When `find_due` must be called at the latest."""
+        self._refusal = refusal
+        self.alarm: Final = Alarm(self._deadline_us)
+        """For `find_due`."""
 
     def __len__(self) -> int:
-        return len(self._watches)
+        return len(self.pending)
 
-    @property
-    def is_active(self) -> bool:
-        """Whether `find_due` must be called."""
-        return bool(self._watches) or self.next_deadline_us < NEVER_US
+    def _deadline_us(self) -> int:
+        if self._woken or (self.pending and self._searched != self._state_machine.last_applied):
+            return NOW
+        return min(self._ends, default=NEVER)
 
     def receive(self, origin: Origin, request: Watch, now_us: int) -> None:
         """Handle a request. If there are changes, it is answered when it has its turn."""
-        watch = self._watches.get((origin.process, request.request))
+        watch = self.pending.get((origin.process, request.request))
         if watch is not None and watch.request[:-1] == request[:-1]:
             # A repetition, perhaps from a new address. The search so far is not lost.
             watch.origin = origin
@@ -114,37 +120,39 @@ class Watches:
         else:
             if watch is not None:
                 self._end(watch)
-            if len(self._watches) >= WATCHES_MAXIMUM:
+            if len(self.pending) >= WATCHES_MAXIMUM:
                 self._budget.dropped += 1
                 self._responses.add_refused(origin, RefusalReason.OVERLOADED, request.request)
                 return
             watch = _Watch(origin, request, common_prefix(request.key, request.end))
-            self._watches[origin.process, request.request] = watch
+            self.pending[origin.process, request.request] = watch
             self._add_turn(watch, now_us)
         watch.until_us = now_us + request.wait_ms * 1_000
         if request.wait_ms:
             tick_us = -(-watch.until_us // TICK_US) * TICK_US
             self._ends.setdefault(tick_us, []).append(watch)
-            self.next_deadline_us = min(self.next_deadline_us, tick_us)
+            self.alarm.set(tick_us)
+        if self._searched != self._state_machine.last_applied:
+            self.alarm.set()
 
-    def refuse_all(self, reason: RefusalReason) -> None:
-        """Refuse all watches: what they wait for will not come from this replica."""
-        self._budget.answers -= len(self._watches)
-        for watch in list(self._watches.values()):
+    def refuse_all(self, reason: RefusalReason) -> int:
+        """Refuse all watches, because their changes will not come here. Returns the work."""
+        watches = list(self.pending.values())
+        for watch in watches:
             self._refuse(watch, reason)
+        return len(watches)
 
-    def find_due(self, now_us: int, refusal: RefusalReason | None) -> None:
-        """Give a turn to watches that may have changes, or whose time is up.
+    def find_due(self, allowance: int, now_us: int) -> int:
+        """Give a turn to watches that may have changes, or whose time is up. Returns the work.
 
-        `refusal` is the reason why this replica may not learn of changes now. Watches without
-        changes are refused then, so that their clients ask another replica.
+        `allowance` is for the turns. The search for changes may take twice as much.
         """
-        self._now_us, self._refusal, budget = now_us, refusal, self._budget
-        self._find_changed()
-        if now_us >= self.next_deadline_us:
-            if (tick_us := min(self._ends, default=NEVER_US)) <= now_us:
-                self._end_waiting(tick_us)
-        for _ in range(max(1, budget.share // (4 * CHANGE_WORK))):
+        if self._state_machine.is_half_applied:
+            return 0
+        work = self._find_changed(2 * allowance)
+        if (tick_us := min(self._ends, default=NEVER)) <= now_us:
+            work += self._end_waiting(tick_us, now_us)
+        for _ in range(max(1, allowance // CHANGE_WORK)):
             if not self._woken:
                 break
             since, by_prefix = self._woken[0]
@@ -157,47 +165,43 @@ class Watches:
             watch.after = max(watch.after, since)  # equal for all, so that they share one search
             if not watch.is_answered:
                 self._add_turn(watch, now_us)
-            budget.answers -= CHANGE_WORK
-        if not self._watches:
-            self._ends.clear()
-            self._woken.clear()
-            self._shared.clear()
-        self.next_deadline_us = now_us if self._woken else min(self._ends, default=NEVER_US)
+            work += CHANGE_WORK
+        return work
 
     # ---- waiting
 
-    def _find_changed(self) -> None:
-        """Find the watches whose prefixes have changed since the last call."""
+    def _find_changed(self, allowance: int) -> int:
+        """Find the watches whose prefixes have changed since the last call. Returns the work."""
         since, self._searched = self._searched, self._state_machine.last_applied
         if since == self._searched:
-            return
+            return 0
         self._shared.clear()
         if not self._without_changes:
-            return
-        lookups_maximum = self._budget.share * PASSED_PER_KEY // 2
+            return 0
+        lookups_maximum = allowance * PASSED_PER_KEY
         keys = self._state_machine.history.keys_after(since, lookups_maximum // len(self._lengths))
         if keys is None:  # after a snapshot, or very many changes: each watch uses the index
             self._woken.append((since, self._without_changes))
             self._without_changes, self._lengths = {}, {}
-            return
-        self._budget.answers -= len(keys) * len(self._lengths) // PASSED_PER_KEY
+            return 0
+        work = len(keys) * len(self._lengths) // PASSED_PER_KEY
         waiting = self._without_changes
         changed = [key[:length] for length in self._lengths for key in keys]
         woken = {prefix: self._take(prefix) for prefix in changed if prefix in waiting}
         if woken:
             self._woken.append((since, woken))
-            self._budget.answers -= len(woken) // 2
+        return work + len(woken) // 2
 
-    def _end_waiting(self, tick_us: int) -> None:
-        """The watches of this time get a turn, like those with changes."""
+    def _end_waiting(self, tick_us: int, now_us: int) -> int:
+        """The watches of this time get a turn, like those with changes. Returns the work."""
         watches = self._ends.pop(tick_us)
         ended: dict[bytes, dict[_Watch, None]] = {}
         for watch in watches:
-            if watch.until_us <= self._now_us and self._stop_waiting(watch):
+            if watch.until_us <= now_us and self._stop_waiting(watch):
                 ended.setdefault(watch.prefix, {})[watch] = None
         if ended:
             self._woken.append((0, ended))
-        self._budget.answers -= len(watches) // 2
+        return len(watches) // 2
 
     def _let_wait(self, watch: _Watch) -> None:
         """There are no changes yet."""
@@ -240,7 +244,7 @@ class Watches:
             answer, quiet_until, _ = yield from self._search(watch)
             if watch.is_answered:
                 break
-            if quiet_until is not None and self._now_us < watch.until_us:
+            if quiet_until is not None and self._turns.now_us < watch.until_us:
                 watch.after = quiet_until
                 if watch.after < machine.store.changed_at:
                     yield 1  # a search may have no steps, and this loop must not block
@@ -273,8 +277,8 @@ class Watches:
     def _refusal_of_quiet(self, request: Watch) -> RefusalReason | None:
         """Why this replica must not say that there are no changes."""
         machine = self._state_machine
-        if self._refusal is not None or request.for_etcd:
-            return self._refusal  # a watch of etcd's API may start in the future
+        if (refusal := self._refusal()) is not None or request.for_etcd:
+            return refusal  # a watch of etcd's API may start in the future
         is_behind = index_after(request, machine.store.revisions) > machine.last_applied
         return RefusalReason.NOT_READY if is_behind else None
 
@@ -288,4 +292,8 @@ class Watches:
         if not watch.is_answered:
             watch.is_answered = True
             self._stop_waiting(watch)
-            del self._watches[watch.origin.process, watch.request.request]
+            del self.pending[watch.origin.process, watch.request.request]
+            if not self.pending:
+                self._ends.clear()
+                self._woken.clear()
+                self._shared.clear()

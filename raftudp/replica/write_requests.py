@@ -133,7 +133,7 @@ class WriteRequests:
         self._process = process
         self._state_machine = state_machine
         self._responses = responses
-        self._pending: dict[CommandKey, ProposedWrite] = {}
+        self.pending: dict[CommandKey, ProposedWrite] = {}
         self._gathered: list[bytes] = []
         """Commands to propose in this iteration."""
         self._proposed: list[_Proposed] = []
@@ -159,7 +159,7 @@ class WriteRequests:
         """From the arrival of a command to its result."""
 
     def __len__(self) -> int:
-        return len(self._pending)
+        return len(self.pending)
 
     def receive(
         self,
@@ -178,7 +178,7 @@ class WriteRequests:
 
         Raises DecodeError before anything is changed, if its content is not commands of one client.
         """
-        state_machine, all_pending = self._state_machine, self._pending
+        state_machine, all_pending = self._state_machine, self.pending
         commands, work = self._read_commands(origin, write)
         pending = ProposedWrite(origin, now_us, self._proposal)
         keys, is_checked = [], refusal is not None or origin.is_application
@@ -266,7 +266,7 @@ class WriteRequests:
     ) -> RefusalReason | None:
         """Why a new command is refused."""
         reserve = RENEWALS_RESERVE if type(operation) in _RENEWALS else 0
-        if len(self._pending) >= PENDING_WRITES_MAXIMUM + reserve:
+        if len(self.pending) >= PENDING_WRITES_MAXIMUM + reserve:
             self._budget.dropped += 1
             return RefusalReason.OVERLOADED
         if operation is not None and (reason := self._refusal_of_kind(operation)):
@@ -288,7 +288,7 @@ class WriteRequests:
 
     def _prepare(self, data: bytes, operation: Operation, now_us: int) -> bytes:
         """The command as it is proposed."""
-        if type(operation) is Transaction and self._lock_queues.is_active:
+        if type(operation) is Transaction and self._lock_queues.by_key:
             self._lock_queues.expect_releases(operation.deletes, now_us)
         elif type(operation) is PutLeased:
             return self._with_time(data, operation)
@@ -339,27 +339,27 @@ class WriteRequests:
             return
         for origin, attempt, keys in proposed:
             for key in keys:
-                self._pending.pop(key, None)
+                self.pending.pop(key, None)
                 self._audit.cancel(key)
                 self.data_limit.forget(key)
                 self._refuse(origin, key, attempt, RefusalReason(refusal), 0)
 
-    def applied(self, command: Command, result: Result, now_us: int) -> None:
-        """A command was applied: answer it if this process has its request."""
+    def applied(self, command: Command, result: Result, now_us: int) -> int:
+        """A command was applied: answer it if this process has its request. Returns the work."""
         key = command[:3]
-        pending = self._pending.pop(key, None)
+        pending = self.pending.pop(key, None)
         if pending is None:
-            return
+            return 0
         if self.data_limit.pending:
             self.data_limit.forget(key)
         if self._audit.pending:
             self._audit.end(key, "done" if result.outcome is Outcome.DONE else "not done")
         work = self._answer(pending.origin, key, result, now_us, command.operation)
-        self._budget.commands -= work
         duration_us = now_us - pending.received_us
         self.durations.note(duration_us)
         if duration_us > SLOW_US or result.outcome in FAILURES:
             self._report(pending.origin, key, result.outcome.name, duration_us)
+        return work
 
     def puts_applied(self, keys: list[CommandKey], index: int, now_us: int) -> None:
         """Ordinary puts were applied, the first one at `index`: answer those that this process has
@@ -371,7 +371,7 @@ class WriteRequests:
         if self._audit.pending:
             for key in keys:
                 self._audit.end(key, "done")
-        take_pending, add = self._pending.pop, self._responses.add_written
+        take_pending, add = self.pending.pop, self._responses.add_written
         served, offset = self.served, self._state_machine.store.revisions.offset
         for revision, key in enumerate(keys, index + offset):
             pending = take_pending(key, None)
@@ -389,7 +389,7 @@ class WriteRequests:
 
     def refuse_pending(self, now_us: int) -> None:
         """Leadership is lost, so the outcome of pending writes is unknown: refuse them."""
-        lost, self._pending = self._pending, {}
+        lost, self.pending = self.pending, {}
         self._responses.add_later(self._refuse_lost(lost, now_us))
         for key in [*self._audit.pending]:
             self._audit.end(key, "unknown")

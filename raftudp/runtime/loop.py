@@ -11,6 +11,7 @@ from contextlib import closing
 from time import sleep, thread_time_ns
 from typing import Final, NamedTuple
 
+from raftudp.consensus.outputs import ServerStatus
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
 from raftudp.network.addresses import AddressBook
 from raftudp.network.udp import UdpSocket, count_datagrams
@@ -87,6 +88,8 @@ class Loop:
         # With a data directory, the cluster is known from the start. Without this, clients would
         # take the first answers for those of an empty server.
         transport.cluster = replica.latest_status.cluster
+        self._status: ServerStatus | None = None
+        """The latest one that `_update_status` has seen."""
         self._membership = replica.latest_status.membership
         for member in self._membership.members:  # read from disk; the settings have priority
             addresses.add_if_unknown(member.name, member.address, clock())
@@ -143,7 +146,7 @@ class Loop:
         with closing(StandIn(self._run_in_other_thread, self._waker.wake)) as stand_in:
             while not self._ended:
                 self._run_once()
-                while (write := disk.take_direct_write()) is not None:
+                while self._replica.unfinished_writes and (write := disk.take_direct_write()):
                     stand_in.cover(write)
                     self._ended_us = self._clock()
                     self._report_durable(disk, self._ended_us)
@@ -158,44 +161,54 @@ class Loop:
 
     def _report_durable(self, disk: DiskStorage, now_us: int) -> None:
         if durable := disk.take_durable():
-            status = self._replica.latest_status
             self._replica.handle_durable(durable, now_us)
-            if self._replica.latest_status is not status:
+            if self._replica.latest_status is not self._status:
                 self._update_status(now_us)
 
     def _run_once(self) -> None:
+        replica, transport, publisher = self._replica, self._transport, self._publisher
         sleep_ms = self._sleep_ms()
-        for descriptor, _ in self._poll.poll(sleep_ms):
-            if descriptor == self._waker_descriptor:
-                self._waker.clear()
+        is_woken = self._waker_descriptor in dict(self._poll.poll(sleep_ms))
+        if is_woken:
+            self._waker.clear()
         woken_us = self._clock()
-        publisher = self._publisher
         publisher.delay_us = max(publisher.delay_us, woken_us - self._ended_us - 1_000 * sleep_ms)
         datagrams = self._socket.receive_segments(DATAGRAMS_PER_WAKEUP)
         now_us = self._clock()
         pause_us, self._read_us = now_us - self._read_us - 1_000 * sleep_ms, now_us
         if pause_us > USUAL_DELAY_US:
-            self._replica.note_pause(pause_us - USUAL_DELAY_US)
-        if self._disk is not None:
+            replica.note_pause(pause_us - USUAL_DELAY_US)
+        if self._disk is not None and (is_woken or replica.unfinished_writes):
             self._report_durable(self._disk, now_us)
-        if datagrams or now_us >= self._replica.next_deadline():
+        if datagrams or now_us >= replica.next_deadline():
             publisher.wakeups += 1
             publisher.datagrams_received += count_datagrams(datagrams)
-            arrivals = self._transport.open_batch(datagrams, now_us)
-            if self._transport.versions.too_old != self._replica.too_old_peers:
-                self._replica.note_too_old(self._transport.versions.too_old)
-            self._replica.handle(arrivals.addressed_messages, arrivals.requests, now_us)
-            self._update_status(now_us)
-        self._addresses.refresh(now_us)
-        if now_us >= self._transport.paths_deadline_us:
+            arrivals = transport.open_batch(datagrams, now_us)
+            if transport.versions.too_old != replica.too_old_peers:
+                replica.note_too_old(transport.versions.too_old)
+            replica.handle(arrivals.addressed_messages, arrivals.requests, now_us)
+            if replica.latest_status is not self._status:
+                self._update_status(now_us)
+        if self._addresses.answers:
+            self._addresses.refresh(now_us)
+        if now_us >= transport.paths_deadline_us:
             self._measure_paths(now_us)
-        if self._stops_wanted or self._replica.service.stop_requested:
+        if self._stops_wanted or replica.service.administration.stop_requested:
             self._shut_down(now_us)
-        if now_us - self._published_us >= PUBLISH_INTERVAL_US:
-            self._published_us = now_us
-            publisher.publish(None if self._ended else self._shutdown, now_us)
-            self._watch_gso(now_us)
-            self._transport.versions.watch(now_us)
+        if now_us - self._published_us >= PUBLISH_INTERVAL_US or self._periodic_tasks_wanted:
+            self._run_regular_tasks(now_us)
+        self._ended_us = self._clock()
+        publisher.iteration_us = max(publisher.iteration_us, self._ended_us - woken_us)
+        before_ns, self._cpu_ns = self._cpu_ns, thread_time_ns()
+        publisher.cpu_us = max(publisher.cpu_us, (self._cpu_ns - before_ns) // 1_000)
+
+    def _run_regular_tasks(self, now_us: int) -> None:
+        """What is done several times a second, or less often."""
+        self._published_us = now_us
+        self._addresses.refresh(now_us)
+        self._publisher.publish(None if self._ended else self._shutdown, now_us)
+        self._watch_gso(now_us)
+        self._transport.versions.watch(now_us)
         # Kubernetes does not update the mounted files of a pod that is stopping. The periodic tasks
         # would take them for wrong.
         is_due = (
@@ -205,10 +218,6 @@ class Loop:
             self._periodic_tasks_wanted = False
             self._periodic_tasks_us = now_us
             self._run_periodic_tasks()
-        ended_us = self._ended_us = self._clock()
-        publisher.longest_iteration.note(ended_us - woken_us, ended_us)
-        before_ns, self._cpu_ns = self._cpu_ns, thread_time_ns()
-        publisher.longest_cpu.note((self._cpu_ns - before_ns) // 1_000, ended_us)
 
     def _sleep_ms(self) -> int:
         """How long to wait for datagrams until the next deadline; rounded up, so that the deadline
@@ -227,7 +236,7 @@ class Loop:
         """Pass changes of the cluster, the leader and the membership to the transport, the
         addresses and the log.
         """
-        latest_status = self._replica.latest_status
+        latest_status = self._status = self._replica.latest_status
         self._transport.cluster = latest_status.cluster
         if latest_status.leader_seen is not None:
             self._addresses.learn([latest_status.leader_seen], now_us)

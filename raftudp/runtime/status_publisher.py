@@ -71,10 +71,12 @@ class StatusPublisher:
         self._refused_logged: Counter[str] = Counter()
         self._refusals_logged_us = now_us - REFUSALS_INTERVAL_US
         self._longest_delay = RecentMaximum(now_us)
-        self.longest_iteration = RecentMaximum(now_us)
-        self.longest_cpu = RecentMaximum(now_us)
+        self._longest_iteration = RecentMaximum(now_us)
+        self._longest_cpu = RecentMaximum(now_us)
         self.delay_us = 0
         """By how much the loop woke up too late, at most, since the last `publish`."""
+        self.iteration_us = self.cpu_us = 0
+        """The longest iteration since then, and the most CPU time of one."""
         self.wakeups = self.datagrams_received = 0
 
     def publish(self, shutdown: GracefulShutdown | None, now_us: int) -> None:
@@ -143,7 +145,9 @@ class StatusPublisher:
         """What clients are told that ask for a diagnosis."""
         replica, service = self._replica, self._replica.service
         self._longest_delay.note(self.delay_us, now_us)
-        self.delay_us = 0
+        self._longest_iteration.note(self.iteration_us, now_us)
+        self._longest_cpu.note(self.cpu_us, now_us)
+        self.delay_us = self.iteration_us = self.cpu_us = 0
         stopped, load = self._stopped_machine(), replica.load
         if load.dropped > self._dropped:
             self._dropped_us = now_us
@@ -155,8 +159,8 @@ class StatusPublisher:
         if replica.machine_differs_at:
             rare["machine_differs_at"] = replica.machine_differs_at
         return {
-            "pause_us": max(self.longest_iteration.value, self._longest_delay.value),
-            "pause_cpu_us": self.longest_cpu.value,
+            "pause_us": max(self._longest_iteration.value, self._longest_delay.value),
+            "pause_cpu_us": self._longest_cpu.value,
             "disk_write_us": 0 if self._disk is None else self._disk.latest_write_us,
             "reads_served": service.reads.served,
             "writes_served": service.writes.served,
@@ -187,8 +191,8 @@ class StatusPublisher:
             "requests_waiting": load.waiting,
             "request_wait_longest_seconds": load.wait_us / 1_000_000,
             "event_loop_iteration_most_keys": load.work,
-            "longest_turn_us": self.longest_iteration.value,
-            "longest_turn_processor_us": self.longest_cpu.value,
+            "longest_turn_us": self._longest_iteration.value,
+            "longest_turn_processor_us": self._longest_cpu.value,
             "receive_buffer_bytes": self._socket.receive_buffer_bytes,
             "log_entries": replica.log_entries,
             "log_bytes": replica.log_bytes,

@@ -31,6 +31,7 @@ from raftudp.replica.storage import Storage
 from raftudp.runtime.graceful_shutdown import GracefulShutdown
 from raftudp.runtime.loop import SHUTDOWN_CHECK_US, USUAL_DELAY_US
 from raftudp.simulation.checks import iteration_work
+from raftudp.simulation.checks.announced_work import check_announced
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Crash, Violation
 from raftudp.simulation.path_sizes import PathSizes
@@ -501,6 +502,7 @@ class Process:
 
     def _spend_time(self, datagrams: int) -> None:
         """Check the iteration that has run, and be busy for its duration."""
+        check_announced(self.name, self.replica, self.state_machine, self.now_us())
         work = self.replica.budget.work
         if work > iteration_work.COMMAND_STEP_WORK:
             iteration_work.check_iteration(self.name, self.replica.budget, datagrams)

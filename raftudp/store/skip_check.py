@@ -33,7 +33,7 @@ class SkipCheck(ReplicatedState):
     def __init__(self, store: ReplicatedState) -> None:
         """The next entry of `store` is the call to skip."""
         super().__init__(store._decode)
-        self._level = LEVEL_SUPPORTED  # each later command counts, also a large one
+        self.level = LEVEL_SUPPORTED  # each later command counts, also a large one
         self.load(store._parts_slice())
         self.last_applied = store.last_applied
         self._smallest, self._largest = store._sessions.copy(), store._sessions.copy()

@@ -19,7 +19,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from time import perf_counter, thread_time
 
-from raftudp.consensus.inputs import SnapshotArrived
+from raftudp.consensus.inputs import Input, SnapshotArrived
 from raftudp.consensus.messages import InstallSnapshot
 from raftudp.consensus.outputs import PieceReceived, PieceToSend
 from raftudp.consensus.vocabulary import (
@@ -32,7 +32,7 @@ from raftudp.consensus.vocabulary import (
 )
 from raftudp.encoding import cbor
 from raftudp.encoding.records import decode_command, encode_command
-from raftudp.replica.budget import WorkBudget
+from raftudp.limits import ITERATION_SHARE_WORK
 from raftudp.replica.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
 from raftudp.store.commands import Command, OpenSession, Put
 from raftudp.store.state_machine import ReplicatedState
@@ -146,10 +146,9 @@ def load(
     outgoing: OutgoingSnapshots, pieces: int, watch: Stopwatch, index: int, loss: float
 ) -> ReplicatedState:
     """Transfer all pieces, 32 runs at a time. Some runs are lost at first."""
-    budget = WorkBudget(0)
-    incoming = IncomingSnapshots(lambda: ReplicatedState(decode_command), budget)
+    incoming = IncomingSnapshots(lambda: ReplicatedState(decode_command))
     chance = random.Random(2)
-    arrived = None
+    news: list[Input] = []
     for turn, first in enumerate(range(0, pieces, 32 * RUN_PIECES)):
         numbers = range(first, min(first + 32 * RUN_PIECES, pieces), RUN_PIECES)
         for number in sorted(numbers, key=lambda _: chance.random() < loss):
@@ -157,16 +156,14 @@ def load(
             with watch.step("fill()"):
                 filled = outgoing.fill(PieceToSend(LEADER, message, 1, PIECE_BYTES, RUN_PIECES))
             assert filled is not None
-            budget.begin_iteration()
             with watch.step("receive()"):
-                arrived = incoming.receive(PieceReceived(LEADER, filled)) or arrived
+                incoming.receive(PieceReceived(LEADER, filled))
         while incoming.has_work:
-            budget.begin_iteration()
             with watch.step("load()"):
-                arrived = incoming.load() or arrived
+                incoming.load(news, ITERATION_SHARE_WORK)
         if turn == 20:
             collect(watch, "full collection, loading")
-    assert isinstance(arrived, SnapshotArrived)
+    assert isinstance(news[-1], SnapshotArrived)
     return incoming.take_state_machine()
 
 
@@ -209,7 +206,7 @@ def main() -> None:
         outgoing.release()
     with watch.step("exchange()"):
         machine.swap(copy)
-    incoming = IncomingSnapshots(lambda: ReplicatedState(decode_command), WorkBudget(0))
+    incoming = IncomingSnapshots(lambda: ReplicatedState(decode_command))
     incoming.retire(copy)
     while incoming.has_retired:
         with watch.step("free_some()"):

@@ -126,10 +126,9 @@ class Leader:
     def _answer(self) -> None:
         """One iteration of the event loop."""
         now_us = self.schedule.now_us
-        self._budget.begin_iteration()
-        self._watches.find_due(now_us, None)
+        self._watches.find_due(self._budget.share, now_us)
         self._turns.run(self._budget.share, now_us)
-        self._queues.answer(now_us)
+        self._queues.answer(self._budget.share, now_us)
         for _, answer in translate_answers(self._responses.take_answers(LeaderHint("", ""))):
             assert isinstance(answer, WatchAnswer | LockTurn)
             client = self._waiting.pop(answer.request)
@@ -142,7 +141,7 @@ class Leader:
             if changes and client.is_old:
                 heard_us += HEARTBEAT_US - now_us % HEARTBEAT_US
             self.schedule.at(heard_us + MS, client.take, Changes(changes, revision, more))
-        due_us = min(self._watches.next_deadline_us, self._queues.next_deadline_us)
+        due_us = min(self._watches.alarm.deadline_us(), self._queues.alarm.deadline_us())
         if due_us < self._due_us or self._due_us <= now_us:
             self._due_us = due_us
             self.schedule.at(due_us, self._answer_due, due_us)

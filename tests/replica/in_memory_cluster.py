@@ -24,6 +24,7 @@ from raftudp.replica.data_limit import UNLIMITED
 from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest, RequestReport
 from raftudp.replica.replica import Identity, Instance, Replica
 from raftudp.replica.storage import MemoryStorage
+from raftudp.simulation.checks.announced_work import check_announced
 from raftudp.store.commands import Command, Operation, Put
 from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.state_machine import ReplicatedState
@@ -136,6 +137,16 @@ class Node:
         runner = None if self._machine is None else MachineRunner(self._machine())
         return ReplicatedState(decode_command, machine=runner)
 
+    def iterate(
+        self, messages: Sequence[AddressedMessage], requests: Sequence[ReceivedRequest], now_us: int
+    ) -> None:
+        """Run an iteration, and check that all work that is left was announced."""
+        self.replica.handle(messages, requests, now_us)
+        self.check_announced(now_us)
+
+    def check_announced(self, now_us: int) -> None:
+        check_announced(self.name, self.replica, self.replica._state_machine, now_us)
+
     def take_identity(self, identity: ServerId) -> None:
         self.identity = identity
 
@@ -213,7 +224,7 @@ class InMemoryCluster:
                 for addressed in join_runs(decoded):
                     receiver = self.nodes.get(addressed.receiver.name)
                     if receiver and not {name, addressed.receiver.name} & self.cut_off:
-                        receiver.replica.handle([addressed], [], self.now_us)
+                        receiver.iterate([addressed], [], self.now_us)
 
     def run(self, duration_us: int) -> None:
         """Let time pass."""
@@ -227,7 +238,7 @@ class InMemoryCluster:
             self.now_us = max(self.now_us, due_us)
             for node in self.nodes.values():
                 if node.replica.next_deadline() <= self.now_us:
-                    node.replica.handle([], [], self.now_us)
+                    node.iterate([], [], self.now_us)
             self.deliver()
 
     def run_version(self, level: int) -> InMemoryCluster:
@@ -284,7 +295,7 @@ class InMemoryClient:
         were delivered.
         """
         received = [ReceivedRequest(self.origin, request, self.cluster) for request in requests]
-        node.replica.handle([], received, self.replicas.now_us)
+        node.iterate([], received, self.replicas.now_us)
         self.replicas.deliver()
         return self.take(node)
 

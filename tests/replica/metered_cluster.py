@@ -390,6 +390,7 @@ class MeteredCluster:
         before = Events.read()
         node.replica.handle(messages, requests, cluster.now_us)
         events, work = Events.read() - before, node.replica.budget.work
+        node.check_announced(cluster.now_us)
         sent, node.addressed_messages = node.addressed_messages, []
         self.check(node.replica.budget, events, raft_work(messages) + raft_work(sent))
         if not self.is_time_stopped:

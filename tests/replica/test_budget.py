@@ -17,6 +17,7 @@ from raftudp.encoding.snapshots import SnapshotDecoder
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import REPEATED_WITHIN_US, UNAPPLIED_SHARES_MAXIMUM
 from raftudp.replica import intake, range_requests, write_requests
+from raftudp.replica.alarms import NOW
 from raftudp.replica.applier import Applier
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.compaction import Compaction
@@ -72,7 +73,7 @@ def iterate_until(cluster: InMemoryCluster, is_done: Callable[[], object]) -> No
             return
         cluster.now_us += 100
         for node in cluster.nodes.values():
-            node.replica.handle([], [], cluster.now_us)
+            node.iterate([], [], cluster.now_us)
         cluster.deliver()
     raise AssertionError("it does not happen")
 
@@ -309,8 +310,7 @@ def test_the_bytes_of_puts_count_when_they_are_applied() -> None:
         Entry(1, EntryKind.COMMAND, client.encoded(number, Put(b"key", value)))
         for number in range(1, count + 1)
     ]
-    follower.replica.budget.begin_iteration()
-    follower.replica._applier.apply(entries, cluster.now_us)
+    follower.replica._applier.apply(entries, follower.replica.budget.share, cluster.now_us)
     applied = follower.replica.last_applied - first
     assert 0 < work_of(0, applied * len(value)) < 1.5 * follower.replica.budget.share
 
@@ -367,15 +367,15 @@ def test_a_snapshot_replaces_the_store_in_the_middle_of_work(activity: str) -> N
         patch.setattr(follower.replica._applier, "apply", lambda *_: None)
         for _ in range(10_000):
             cluster.now_us += 100
-            leader.replica.handle([], [], cluster.now_us)
+            leader.iterate([], [], cluster.now_us)
             messages = [
                 one for one in leader.addressed_messages if one.receiver == follower.identity
             ]
             cluster.deliver()
             waiting, was_applying = follower.replica.load.waiting, state.is_half_applied
-            follower.replica.handle(messages, [], cluster.now_us)
+            follower.iterate(messages, [], cluster.now_us)
             answers, follower.addressed_messages = follower.addressed_messages, []
-            leader.replica.handle(answers, [], cluster.now_us)
+            leader.iterate(answers, [], cluster.now_us)
             if state.store is not old_store:
                 break
     assert state.store is not old_store and (was_applying if activity == "command" else waiting)
@@ -392,7 +392,7 @@ def test_a_snapshot_replaces_the_store_in_the_middle_of_work(activity: str) -> N
 
 def send_together(node: Node, now_us: int, *requests: tuple[InMemoryClient, w.Request]) -> None:
     received = [ReceivedRequest(client.origin, request, CLUSTER) for client, request in requests]
-    node.replica.handle([], received, now_us)
+    node.iterate([], received, now_us)
 
 
 def test_small_requests_and_renewals_do_not_wait_behind_a_crowd() -> None:
@@ -402,7 +402,7 @@ def test_small_requests_and_renewals_do_not_wait_behind_a_crowd() -> None:
     other.execute(k.GrantLease(7, 10_000))
     gets = w.Read(False, tuple(w.GetRequest(number, b"a") for number in range(1_000)))
     busy.send(leader, gets, gets._replace(stale=True))
-    assert leader.replica.service.reads.has_due
+    assert leader.replica.service.reads.alarm.due_us == NOW
     answers = other.send(leader, w.renewal_of(lease_name(7)), w.Hello(1))
     assert {type(one) for one in answers} == {w.RenewalAnswer, w.HelloAnswer}
     writes = [
@@ -433,7 +433,7 @@ def test_renewals_do_not_stop_other_reads() -> None:
     busy, other, leader = cluster.connect(), cluster.connect(), cluster.leader()
     busy.send(leader, *[w.renewal_of(lease_name(7))] * 50)
     assert other.get(leader, b"a") is None
-    assert leader.replica.service.reads.has_due
+    assert leader.replica.service.reads.alarm.due_us == NOW
 
 
 def crowded() -> tuple[InMemoryCluster, InMemoryClient, w.Write]:
@@ -467,7 +467,7 @@ def test_a_write_that_waits_is_dropped_if_it_is_not_repeated() -> None:
     leader = cluster.leader()
     leader.replica.note_pause(REPEATED_WITHIN_US)
     cluster.now_us += REPEATED_WITHIN_US + 1
-    leader.replica.handle([], [], cluster.now_us)
+    leader.iterate([], [], cluster.now_us)
     cluster.run(ELECTION_US // 10)
     assert [one.sequence for one in results_of(client.take(leader))] == [1]
     assert (state_of(leader).get(KEYS[0]).value, leader.replica.load.dropped) == (b"other", 1)

@@ -76,7 +76,7 @@ def test_a_backup_has_priority(scene: Scene) -> None:
         scene.client.ask(scene.leader, Backup(1, bytes(16), 0), BackupBlock)
         index = scene.leader.replica.last_applied
         assert scene.ask(scene.leader, index).is_expected
-        scene.leader.replica._snapshots.compact(scene.replicas.now_us)
+        scene.leader.replica._snapshots.begin_due(scene.replicas.now_us)
         scene.put(1)
         assert not scene.ask(scene.leader, index).is_expected
 

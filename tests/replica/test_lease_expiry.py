@@ -7,6 +7,7 @@ from unittest import mock
 import pytest
 
 from raftudp.consensus.inputs import CommandsProposed, Input
+from raftudp.consensus.state import NEVER
 from raftudp.replica import lease_expiry
 from raftudp.replica.log_work import LogWork
 from raftudp.store.commands import (
@@ -75,7 +76,7 @@ def test_a_key_expires_after_its_time_to_live(
     assert not any(stored(node) for node in cluster.nodes.values())
     cluster.run(LATEST_US)
     expiry = cluster.leader().replica.service.lease_expiry
-    assert expiry.next_deadline_us == lease_expiry.NEVER_US
+    assert expiry.alarm.due_us == NEVER
     assert not expiry._ends
 
 
@@ -144,9 +145,7 @@ def test_a_new_leader_begins_the_time_again(
     assert not stored(old)
 
 
-def test_many_keys_are_read_and_expire_in_steps(
-    cluster: InMemoryCluster, client: InMemoryClient
-) -> None:
+def test_many_keys_are_read_and_expire_in_steps() -> None:
     """A new leader reads them page by page, and lets a limited number expire at a time."""
     steps: list[int] = []
     step = lease_expiry.LeaseExpiry.step
@@ -161,6 +160,8 @@ def test_many_keys_are_read_and_expire_in_steps(
         mock.patch.multiple(ordered_records, BLOCK_KEYS_MAXIMUM=4, _HALF=2, _MERGE_KEYS_MAXIMUM=0),
         mock.patch.object(lease_expiry.LeaseExpiry, "step", counted),
     ):
+        cluster = InMemoryCluster(3).create_cluster()
+        client = cluster.connect()
         for number in range(40):
             client.result(LEASED._replace(key=b"%d" % number))
         cluster.cut_off.add(cluster.leader().name)

@@ -7,6 +7,7 @@ import pytest
 from raftudp.compat.clients.changes import decode_changes
 from raftudp.compat.clients.locks import OLD_CLIENT_US, OldLocks
 from raftudp.compat.clients.messages import WAITS_FOR_LOCK, WatchAnswer, WatchRequest
+from raftudp.consensus.state import NEVER
 from raftudp.limits import WATCHES_MAXIMUM
 from raftudp.replica.lock_queues import (
     ATTEMPT_US,
@@ -14,7 +15,7 @@ from raftudp.replica.lock_queues import (
     LockQueues,
 )
 from raftudp.replica.received import Origin, UnversionedOrigin
-from raftudp.replica.watch_requests import NEVER_US, TICK_US
+from raftudp.replica.watch_requests import TICK_US
 from raftudp.store.commands import Delete, Put, PutLeased
 from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.history import HistoryLimits
@@ -47,7 +48,7 @@ class Leader(WatchedStore):
         return self.ask(LockWait(number, KEY, after, wait_ms))
 
     def _answer_requests(self) -> None:
-        self.queues.answer(self.now_us)
+        self.queues.answer(self.budget.share // 4, self.now_us)
 
 
 def test_the_client_that_has_waited_for_longest_is_told() -> None:
@@ -107,7 +108,7 @@ def test_waiting_ends(wait_ms: int) -> None:
     assert answers == [WatchPage(1, Loss.NONE, 7, Place(7), b"")]
     assert leader.change(FREE) == []
     leader.run_for(KEPT_US + TICK_US)
-    assert not leader.queues.is_active and leader.queues.next_deadline_us == NEVER_US
+    assert not leader.queues.by_key and leader.queues.alarm.deadline_us() == NEVER
 
 
 def test_a_repeated_request_has_one_answer() -> None:
@@ -192,7 +193,7 @@ def test_no_deadline_is_left_without_a_queue() -> None:
     leader.wait(1, 1, 10_000)
     leader.wait(1, 1, 100)
     leader.run_for(2 * SECOND)
-    assert not leader.queues.is_active and leader.queues.next_deadline_us == NEVER_US
+    assert not leader.queues.by_key and leader.queues.alarm.deadline_us() == NEVER
 
 
 def test_the_deadline_of_a_removed_queue_does_not_disturb_another_lock() -> None:

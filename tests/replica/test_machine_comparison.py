@@ -25,7 +25,8 @@ class AloneReplica:
 
     def compare(self, now_us: int) -> CompareMachines | None:
         """The proposals at this time."""
-        inputs = self.comparison.core_inputs(now_us) if self.comparison.is_wanted else []
+        is_wanted = self.store.machine.own_machine.has_new_results
+        inputs = self.comparison.core_inputs(now_us) if is_wanted else []
         if not inputs:
             return None
         (proposed,) = inputs

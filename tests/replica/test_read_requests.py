@@ -60,12 +60,12 @@ def test_a_granted_read_waits_until_its_index_is_applied() -> None:
     reads.handle_grant(ReadGrant(requested.token, None, 2), 0)
     store.apply_other(1, 1)
     reads.note_applied(1)
-    reads.answer_due(1)
+    reads.answer_due(budget.share, 1)
     assert responses.take_answers(NOBODY) == []
     assert len(reads) == 1
     store.apply_other(2, 1)
     reads.note_applied(2)
-    reads.answer_due(2)
+    reads.answer_due(budget.share, 2)
     ((origin, answer),) = responses.take_answers(NOBODY)
     assert origin == ORIGIN
     assert isinstance(answer, ReadAnswer)
@@ -120,7 +120,7 @@ def test_reads_that_wait_for_a_round_are_refused_with_the_others() -> None:
     service = client.replicas.leader().replica.service
     arrive(client, 1, 2)
     service.refuse_pending(client.replicas.now_us)
-    ((_, refusal),) = service.take_answers(0)
+    ((_, refusal),), _ = service.take_answers(0, 0)
     assert isinstance(refusal, RequestRefused)
     assert refusal.requests == (1, 2)
 

@@ -15,7 +15,7 @@ from raftudp.replica import read_requests as reads
 from raftudp.replica import write_requests as writes
 from raftudp.replica.admin_requests import CHALLENGE_VALID_US
 from raftudp.replica.budget import WorkBudget
-from raftudp.replica.received import Origin
+from raftudp.replica.received import AnswerTo, Origin
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.store.commands import CompareAndSet, Delete, Outcome, Put
 from raftudp.store.keys.items import Item
@@ -388,15 +388,21 @@ def test_an_answer_begins_again_in_smaller_parts_if_the_path_shrinks() -> None:
     messages = large_messages.LargeMessages(
         ResponseBatcher(lambda _: sizes[-1]), lambda _: sizes[-1], WorkBudget(0)
     )
+
+    def take_parts(now_us: int) -> list[AnswerTo]:
+        taken: list[AnswerTo] = []
+        messages.take_parts(taken, 4_096, now_us, may_read=True)
+        return taken
+
     messages.send(origin, (7,), bytes(5_000), 0)
-    assert len(cut_runs(messages.take_parts(0, may_read=True))) == 4
+    assert len(cut_runs(take_parts(0))) == 4
     sizes.append(1_000)
-    now_us = messages.next_deadline_us
-    ((_, run),) = messages.take_parts(now_us, may_read=True)
+    now_us = messages.alarm.due_us
+    ((_, run),) = take_parts(now_us)
     assert (run.piece_bytes < 1_000, receiver.receive(b"", run, now_us)) == (True, bytes(5_000))
     for acknowledgement in receiver.acknowledgements(b"", [run.message.transfer]):
         messages.receive_acknowledgement(origin, acknowledgement, now_us)
-    assert messages.take_parts(now_us, may_read=True) == []
+    assert take_parts(now_us) == []
     assert messages.outgoing_bytes == 0
     assert messages.is_answered(origin, 7, now_us)
 
@@ -499,7 +505,7 @@ def test_a_challenge_is_valid_for_its_process(
     assert refused(RefusalReason.CHALLENGE, other.send(leader, mine))
     made_up = Admin(1, b"?" * 16, Stop())
     assert refused(RefusalReason.CHALLENGE, client.send(leader, made_up))
-    assert not leader.replica.service.stop_requested
+    assert not leader.replica.service.administration.stop_requested
 
 
 def test_a_stop_is_answered_first() -> None:
@@ -507,7 +513,7 @@ def test_a_stop_is_answered_first() -> None:
     cluster = InMemoryCluster(1)
     node = cluster.nodes["ss-0"]
     assert isinstance(InMemoryClient(cluster).command(node, Stop()), AdminAnswer)
-    assert node.replica.service.stop_requested
+    assert node.replica.service.administration.stop_requested
 
 
 def test_leadership_is_transferred_by_name(cluster: InMemoryCluster) -> None:

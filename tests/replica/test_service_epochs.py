@@ -112,8 +112,8 @@ def test_a_total_loss_is_reported_to_all_clients() -> None:
     service = node.replica.service
 
     def answers(request: Request) -> list[Answer]:
-        service.receive([ReceivedRequest(client.origin, request, None)], cluster.now_us)
-        return [answer for _, answer in service.take_answers(0)]
+        service.receive([ReceivedRequest(client.origin, request, None)], [], 1, cluster.now_us)
+        return [answer for _, answer in service.take_answers(0, 0)[0]]
 
     service.is_total_loss = True
     write = client.write(node, {1: Put(b"k", b"v")})

@@ -22,7 +22,6 @@ from raftudp.limits import (
     SNAPSHOT_PIECES_AHEAD_MAXIMUM,
 )
 from raftudp.replica import snapshot_steps as module
-from raftudp.replica.budget import WorkBudget
 from raftudp.replica.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
 from raftudp.store import state_machine
 from raftudp.store.commands import Delete, Operation, Put
@@ -95,17 +94,18 @@ def pieces_of(keys: int) -> list[InstallSnapshot]:
     return source.pieces()
 
 
-def receiver(share: int = 1_000_000) -> IncomingSnapshots:
-    return IncomingSnapshots(empty_machine, WorkBudget(0, share))
+def receiver() -> IncomingSnapshots:
+    return IncomingSnapshots(empty_machine)
 
 
 def receive(
     incoming: IncomingSnapshots, pieces: list[InstallSnapshot], leader: ServerId = LEADER
 ) -> list[SnapshotArrived | SnapshotDamaged]:
     """All answers to these pieces, and to the work that follows."""
-    answers = [incoming.receive(PieceReceived(leader, piece)) for piece in pieces]
-    while incoming.has_work:
-        answers.append(incoming.load())
+    answers = []
+    for piece in pieces:
+        answers.append(incoming.receive(PieceReceived(leader, piece)))
+        incoming.load(answers, 1_000_000)
     return [answer for answer in answers if answer is not None]
 
 
@@ -189,13 +189,13 @@ def test_runs_can_overlap(data: st.DataObject):
 
 def test_a_long_run_is_loaded_in_steps():
     """It may have more keys than one iteration may load."""
-    source, budget = source_with(60), WorkBudget(0, 3)
+    source = source_with(60)
     source.begin()
     run = source.piece(0, pieces=len(source.pieces()))
-    incoming = IncomingSnapshots(empty_machine, budget)
+    incoming = receiver()
     assert incoming.receive(PieceReceived(LEADER, run)) is None
+    assert 3 <= incoming.load([], 3) < 23
     assert incoming.has_work
-    assert budget.commands > -20
 
 
 operations = st.one_of(
@@ -320,8 +320,8 @@ def test_another_leader_or_snapshot_starts_again():
 
 def test_loading_takes_several_iterations():
     """When the only missing piece arrives, each iteration loads only what the budget allows."""
-    pieces, budget = pieces_of(60), WorkBudget(0, 3)
-    incoming = IncomingSnapshots(empty_machine, budget)
+    pieces = pieces_of(60)
+    incoming = receiver()
     for piece in pieces[:0:-1]:
         assert incoming.receive(PieceReceived(LEADER, piece)) is None
         assert not incoming.has_work
@@ -329,17 +329,17 @@ def test_loading_takes_several_iterations():
     with mock.patch.object(module.SnapshotDecoder, "feed", autospec=True) as feed:
         feed.side_effect = lambda _, data: loaded.append(len(data)) or []
         assert incoming.receive(PieceReceived(LEADER, pieces[0])) is None
+        assert incoming.load([], 3) == 3
         assert sum(loaded) == 3 * PIECE_BYTES
         assert incoming.has_work
-        assert incoming.load() is None
-        budget.begin_iteration()
-        assert incoming.load() is None
+        assert incoming.load([], 0) == 0
+        assert incoming.load([], 3) == 3
         assert sum(loaded) == 6 * PIECE_BYTES
 
 
 def test_pieces_that_arrive_faster_than_they_are_loaded_are_dropped():
     """Otherwise they would fill the memory, or be too far ahead."""
-    incoming = receiver(share=0)
+    incoming = receiver()
     for number in range(SNAPSHOT_PIECES_AHEAD_MAXIMUM):
         if incoming.is_congested:
             break

@@ -12,12 +12,13 @@ from raftudp.consensus.inputs import Input, SnapshotArrived, SnapshotProduced
 from raftudp.consensus.messages import AddressedMessage, InstallSnapshot, TimeoutNow
 from raftudp.consensus.outputs import Outputs, PieceReceived, PieceToSend
 from raftudp.consensus.server import Server, ServerConfiguration
+from raftudp.consensus.state import NEVER
 from raftudp.consensus.vocabulary import Member, Membership, ServerId, SnapshotHead
 from raftudp.limits import SNAPSHOT_BACKLOG_BYTES
-from raftudp.replica.budget import WorkBudget
+from raftudp.replica.alarms import NOW
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.snapshot_steps import OutgoingSnapshots
-from raftudp.replica.snapshot_work import SnapshotWork
+from raftudp.replica.snapshot_work import DISK_WAIT_US, SnapshotWork
 from raftudp.store import state_machine
 from raftudp.store.commands import Put
 from raftudp.store.state_machine import FrozenState, ReplicatedState
@@ -36,7 +37,6 @@ def work_for(machine: ReplicatedState, files: SlowDisk | None = None) -> Snapsho
         Server(configuration, Random(1), 0),
         machine,
         make_state_machine=empty_machine,
-        budget=WorkBudget(0),
         compaction=Compaction(),
         files=files,
     )
@@ -55,9 +55,22 @@ def work() -> Iterator[SnapshotWork]:
 
 def step(work: SnapshotWork) -> list[Input]:
     """The news for the core after one step."""
-    news = work.load()
-    work.step(news)
+    news: list[Input] = []
+    work.step(news, NOW_US)
+    work.alarm.reset()
     return news
+
+
+def handle(work: SnapshotWork, outputs: Outputs) -> list[Input]:
+    """The news for the core after these outputs."""
+    news: list[Input] = []
+    work.handle_outputs(outputs, news)
+    work.load(news, 4_096)
+    return news
+
+
+def is_pending(work: SnapshotWork) -> bool:
+    return work.alarm.due_us == NOW
 
 
 def is_complete(news: list[Input]) -> bool:
@@ -78,19 +91,19 @@ def test_a_follower_that_lacks_the_state_comes_before_a_backup(work: SnapshotWor
     """Only one of them can freeze the store. The backup waits."""
     token = b"t" * 16
     assert work.backups.begin(token, NOW_US)
-    work.compact(NOW_US)
+    work.begin_due(NOW_US)
     assert work.backups.is_wanted and not work.backups.is_producing
-    while work.is_pending:
+    while is_pending(work):
         step(work)
     head = SnapshotHead(60, 1, MEMBERSHIP, 1, 1, None)
     with mock.patch.object(Server, "snapshot_head", return_value=head):
-        work.compact(NOW_US)
-        assert work.backups.is_producing and work.is_pending
+        work.begin_due(NOW_US)
+        assert work.backups.is_producing and is_pending(work)
         work._outgoing.release()
-        news = work.handle_outputs(Outputs(wants_snapshot=True))
+        news = handle(work, Outputs(wants_snapshot=True))
     assert any(isinstance(one, SnapshotProduced) for one in news)
     assert not work.backups.is_known(Backup(1, token, 0)) and not work.backups.is_producing
-    while work.is_pending:
+    while is_pending(work):
         news = step(work)
     assert is_complete(news)
 
@@ -132,7 +145,7 @@ def test_pieces_that_wait_for_the_disk_are_limited() -> None:
         AddressedMessage(leader, IDENTITY, None, TimeoutNow(1)),
     ]
     assert work.without_excess_pieces(addressed_messages) == addressed_messages
-    work.handle_outputs(Outputs(pieces_received=[PieceReceived(leader, piece)]))
+    handle(work, Outputs(pieces_received=[PieceReceived(leader, piece)]))
     assert disk.backlog_bytes == len(data)
     disk.backlog_bytes = SNAPSHOT_BACKLOG_BYTES - 1
     assert work.without_excess_pieces(addressed_messages) == addressed_messages
@@ -161,18 +174,18 @@ class Scene:
 
     def begin_saving(self) -> None:
         self.files.is_due = True
-        self.work.compact(NOW_US)
+        self.work.begin_due(NOW_US)
         self.files.is_due = False
 
     def finish(self) -> list[Input]:
         """Do all pending work."""
         news: list[Input] = []
-        while self.work.is_pending:
+        while is_pending(self.work):
             news += step(self.work)
         return news
 
     def serve_follower(self) -> None:
-        news = self.work.handle_outputs(Outputs(wants_snapshot=True, serves_snapshot=True))
+        news = handle(self.work, Outputs(wants_snapshot=True, serves_snapshot=True))
         assert is_complete(news + self.finish())
 
     def install(self) -> None:
@@ -187,9 +200,9 @@ class Scene:
             PieceToSend(IDENTITY, InstallSnapshot(1, 1, 3, 1, 0, 1, b""), 1, BODY_BYTES, 1)
         )
         assert piece is not None
-        news = self.work.handle_outputs(Outputs(pieces_received=[PieceReceived(IDENTITY, piece)]))
+        news = handle(self.work, Outputs(pieces_received=[PieceReceived(IDENTITY, piece)]))
         assert news == [SnapshotArrived(IDENTITY, 1, head_at(3))]
-        self.work.handle_outputs(Outputs(installed=head_at(3)))
+        handle(self.work, Outputs(installed=head_at(3)))
         assert self.machine.digest() == leaders.digest()
 
     def end_instance(self) -> None:
@@ -227,14 +240,14 @@ def test_an_interrupted_digest_is_not_reported(
     """The client is told to name another index, and that digest is computed."""
     digests = scene.work.digests
     assert digests.answer(DigestRequest(1, 2), NOW_US).is_expected
-    scene.work.compact(NOW_US)
+    scene.work.begin_due(NOW_US)
     assert digests.is_computing
     interrupt(scene)
     execute(scene.machine, Put(b"other", b""))
     assert not digests.answer(DigestRequest(2, 2), NOW_US).is_expected
     again = DigestRequest(3, scene.machine.last_applied)
     digests.answer(again, NOW_US)
-    scene.work.compact(NOW_US)
+    scene.work.begin_due(NOW_US)
     scene.finish()
     assert digests.answer(again, NOW_US).keys_count == 2
 
@@ -242,7 +255,7 @@ def test_an_interrupted_digest_is_not_reported(
 def test_the_file_of_an_incomplete_snapshot_is_dropped(scene: Scene) -> None:
     """When another snapshot arrives in its place."""
     piece = InstallSnapshot(1, 1, 9, 7, 0, 0, (2**20).to_bytes(4))
-    scene.work.handle_outputs(Outputs(pieces_received=[PieceReceived(IDENTITY, piece)]))
+    handle(scene.work, Outputs(pieces_received=[PieceReceived(IDENTITY, piece)]))
     second = scene.files.begin_received.return_value = mock.Mock(backlog_bytes=0)
     scene.install()
     assert (scene.received.abandon.call_count, second.abandon.call_count) == (1, 0)
@@ -253,11 +266,23 @@ def test_an_incomplete_snapshot_is_dropped_when_entries_overtake_it(scene: Scene
     file on the disk, until another snapshot arrives.
     """
     piece = InstallSnapshot(1, 1, 4, 7, 0, 0, (2**20).to_bytes(4))
-    scene.work.handle_outputs(Outputs(pieces_received=[PieceReceived(IDENTITY, piece)]))
+    handle(scene.work, Outputs(pieces_received=[PieceReceived(IDENTITY, piece)]))
     for is_overtaken in (False, True):
         execute(scene.machine, Put(b"k", b"new"))
-        scene.work.compact(NOW_US)
-        assert scene.received.abandon.called == scene.work.is_pending == is_overtaken
+        scene.work.begin_due(NOW_US)
+        assert scene.received.abandon.called == is_pending(scene.work) == is_overtaken
     scene.finish()
-    scene.work.compact(NOW_US)
-    assert not scene.work.is_pending
+    scene.work.begin_due(NOW_US)
+    assert not is_pending(scene.work)
+
+
+def test_saving_waits_for_a_slow_disk(scene: Scene) -> None:
+    """The loop sleeps meanwhile, and wakes up without any other event."""
+    scene.begin_saving()
+    scene.own.backlog_bytes = SNAPSHOT_BACKLOG_BYTES
+    scene.finish()
+    assert (scene.own.write.called, scene.work.alarm.due_us) == (False, NOW_US + DISK_WAIT_US)
+    scene.own.backlog_bytes = 0
+    step(scene.work)
+    scene.finish()
+    assert (scene.files.finish_own.called, scene.work.alarm.due_us) == (True, NEVER)

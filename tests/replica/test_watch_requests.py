@@ -10,12 +10,13 @@ from raftudp.compat.clients import answers as old_answers
 from raftudp.compat.clients.changes import decode_changes
 from raftudp.compat.clients.messages import NEW_CLIENT, ContinueWatch, WatchAnswer, WatchRequest
 from raftudp.compat.levels import TRANSACTIONS
+from raftudp.consensus.state import NEVER
 from raftudp.encoding.changes import decode_page
 from raftudp.encoding.records import decode_command
 from raftudp.limits import REPEATED_WITHIN_US, SYSTEM_PREFIX, VALUE_BYTES_MAXIMUM, WATCHES_MAXIMUM
 from raftudp.replica import watch_answers
 from raftudp.replica.received import Origin
-from raftudp.replica.watch_requests import NEVER_US, TICK_US
+from raftudp.replica.watch_requests import TICK_US
 from raftudp.store.commands import Delete, Put, Transaction
 from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.history import HistoryLimits
@@ -76,7 +77,7 @@ def test_a_quiet_watch_learns_that_nothing_changed() -> None:
     assert store.change(*[Put(b"b", b"")] * 50) == []
     assert store.run_for(SECOND - 1) == []
     assert store.run_for(2 * TICK_US) == [WatchAnswer(1, 0, 51, False, b"")]
-    assert store.watches.next_deadline_us == NEVER_US
+    assert store.watches.alarm.deadline_us() == NEVER
 
 
 def test_without_waiting_the_answer_comes_at_once() -> None:
@@ -118,7 +119,7 @@ def test_an_installed_snapshot_ends_the_waiting() -> None:
     loaded.finish_loading(100)
     store.watch(1, b"a", 1)
     store.machine.swap(loaded)
-    assert store.answer() == [WatchAnswer(1, 100, 0, True, b"")]
+    assert store.change() == [WatchAnswer(1, 100, 0, True, b"")]
 
 
 def test_a_watch_ahead_of_the_replica_waits_for_it() -> None:

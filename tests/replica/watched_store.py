@@ -26,7 +26,9 @@ class WatchedStore:
         self.responses = ResponseBatcher(lambda _: 944)
         self.budget = WorkBudget(0)
         self.turns = Turns(self.budget, PENDING_READS_MAXIMUM)
-        self.watches = Watches(self.machine, self.responses, self.turns, self.budget)
+        self.watches = Watches(
+            self.machine, self.responses, self.turns, self.budget, refusal=lambda: self.unable
+        )
         self.door = Door(self.machine, self.responses)
         self.now_us = SECOND
         self.unable: RefusalReason | None = None
@@ -34,6 +36,7 @@ class WatchedStore:
     def change(self, *operations: Operation) -> list[Answer]:
         """Apply some writes in one iteration."""
         execute(self.machine, *operations)
+        self.watches.alarm.set()
         return self.answer()
 
     def watch(self, number: int, prefix: bytes, after: int, wait_ms: int = 1_000) -> list[Answer]:
@@ -49,21 +52,21 @@ class WatchedStore:
 
     def answer(self) -> list[Answer]:
         """One iteration of the event loop."""
-        self.budget.begin_iteration()
-        if self.watches.is_active:
+        if self.now_us >= self.watches.alarm.due_us:
             self._answer_requests()
+            self.watches.alarm.reset()
+        self.turns.run(self.budget.share, self.now_us)
         taken = self.responses.take_answers(LeaderHint("", ""))
         return [answer for _, answer in translate_answers(taken)]
 
     def _answer_requests(self) -> None:
-        self.watches.find_due(self.now_us, self.unable)
-        self.turns.run(self.budget.share, self.now_us)
+        self.watches.find_due(self.budget.share // 4, self.now_us)
 
     def run_for(self, duration_us: int) -> list[Answer]:
         """Iterate at each deadline."""
         end_us = self.now_us + duration_us
         answers: list[Answer] = []
-        while (due_us := 0 if self.turns else self.watches.next_deadline_us) <= end_us:
+        while (due_us := 0 if self.turns else self.watches.alarm.due_us) <= end_us:
             self.now_us = max(self.now_us, due_us)
             answers += self.answer()
         self.now_us = end_us

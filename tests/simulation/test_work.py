@@ -24,7 +24,7 @@ def seen(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
     def count_iteration(process: Process, datagrams: int) -> None:
         machine, service = process.state_machine, process.replica.service
         snapshots = process.replica._snapshots
-        reads = {job for job in service._reading._jobs.values() if job.has_begun}
+        reads = {job for job in service.reading.jobs.values() if job.has_begun}
         now = (machine.store, machine.last_applied, reads, process.state.current_term)
         store, applied, earlier_reads, term = previous.get(process, now)
         previous[process] = now

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from raftudp.consensus.vocabulary import Entry
 from raftudp.limits import REVISION_BYTES
-from raftudp.replica.applier import Applier
+from raftudp.replica.applier import AT_ONCE, Applier
 from raftudp.replica.budget import WorkBudget
 from raftudp.replica.log_work import LogWork
 from raftudp.replica.service import ClientService
@@ -46,6 +46,7 @@ _new_budget = WorkBudget.__init__
 _run = Turns.run
 _add = Turns.add
 _apply = Applier.apply
+_note_changes = ClientService.note_changes
 _begin = SnapshotWork._begin
 
 
@@ -66,11 +67,9 @@ def _grant_all(self: WorkBudget, now_us: int, share: int = 0) -> None:
 
 @bug("commands-without-budget", ["budget"], settings=_CROWDS)
 @replaces(Applier, "apply")
-def _apply_all(
-    self: Applier, entries: Sequence[Entry], now_us: int, *, at_once: bool = False
-) -> None:
+def _apply_all(self: Applier, entries: Sequence[Entry], allowance: int, now_us: int) -> None:
     """A replica applies all committed commands in one iteration."""
-    _apply(self, entries, now_us, at_once=True)
+    _apply(self, entries, AT_ONCE, now_us)
 
 
 @bug("no-turns", ["bystander"], settings=_CROWDS)
@@ -84,6 +83,15 @@ def _add_to_one_queue(self: Turns, caller: Hashable, *job: Any, **options: Any) 
 @replaces(LogWork, "add")
 def _count_nothing(*_: object) -> None:
     """A leader appends long commands as they come, so a small write waits for all of them."""
+
+
+@bug("watches-without-alarm", ["alarm"], settings=_CROWDS)
+@replaces(ClientService, "note_changes")
+def _tell_no_watch(self: ClientService, now_us: int) -> None:
+    """A change sets no alarm for the watches. They get it only when another watch wakes them."""
+    pending, self.watches.pending = self.watches.pending, {}
+    _note_changes(self, now_us)
+    self.watches.pending = pending
 
 
 def _replaces_half_applied(getter: Callable[[ReplicatedState], bool]) -> Patches:

@@ -96,7 +96,7 @@ def _answer_on_proposal(
             result = Result(Outcome.DONE, proposal.index)
             for origin, _, keys in self.writes._proposed:
                 for key in keys:
-                    if self.writes._pending.pop(key, None) is not None:
+                    if self.writes.pending.pop(key, None) is not None:
                         self.writes._answer(origin, key, result, now_us)
     _handle_core_answers(self, proposals, grants, now_us)
 

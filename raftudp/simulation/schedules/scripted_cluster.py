@@ -55,8 +55,7 @@ from raftudp.consensus.vocabulary import (
     ServerId,
 )
 from raftudp.encoding.records import decode_command
-from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES
-from raftudp.replica.budget import WorkBudget
+from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES, ITERATION_SHARE_WORK
 from raftudp.replica.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
@@ -100,8 +99,7 @@ class Machine:
         self.is_leaving = False
         """Its process ends together with the instance."""
         self._outgoing = OutgoingSnapshots(self.store, 0, piece_bytes)
-        self._budget = WorkBudget(0)
-        self._incoming = IncomingSnapshots(lambda: ReplicatedState(decode_command), self._budget)
+        self._incoming = IncomingSnapshots(lambda: ReplicatedState(decode_command))
         self._pieces: list[tuple[ServerId, int, int]] = []
         """Sender, snapshot and number of each piece of the snapshot that it is receiving."""
 
@@ -157,8 +155,9 @@ class Machine:
                 self._pieces = [*(other for other in self._pieces if other[:2] == key[:2]), key]
             yield self._incoming.receive(piece)
             while self._incoming.has_work:
-                self._budget.begin_iteration()
-                yield self._incoming.load()
+                news: list[Input] = []
+                self._incoming.load(news, ITERATION_SHARE_WORK)
+                yield from news
             while self._incoming.has_retired:
                 self._incoming.free_some()
         if outputs.wants_snapshot:

@@ -1,0 +1,32 @@
+"""No part of a replica has work or a deadline that it did not announce.
+
+Other traffic would hide a forgotten alarm. So each part is asked after each iteration.
+"""
+
+from __future__ import annotations
+
+from raftudp.replica.replica import Replica
+from raftudp.simulation.checks.violations import Violation
+from raftudp.store.state_machine import ReplicatedState
+
+
+def check_announced(server: str, replica: Replica, state: ReplicatedState, now_us: int) -> None:
+    """Check a replica after an iteration at this time. `state` is its store."""
+    wakes_us = replica.next_deadline()
+    for alarm in replica.alarms:
+        deadline_us = alarm.deadline_us()
+        group_us = 0 if alarm.group is None else alarm.group.due_us
+        if max(alarm.due_us, group_us, wakes_us) > max(deadline_us, now_us):
+            part = alarm.deadline_us.__qualname__
+            raise Violation("alarm", f"{server} has no alarm for {part}, which is {deadline_us}")
+    service, store = replica.service, state.store
+    indexes = [batch.read_index for batch in service.reads.batches.values()]
+    overlooked = {
+        "answers": not service.responses.is_empty,
+        "reads": any(index is not None and index <= state.last_applied for index in indexes),
+        "renewals": store.leases.has_renewed or store.shared_leases.times.has_renewed,
+        "a Compact": store.history.given_up != service.history_release.given_up,
+    }
+    for name, is_overlooked in overlooked.items():
+        if is_overlooked:
+            raise Violation("alarm", f"{server} has overlooked {name}")
