@@ -94,14 +94,14 @@ class Caller(KnownCaller):
 
     async def _permit(self, read: Sequence[bytes] = (), write: Sequence[bytes] = ()) -> None:
         """Refuse the request unless the token may use all these keys or names of locks."""
-        for right, keys, allowed in (
-            ("write", write, self._rights.write),
-            ("read", read, self._rights.read),
-        ):
-            for key in keys:
-                _check_length(key)
-                if key not in allowed:
-                    raise self._refusal(right, key)
+        for key in write:
+            _check_length(key)
+            if key not in self._rights.write:
+                raise self._refusal("write", key)
+        for key in read:
+            _check_length(key)
+            if key not in self._rights.read:
+                raise self._refusal("read", key)
         await self.confirm()  # the body may have arrived long after the token
 
     async def _permit_lock(self, name: bytes) -> None:

@@ -43,9 +43,6 @@ class Query:
             require_known(pairs, known, "parameter")
             self._values = {name: value.encode("latin-1") for name, value in pairs.items()}
 
-    def __bool__(self) -> bool:
-        return bool(self._values)
-
     def get(self, name: str) -> bytes | None:
         """The value as it is; None if it is not given."""
         return self._values.get(name)

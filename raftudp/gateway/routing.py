@@ -20,6 +20,7 @@ from raftudp.gateway.shared_state import Gateway
 from raftudp.gateway.unsupported_headers import refuse_unsupported_headers
 from raftudp.serving.authentication import ValidToken
 from raftudp.serving.connections import CONNECTION
+from raftudp.serving.proxies import caller_address
 from raftudp.serving.requests import address_of, header
 from raftudp.serving.responses import HttpError
 from raftudp.serving.routes import OpenHandler, open_route
@@ -38,11 +39,14 @@ class WithoutToken:
 class RunsOnce:
     """A handler that honours `Idempotency-Key`."""
 
-    handle: Handler
+    without_key: Handler
+    with_key: Callable[[Request, Caller, str], Awaitable[Response]]
 
     def __call__(self, request: Request, caller: Caller) -> Awaitable[Response]:
         """Answer the request."""
-        return self.handle(request, caller)
+        if (name := header(request, b"idempotency-key")) is None:
+            return self.without_key(request, caller)
+        return self.with_key(request, caller, name)
 
 
 class _Rest(PathConvertor):
@@ -90,7 +94,9 @@ def gateway_of(request: Request) -> Gateway:
 def caller_of(request: Request, identity: ValidToken) -> Caller:
     """The caller of a request whose token was checked."""
     request.scope["state"]["token_name"] = identity.name
-    return Caller(gateway_of(request), identity, address_of(request), request.scope[CONNECTION])
+    gateway = gateway_of(request)
+    address = caller_address(request, gateway.server.settings.trusted_proxies)
+    return Caller(gateway, identity, address, request.scope[CONNECTION])
 
 
 def cookie_name(request: Request) -> str:
@@ -107,24 +113,22 @@ def cookie_name(request: Request) -> str:
 async def identify(request: Request) -> ValidToken:
     """Check the token or password of a request, or else its cookie. Raises HttpError."""
     gateway = gateway_of(request)
-    if (identity := await identify_by_header(request)) is not None:
-        return identity
+    authenticator = gateway.server.authenticator
+    scheme, _, text = (header(request, b"authorization") or "").partition(" ")
+    if scheme.lower() == "bearer":
+        return await authenticator.identify(text.strip())
+    if scheme.lower() == "basic" and authenticator.has_users_file:  # else it is meant for a proxy
+        source = request.scope[CONNECTION].source(address_of(request))
+        return await authenticator.log_in(*_user_and_password(text), source)
     if cookie := request.cookies.get(cookie_name(request)):
         return await gateway.sign_in.identify(cookie)
     advice = "add the header 'Authorization: Bearer TOKEN'"
-    if gateway.server.authenticator.has_users_file:
+    if authenticator.has_users_file:
         advice += ", or send a user and password, as with `curl --user NAME`"
     raise HttpError(401, f"the request has no token: {advice}")
 
 
-async def identify_by_header(request: Request) -> ValidToken | None:
-    """Check `Authorization`. Without a users file, a password in it is meant for a proxy."""
-    authenticator = gateway_of(request).server.authenticator
-    scheme, _, text = (header(request, b"authorization") or "").partition(" ")
-    if scheme.lower() == "bearer":
-        return await authenticator.identify(text.strip())
-    if scheme.lower() != "basic" or not authenticator.has_users_file:
-        return None
+def _user_and_password(text: str) -> tuple[str, str]:
     try:
         pair = b64decode(text.strip(), validate=True)
     except ValueError:
@@ -133,5 +137,4 @@ async def identify_by_header(request: Request) -> ValidToken | None:
         name, _, password = pair.decode().partition(":")
     except UnicodeDecodeError:  # Python's package `requests` sends Latin-1
         name, _, password = pair.decode("latin-1").partition(":")
-    source = request.scope[CONNECTION].source(address_of(request))
-    return await authenticator.log_in(name, password, source)
+    return name, password

@@ -8,7 +8,7 @@ matches nothing, which is safe.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.client.async_client import AsyncClient
@@ -26,6 +26,8 @@ from raftudp.store.keys.items import Item
 
 Expectation: TypeAlias = bytes | int | Position | None
 """A value, a revision, a version, or None: the key is absent."""
+_Read: TypeAlias = tuple[bytes, int | None, bool]
+"""A key, a revision, and whether the value may be stale."""
 STARTS_MAXIMUM: Final = 3
 """How often a page begins, if its revision is lost meanwhile."""
 _LAST_KEY: Final = b"\xff" * KEY_BYTES_MAXIMUM
@@ -66,9 +68,7 @@ class VersionedKeys:
 
     def __init__(self, client: AsyncClient) -> None:
         self._client = client
-        self._reads: SharedReads[tuple[bytes, int | None, bool], Item | None] = SharedReads(
-            lambda read: client.get(read[0], revision=read[1], stale=read[2])
-        )
+        self._reads: SharedReads[_Read, Versioned | None] = SharedReads(self._read)
 
     async def now(self) -> Position:
         """A position after all writes that have ended."""
@@ -76,12 +76,16 @@ class VersionedKeys:
         assert listing.cluster is not None, "only a member of a cluster answers"
         return Position(listing.cluster, listing.applied_index)
 
-    async def get(
+    def get(
         self, key: bytes, *, revision: int | None = None, stale: bool = False
-    ) -> Versioned | None:
+    ) -> Awaitable[Versioned | None]:
         """None if the key is absent."""
+        return self._reads.read_short((key, revision, stale))
+
+    async def _read(self, read: _Read) -> Versioned | None:
+        key, revision, stale = read
         before = self._client.cluster
-        item = await self._reads.read_short((key, revision, stale))
+        item = await self._client.get(key, revision=revision, stale=stale)
         if before is None or before != self._client.cluster:
             before = await self._cluster()
             item = await self._client.get(key, revision=revision, stale=stale)

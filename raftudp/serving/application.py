@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Final, TypeAlias
 
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.routing import Route
-from starlette.types import Message, Receive, Scope, Send
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from raftudp.runtime.telemetry import LINES_PER_SECOND
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.foreign_pages import refuse_foreign_pages
 from raftudp.serving.probes import Gauges, Probes
-from raftudp.serving.responses import UNKNOWN, HttpError
-from raftudp.serving.routes import RouteTable
+from raftudp.serving.responses import UNKNOWN, BytesResponse, HttpError
+from raftudp.serving.routes import Endpoint, RouteTable
 
 DEFAULT_HEADERS: Final = {
     b"x-content-type-options": b"nosniff",
@@ -28,6 +28,8 @@ DEFAULT_HEADERS: Final = {
 """Every answer gets those that it does not set itself."""
 _DEFAULT_PAIRS: Final = tuple(DEFAULT_HEADERS.items())
 _METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE")
+SendWhole: TypeAlias = Callable[[int, list[tuple[bytes, bytes]], bytes], None]
+"""Sends the status, the headers and the body of an answer that states its length."""
 
 
 class Application:
@@ -40,8 +42,10 @@ class Application:
         self._second = 0
         self._lines_in_second = 0
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer one request."""
+    async def __call__(
+        self, scope: Scope, receive: Receive, send: Send, send_whole: SendWhole | None = None
+    ) -> None:
+        """Answer one request. `send_whole` saves ASGI's messages if the answer is no stream."""
         scope["app"] = self
         state: dict[str, Any] = {
             "server": self.server,
@@ -64,7 +68,14 @@ class Application:
 
         try:
             refuse_foreign_pages(request, self.server.settings.allowed_hosts)
-            await self._routes.find(scope)(scope, receive, send_with_headers)
+            found = self._routes.find(scope)
+            answer: ASGIApp = await found(request) if isinstance(found, Endpoint) else found
+            if send_whole is not None and isinstance(answer, BytesResponse):
+                status = answer.status_code
+                send_whole(status, _with_default_headers(answer.raw_headers), answer.body)
+                self.count(state, scope["method"], status, began_s)
+            else:
+                await answer(scope, receive, send_with_headers)
         except ClientDisconnect:
             return
         except Exception as error:

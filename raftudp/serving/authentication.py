@@ -86,6 +86,14 @@ class _Read(NamedTuple):
     """Whether the name has a record, also a damaged one, or had one."""
 
 
+class _Accepted(NamedTuple):
+    """A token that matches a record. That holds as long as this read is the latest one."""
+
+    identity: ValidToken
+    token: TokenHash
+    read: _Read
+
+
 class Authenticator:
     """Knows the administrator's token and the users. It reads the records of other tokens when they
     are used. A user hides the token with its name.
@@ -108,6 +116,8 @@ class Authenticator:
         self.read_users_file()
         self._latest: dict[str, _Read] = {}
         """By name. Invented names take no memory: each had a record or has a certificate."""
+        self._accepted: dict[bytes, _Accepted] = {}
+        """By hash."""
         self._reading: dict[str, asyncio.Task[_Read | ClientError]] = {}
         self._administrator = TokenRecord(ADMINISTRATOR, ALL_RIGHTS, ())
 
@@ -115,6 +125,7 @@ class Authenticator:
         """Take the present tokens of the administrator. Raises ConfigurationError."""
         hashes = tuple(TokenHash(hash_of(token)) for token in read_token_file(self._token_file))
         self._administrator = TokenRecord(ADMINISTRATOR, ALL_RIGHTS, hashes)
+        self._accepted.clear()
 
     def read_users_file(self) -> None:
         """Take the present users. Raises ConfigurationError."""
@@ -128,15 +139,39 @@ class Authenticator:
 
     async def identify(self, token: str) -> ValidToken:
         """Check the text of a token, or one that `login_of` has returned. Raises HttpError."""
+        sha256 = hash_of(token)
+        if (accepted := self._accepted.get(sha256)) and self._still_holds(accepted):
+            return accepted.identity
         if (user := name_in_login(token)) is not None:
             return await self._find_login(user, token)
-        matches = _equal_to(hash_of(token))
+        matches = _equal_to(sha256)
         if administrator := _matching(self._administrator, matches):
             return administrator
         name = name_in(token) or ADMINISTRATOR
         if name in self.users.by_name:
             raise HttpError(401, name_conflict(name))
-        return await self.find(name, matches)
+        identity = await self.find(name, matches)
+        self._remember(name, sha256)
+        return identity
+
+    def _remember(self, name: str, sha256: bytes) -> None:
+        if len(self._accepted) >= READS_MAXIMUM:
+            self._accepted.clear()
+        if (read := self._latest.get(name)) and read.record:
+            for token in read.record.hashes:
+                if token.sha256 == sha256:
+                    identity = ValidToken(read.record.name, read.record.rights, sha256)
+                    self._accepted[sha256] = _Accepted(identity, token, read)
+                    return
+
+    def _still_holds(self, accepted: _Accepted) -> bool:
+        identity, token, read = accepted
+        return (
+            self._latest.get(identity.name) is read
+            and read.asked_us >= boot_us() - RECORD_AGE_US_MAXIMUM
+            and identity.name not in self.users.by_name
+            and not token.has_expired(time.time())
+        )
 
     async def log_in(self, name: str, password: str, source: Source) -> ValidToken:
         """Check the password of a user, or a token with its name. Raises HttpError."""

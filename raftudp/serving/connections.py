@@ -41,7 +41,7 @@ from raftudp.serving.request_heads import (
     version_of,
     with_cr_lf,
 )
-from raftudp.serving.requests import HAS_WHOLE_BODY
+from raftudp.serving.requests import BODY
 from raftudp.serving.responses import HttpError
 from raftudp.serving.stall_timer import CHECKS_PER_TIMEOUT, PAUSE_S
 from raftudp.serving.tls_refusals import Reason
@@ -232,7 +232,7 @@ class Connection(asyncio.Protocol):
 
     def _parse_arrived(self) -> None:
         """The parser gets heads and bodies separately, and calls the methods named `on_`."""
-        arrived = self._arrived
+        arrived, waiting = self._arrived, self._receiving
         while arrived and self._parser is not None and self._running is self._receiving:
             size = self._body_bytes_left or through_empty_line(arrived)
             part = arrived[:size]
@@ -248,6 +248,8 @@ class Connection(asyncio.Protocol):
             else:
                 if self._framing_bytes > _FRAMING_BYTES_MAXIMUM:
                     self._refuse(head_too_large(self._url))
+        if waiting is not None:
+            waiting.wake()
         self.control_reading()
 
     def _parse(self, parser: httptools.HttpRequestParser, part: bytearray) -> None:
@@ -284,11 +286,12 @@ class Connection(asyncio.Protocol):
         if parser.should_upgrade():
             return  # see `_parse`
         path, _, query = url.partition(b"?")
+        text = path.decode("ascii")
         scope = {
             **self.common_scope,
             "http_version": version,
             "method": method,
-            "path": unquote(path.decode("ascii")),
+            "path": unquote(text) if "%" in text else text,
             "raw_path": path,
             "query_string": query,
             "headers": headers,
@@ -308,13 +311,13 @@ class Connection(asyncio.Protocol):
         if self._body_bytes_left:
             self._body_bytes_left -= len(part)
         self._receiving.body += part
-        self._receiving.wake()
 
     def on_message_complete(self) -> None:
         """The body is complete."""
-        if self._receiving is not None:
-            self._receiving.has_whole_body = self._receiving.scope[HAS_WHOLE_BODY] = True
-            self._receiving.wake()
+        if (exchange := self._receiving) is not None:
+            exchange.has_whole_body = True
+            if not exchange.is_body_begun and len(exchange.body) <= HTTP_SMALL_BYTES:
+                exchange.scope[BODY] = bytes(exchange.body)
             self._receiving, self._framing_bytes = None, 0
 
     # -- state ------------------------------------------------------------------------------------
@@ -367,7 +370,7 @@ class Connection(asyncio.Protocol):
                 return
             if scope["method"] == "GET":  # nobody would read the answer
                 self.task_to_cancel = exchange.task
-            await application(scope, exchange.receive, exchange.send)
+            await application(scope, exchange.receive, exchange.send, exchange.send_whole)
         finally:
             self.task_to_cancel = None
             self._connections.tasks.discard(exchange.task)
@@ -495,6 +498,8 @@ class _Exchange:
         """Why the rest of the body can't be read."""
         self.is_answered = False
         self._was_asked_for_body = False
+        self.is_body_begun = False
+        """Whether the application has read a part of it."""
         self._is_body_read = False
         self._changed: asyncio.Event | None = None
         self._start: Message | None = None
@@ -514,6 +519,7 @@ class _Exchange:
                 raise self.error
             if self.body or (self.has_whole_body and not self._is_body_read):
                 part, self._is_body_read = bytes(self.body), self.has_whole_body
+                self.is_body_begun = True
                 self.body.clear()
                 connection.control_reading()
                 return {"type": "http.request", "body": part, "more_body": not self.has_whole_body}
@@ -551,17 +557,24 @@ class _Exchange:
             self.is_answered = True
             self.wake()
 
+    def send_whole(self, status: int, headers: list[tuple[bytes, bytes]], body: bytes) -> None:
+        """Send all of an answer that states its length."""
+        head = self._head_with(status, headers)
+        self._write(head if self.scope["method"] == "HEAD" else head + body)
+        self.is_answered = True
+
     def _head_of(self, start: Message) -> bytes:
         status, headers = start["status"], [*start["headers"]]
-        if not self.has_whole_body or self._connection.is_last_request:
-            self.keep_alive = False
-        if not self.keep_alive:
-            headers.append((b"connection", b"close"))
         has_length = status in (204, 304) or b"content-length" in dict(headers)
         if not has_length and self.scope["http_version"] == "1.1":
             self._is_chunked = True
             headers.append((b"transfer-encoding", b"chunked"))
-        return _head(status, headers)
+        return self._head_with(status, headers)
+
+    def _head_with(self, status: int, headers: list[tuple[bytes, bytes]]) -> bytes:
+        if not self.has_whole_body or self._connection.is_last_request:
+            self.keep_alive = False
+        return _head(status, headers if self.keep_alive else [*headers, (b"connection", b"close")])
 
     def _write(self, data: bytes) -> None:
         connection = self._connection

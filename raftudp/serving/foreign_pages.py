@@ -9,7 +9,6 @@ from typing import Final
 from starlette.requests import Request
 
 from raftudp.serving.proxies import ip_address_in
-from raftudp.serving.requests import header
 from raftudp.serving.responses import HttpError
 
 _PORT: Final = re.compile(r":[0-9]*\Z")
@@ -17,10 +16,23 @@ _PORT: Final = re.compile(r":[0-9]*\Z")
 
 def refuse_foreign_pages(request: Request, allowed_hosts: frozenset[str]) -> None:
     """Raise HttpError if `Host`, `Origin` or `Sec-Fetch-Site` show another site."""
-    host = (header(request, b"host") or "localhost").lower()
-    origin = header(request, b"origin")
+    scope, headers = request.scope, request.scope["state"]["headers"]
+    sent = headers.get(b"host"), headers.get(b"origin"), headers.get(b"sec-fetch-site")
+    _check(sent, scope.get("server"), scope["path"] == "/", allowed_hosts)
+
+
+@lru_cache(maxsize=64)
+def _check(
+    sent: tuple[bytes | None, ...],
+    own_address: tuple[str, int] | None,
+    is_start_page: bool,
+    allowed_hosts: frozenset[str],
+) -> None:
+    """Nearly all requests have the same arguments."""
+    host, origin, relation = (None if each is None else each.decode("latin-1") for each in sent)
+    host = (host or "localhost").lower()
     # A site can point its own name to 127.0.0.1 (DNS rebinding). Then only Host shows it.
-    if not _is_known(host, allowed_hosts) and _came_by_loopback(request):
+    if not _is_known(host, allowed_hosts) and _is_loopback(own_address):
         raise HttpError(
             403,
             f"the host name {_PORT.sub('', host)!r} is not allowed: use localhost or an IP address,"
@@ -31,8 +43,7 @@ def refuse_foreign_pages(request: Request, allowed_hosts: frozenset[str]) -> Non
         with_port = f"{site}:{443 if origin.lower().startswith('https:') else 80}"
         is_foreign = not {site, with_port} & {host, *allowed_hosts}
     else:  # images and scripts are loaded without Origin. A link to the start page is harmless.
-        relation = header(request, b"sec-fetch-site") or "none"
-        is_foreign = relation not in ("none", "same-origin") and request.scope["path"] != "/"
+        is_foreign = (relation or "none") not in ("none", "same-origin") and not is_start_page
     if is_foreign:
         text = "pages of other sites can't use the server"
         if site := _site_of(origin or ""):
@@ -43,7 +54,6 @@ def refuse_foreign_pages(request: Request, allowed_hosts: frozenset[str]) -> Non
         raise HttpError(403, text)
 
 
-@lru_cache(maxsize=64)
 def _is_known(host: str, allowed_hosts: frozenset[str]) -> bool:
     """The port does not matter here, and some proxies remove it."""
     name = _PORT.sub("", host)
@@ -56,6 +66,6 @@ def _site_of(origin: str) -> str:
     return origin.lower().partition("://")[2]
 
 
-def _came_by_loopback(request: Request) -> bool:
-    own = ip_address_in((request.scope.get("server") or ("",))[0])
+def _is_loopback(address: tuple[str, int] | None) -> bool:
+    own = ip_address_in((address or ("",))[0])
     return own is None or own.is_loopback

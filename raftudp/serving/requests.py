@@ -14,8 +14,8 @@ from raftudp.serving.quota import Reservation
 from raftudp.serving.responses import HttpError
 from raftudp.serving.stall_timer import StallTimer
 
-HAS_WHOLE_BODY: Final = "raftudp.has_whole_body"
-"""A connection may set this key in a scope when the body has arrived. That saves a timer."""
+BODY: Final = "raftudp.body"
+"""The key of the whole body in a scope. A connection may set it if the body is small."""
 
 
 def server_of(request: Request) -> ApiServer:
@@ -37,14 +37,15 @@ def header(request: Request, name: bytes) -> str | None:
 
 async def read_body(request: Request, bytes_maximum: int) -> bytes:
     """The whole body. One that is announced as too large is refused before it is read."""
-    # The parser limits the number, but not its leading zeros. `int` refuses very many digits.
-    announced_bytes = int((header(request, b"content-length") or "").lstrip("0") or 0)
-    if announced_bytes > bytes_maximum:
+    body: bytes | None = request.scope.get(BODY)
+    if body is None:
+        # The parser limits the number, but not its leading zeros. `int` refuses very many digits.
+        announced_bytes = int((header(request, b"content-length") or "").lstrip("0") or 0)
+        if announced_bytes > bytes_maximum:
+            raise _too_large(bytes_maximum)
+        body = request.scope[BODY] = await _receive_body(request, announced_bytes or bytes_maximum)
+    if len(body) > bytes_maximum:
         raise _too_large(bytes_maximum)
-    state = request.scope["state"]
-    if "body" not in state:
-        state["body"] = await _receive_body(request, announced_bytes or bytes_maximum)
-    body: bytes = state["body"]
     return body
 
 
@@ -56,11 +57,8 @@ async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
     timer: StallTimer | None = None
     since_bytes = 0
     while more:
-        if HAS_WHOLE_BODY in request.scope:
-            message = await request.receive()
-        else:
-            timer = timer or StallTimer(HTTP_TRANSFER_TIMEOUT_S)
-            message = await _receive_in_time(request, timer)
+        timer = timer or StallTimer(HTTP_TRANSFER_TIMEOUT_S)
+        message = await _receive_in_time(request, timer)
         if message["type"] == "http.disconnect":
             raise ClientDisconnect
         body += message["body"]

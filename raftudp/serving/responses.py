@@ -54,6 +54,8 @@ class HttpError(RaftudpError):
 class BytesResponse(Response):
     """A response from parts that are encoded already, which is faster."""
 
+    body: bytes
+
     def __init__(
         self, body: bytes, content_type: bytes, status: int = 200, headers: Headers = ()
     ) -> None:

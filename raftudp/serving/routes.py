@@ -10,14 +10,17 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
-from starlette.types import ASGIApp, Receive, Scope, Send
+from starlette.types import ASGIApp, Scope
 
 OpenHandler: TypeAlias = Callable[[Request], Awaitable[Response]]
 
 
 def open_route(path: str, **handlers: OpenHandler) -> Route:
     """As in `open_route("/livez", GET=live)`. It checks no token."""
-    return Route(path, _Endpoint(path.replace(":rest", ""), handlers), methods=[*handlers])
+    methods = [*handlers]
+    if "GET" in handlers:
+        handlers["HEAD"] = handlers["GET"]
+    return Route(path, Endpoint(path.replace(":rest", ""), handlers), methods=methods)
 
 
 class RouteTable:
@@ -27,7 +30,7 @@ class RouteTable:
         self._by_path = {each.path: each for each in routes if not each.param_convertors}
         self._with_parameters = [each for each in routes if each.param_convertors]
 
-    def find(self, scope: Scope) -> ASGIApp:
+    def find(self, scope: Scope) -> Endpoint | ASGIApp:
         """Parameters are added to the scope as text. Raises HTTPException with 404 or 405."""
         route = self._by_path.get(scope["path"])
         if route is None:
@@ -43,15 +46,14 @@ class RouteTable:
 
 
 @dataclass(frozen=True, slots=True)
-class _Endpoint:
-    """The ASGI application of one path."""
+class Endpoint:
+    """The handlers of one path."""
 
     name: str
     """The label in metrics."""
     handlers: dict[str, OpenHandler]
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        scope["state"]["route"] = self.name
-        handler = self.handlers["GET" if scope["method"] == "HEAD" else scope["method"]]
-        response = await handler(Request(scope, receive))
-        await response(scope, receive, send)
+    def __call__(self, request: Request) -> Awaitable[Response]:
+        """Make the answer. `Application` sends it."""
+        request.scope["state"]["route"] = self.name
+        return self.handlers[request.scope["method"]](request)

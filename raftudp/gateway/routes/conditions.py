@@ -13,7 +13,6 @@ from raftudp.client.keys.watches import Position, position_from
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import InvalidRequest
 from raftudp.gateway.caller import Caller, ConditionFailed
-from raftudp.serving.requests import header
 from raftudp.serving.responses import HttpError
 
 ATTEMPTS_MAXIMUM: Final = 16
@@ -46,11 +45,8 @@ class Conditions:
     """The conditions of one request."""
 
     def __init__(self, request: Request) -> None:
-        self._match = _etags(request, b"if-match")
-        self._none_match = _etags(request, b"if-none-match")
-
-    def __bool__(self) -> bool:
-        return bool(self._match or self._none_match)
+        self._match = _etags(request, "if-match")
+        self._none_match = _etags(request, "if-none-match")
 
     def check_match(self, version: Position | None) -> None:
         """Raise ConditionFailed unless `If-Match` allows this version. None: the key is absent."""
@@ -83,10 +79,14 @@ class Conditions:
         raise HttpError(503, "other callers changed the key each time: try again")
 
 
-def _etags(request: Request, name: bytes) -> list[str]:
-    if header(request, name) is None:
-        return []
-    lines = request.headers.getlist(name.decode())
+def conditions_of(request: Request) -> Conditions | None:
+    """None if the request has none."""
+    headers = request.scope["state"]["headers"]
+    return Conditions(request) if b"if-match" in headers or b"if-none-match" in headers else None
+
+
+def _etags(request: Request, name: str) -> list[str]:
+    lines = request.headers.getlist(name)
     return [etag.strip() for line in lines for etag in line.split(",")]
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable
 from typing import Final
 
 from starlette.requests import Request
@@ -11,7 +12,7 @@ from raftudp.client.inspection.json_fields import item_fields, lease_text, numbe
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.request_input import Query, path_after
 from raftudp.gateway.responses import quoted, value_response
-from raftudp.gateway.routes.conditions import Conditions, etag_of, etag_template
+from raftudp.gateway.routes.conditions import conditions_of, etag_of, etag_template
 from raftudp.gateway.routes.once import once
 from raftudp.gateway.routes.pages import page_fields, page_wanted
 from raftudp.gateway.routing import route
@@ -26,28 +27,29 @@ _FOR_EVER: Final = Lifetime()
 _WRITTEN: Final = b'{"outcome": "done", "revision": %d}\n'
 
 
-def _key(request: Request, query: Query) -> bytes:
-    in_path, in_query = path_after(request, _PATH), query.get("key")
+def _key_and_query(request: Request, *known: str) -> tuple[bytes, Query | None]:
+    query = Query(request, "key", *known) if request.scope["query_string"] else None
+    in_path, in_query = path_after(request, _PATH), query.get("key") if query else None
     if bool(in_path) == (in_query is not None):
         raise HttpError(400, "name one key: /v1/keys/KEY or /v1/keys?key=KEY")
-    return in_query or in_path
+    return in_query or in_path, query
 
 
 async def _get(request: Request, caller: Caller) -> Response:
-    query = Query(request, "key", "revision", "stale")
-    key, conditions = _key(request, query), Conditions(request)
+    key, query = _key_and_query(request, "revision", "stale")
     revision, stale = (query.revision(), query.flag("stale")) if query else (None, False)
     found = await caller.get(key, revision=revision, stale=stale)
     if found is None and revision is not None:
         raise HttpError(404, f"there was no key {quoted(key)} at revision {revision}")
     if found is None:
         raise HttpError(404, f"there is no key {quoted(key)}. GET /v1/keys lists the keys")
-    conditions.check_match(found.version)
     headers = _headers_of(found)
-    if conditions.excludes(found.version):
-        response = Response(status_code=304)
-        response.raw_headers += headers
-        return response
+    if conditions := conditions_of(request):
+        conditions.check_match(found.version)
+        if conditions.excludes(found.version):
+            response = Response(status_code=304)
+            response.raw_headers += headers
+            return response
     return value_response(found.item.value, headers)
 
 
@@ -64,9 +66,12 @@ def _headers_of(found: Versioned) -> list[tuple[bytes, bytes]]:
     return headers
 
 
-async def _get_or_list(request: Request, caller: Caller) -> Response:
-    if len(request.scope["path"]) > len(_PATH) or "key" in request.query_params:
-        return await _get(request, caller)
+def _get_or_list(request: Request, caller: Caller) -> Awaitable[Response]:
+    has_key = len(request.scope["path"]) > len(_PATH) or "key" in request.query_params
+    return _get(request, caller) if has_key else _list(request, caller)
+
+
+async def _list(request: Request, caller: Caller) -> Response:
     refuse_unsupported_headers(request, has_etag=False)
     wanted = page_wanted(request)
     page = await caller.list_keys(wanted)
@@ -86,11 +91,10 @@ def _lifetime(query: Query) -> Lifetime:
 
 
 async def _put(request: Request, caller: Caller) -> Response:
-    query = Query(request, "key", "ttl", "lease", "keep_lease")
-    key = _key(request, query)
+    key, query = _key_and_query(request, "ttl", "lease", "keep_lease")
     lifetime = _lifetime(query) if query else _FOR_EVER
     value = await read_body(request, VALUE_BYTES_MAXIMUM)
-    if conditions := Conditions(request):
+    if conditions := conditions_of(request):
         version = await conditions.change(
             caller, key, lambda expected: caller.put_if(key, expected, value, lifetime)
         )
@@ -101,8 +105,8 @@ async def _put(request: Request, caller: Caller) -> Response:
 
 
 async def _delete(request: Request, caller: Caller) -> Response:
-    key, conditions = _key(request, Query(request, "key")), Conditions(request)
-    if not conditions:
+    key, _ = _key_and_query(request)
+    if (conditions := conditions_of(request)) is None:
         revision, found = await caller.delete(key)
     else:
         revision, found = await conditions.change(

@@ -13,7 +13,7 @@ from raftudp.gateway.caller import Caller
 from raftudp.gateway.idempotency import new_attempt, raise_for_all_attempts
 from raftudp.gateway.routing import Handler, RunsOnce, gateway_of
 from raftudp.limits import HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM
-from raftudp.serving.requests import header, read_body
+from raftudp.serving.requests import read_body
 from raftudp.serving.responses import UNKNOWN, HttpError
 
 Refresh: TypeAlias = Callable[[Request, Caller, Response], Awaitable[Response]]
@@ -26,10 +26,7 @@ def once(handler: Handler, body_bytes_maximum: int, refresh: Refresh | None = No
     with the status 200 before it is repeated, if that may no longer be true.
     """
 
-    async def handle(request: Request, caller: Caller) -> Response:
-        name = header(request, b"idempotency-key")
-        if name is None:
-            return await handler(request, caller)
+    async def handle(request: Request, caller: Caller, name: str) -> Response:
         if not 0 < len(name) <= HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM:
             raise HttpError(
                 400,
@@ -62,7 +59,7 @@ def once(handler: Handler, body_bytes_maximum: int, refresh: Refresh | None = No
         await records.finish(attempt, answer)
         return answer
 
-    return RunsOnce(handle)
+    return RunsOnce(handler, handle)
 
 
 def _meaning(request: Request) -> list[bytes]:
