@@ -26,6 +26,7 @@ from raftudp.client.connection.link import Link
 from raftudp.client.inspection.comparison import PAUSE_S as COMPARISON_PAUSE_S
 from raftudp.client.inspection.comparison import Comparison, ComparisonProgress
 from raftudp.client.keys import Keyspace, LeaseInfo
+from raftudp.client.keys.calls import Receiver
 from raftudp.client.keys.leases import AsyncLease, TaskKeeper
 from raftudp.client.keys.watches import new_watch
 from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock
@@ -99,6 +100,8 @@ class AsyncClient(ClientBase):
         self._loop = asyncio.get_running_loop()
         self._link = self._open_link(self._wake)
         self._outcomes: dict[int, asyncio.Future[Value | ClientError]] = {}
+        self._receivers: dict[int, Receiver] = {}
+        """For the operations that no task awaits."""
         self._next_turn: asyncio.Handle | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due_us = 0
@@ -153,6 +156,9 @@ class AsyncClient(ClientBase):
         for outcome in self._outcomes.values():
             if not outcome.done():
                 outcome.set_result(ClientError(why))
+        for receive in self._receivers.values():
+            receive(ClientError(why))
+        self._receivers = dict.fromkeys(self._receivers, lambda _outcome: None)
 
     def _end_after_fork(self) -> None:
         """Close this copy in a forked process, and keep the parent's open.
@@ -182,8 +188,9 @@ class AsyncClient(ClientBase):
 
     def _complete(self, completions: Iterable[Completion]) -> None:
         for handle, value in completions:
-            outcome = self._outcomes.pop(handle)
-            if not outcome.done():
+            if (outcome := self._outcomes.pop(handle, None)) is None:
+                self._receivers.pop(handle)(value)
+            elif not outcome.done():
                 outcome.set_result(value)
 
     # -- keys and values --------------------------------------------------------------------------
@@ -193,7 +200,12 @@ class AsyncClient(ClientBase):
         """The calls that other parts of raftudp build on."""
         long_comparisons = Slots(LONG_CALLS_AT_A_TIME)
         return Keyspace(
-            self._result_of, self._timeout_s, self._cluster, long_comparisons, self._results_of
+            self._result_of,
+            self._timeout_s,
+            self._cluster,
+            long_comparisons,
+            self._results_of,
+            begin=self._begin_for,
         )
 
     async def put(
@@ -642,6 +654,16 @@ class AsyncClient(ClientBase):
                     self._cancel(handle)
             raise
 
+    def _begin_for(
+        self, operation: Operation, timeout_s: float, receive: Receiver
+    ) -> Callable[[], None]:
+        """See `Keyspace.begin`."""
+        return partial(self._withdraw, self._begin(operation, timeout_s, receive), receive)
+
+    def _withdraw(self, handle: int, receive: Receiver) -> None:
+        if self._receivers.get(handle) is receive:  # otherwise it has ended
+            self._cancel(handle)
+
     def _cancel(self, handle: int) -> None:
         """End an operation. The next turn frees it, and sends one that has waited for its place."""
         self._link.session.cancel(handle)
@@ -688,7 +710,9 @@ class AsyncClient(ClientBase):
         if cancelled is not None:
             raise cancelled
 
-    def _begin(self, operation: Operation, timeout_s: float) -> int:
+    def _begin(
+        self, operation: Operation, timeout_s: float, receive: Receiver | None = None
+    ) -> int:
         """Submit an operation. It is sent at the end of this event-loop iteration. Returns the
         handle of its outcome.
         """
@@ -697,7 +721,10 @@ class AsyncClient(ClientBase):
         time_us = monotonic_us()
         deadline_us = time_us + int(timeout_s * 1_000_000)
         handle = self._link.submit(operation, time_us, deadline_us)
-        self._outcomes[handle] = self._loop.create_future()
+        if receive is None:
+            self._outcomes[handle] = self._loop.create_future()
+        else:
+            self._receivers[handle] = receive
         if self._next_turn is None:
             self._next_turn = self._loop.call_soon(self._turn)
         return handle

@@ -28,10 +28,16 @@ class Slots:
         """Whether a new caller would have to wait."""
         return not self._free
 
+    def acquire_now(self) -> bool:
+        """Take a slot, if one is free."""
+        if not self._free:
+            return False
+        self._free -= 1
+        return True
+
     async def acquire(self) -> None:
         """Wait for a slot."""
-        if self._free:
-            self._free -= 1
+        if self.acquire_now():
             return
         turn = asyncio.get_running_loop().create_future()
         self._waiting[turn] = None

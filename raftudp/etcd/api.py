@@ -5,8 +5,8 @@ etcd's JSON gateway.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import MutableMapping
+from functools import partial
 from typing import Any, Final
 
 from starlette.exceptions import HTTPException
@@ -15,9 +15,10 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
-from raftudp.client.slots import Slots
 from raftudp.errors import ClientError
 from raftudp.etcd import failures
+from raftudp.etcd.batches import Batches
+from raftudp.etcd.call_limits import CallLimits
 from raftudp.etcd.cluster_service import CLUSTER_VERSION, VERSION
 from raftudp.etcd.etcd_caller import EtcdCaller, Origin
 from raftudp.etcd.etcd_metrics import EtcdMetrics
@@ -26,38 +27,24 @@ from raftudp.etcd.failures import Code, EtcdError, etcd_error
 from raftudp.etcd.grpc_call import GrpcCall
 from raftudp.etcd.http2_request import Http2Request
 from raftudp.etcd.json_call import JsonCall, error_response
-from raftudp.etcd.messages import Proto
 from raftudp.etcd.methods import BY_JSON_PATH, Method, grpc_method, unimplemented
 from raftudp.etcd.shared_state import SharedState
 from raftudp.etcd.stream_limits import StreamLimits
 from raftudp.etcd.streams import MessageStream
-from raftudp.limits import (
-    ETCD_OPEN_CALLS_MAXIMUM,
-    ETCD_SERVER_CALLS_MAXIMUM,
-    ETCD_WAITING_BYTES_MAXIMUM,
-    KIB,
-)
+from raftudp.etcd.submissions import Submissions
+from raftudp.etcd.unary_call import UnaryCall, UnaryCallInTask, only_request
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.application import Application
 from raftudp.serving.connections import CONNECTION
 from raftudp.serving.probes import Gauges
 from raftudp.serving.proxies import public_url
-from raftudp.serving.quota import Quota
 from raftudp.serving.requests import address_of, header
 from raftudp.serving.responses import HttpError, json_response
 from raftudp.serving.routes import open_route
-from raftudp.serving.turns import CALL_WORK, PLAIN_CALL_WORK, Share, Turns
+from raftudp.serving.turns import CALL_WORK
 
 HEALTH_TIMEOUT_S: Final = 2.0
 INTERVAL_S: Final = 1.0
-WORK_WITHOUT_TURNS: Final = 96 * CALL_WORK
-"""While the running calls have so little work together, turns would only divide their batches."""
-FEW_CALLS: Final = 4
-"""A connection can always have so many, so that other callers can't lock it out."""
-SOME_CALLS: Final = 32
-"""A connection with fewer is not refused because others leave their calls open."""
-CALL_BYTES: Final = 5 * KIB
-"""About how much memory a call takes, without its request."""
 
 
 class EtcdApi(Application):
@@ -66,18 +53,9 @@ class EtcdApi(Application):
     def __init__(self, server: ApiServer, settings: EtcdSettings) -> None:
         self.shared = SharedState(server, settings)
         self._space = server.client.keys
-        self._work = 0
-        """Of the running calls."""
-        self._slots = Slots(ETCD_SERVER_CALLS_MAXIMUM)
-        self._waiting = Quota(
-            ETCD_WAITING_BYTES_MAXIMUM * 4 // 3,
-            "bytes of waiting calls",
-            token_maximum=ETCD_WAITING_BYTES_MAXIMUM,
-        )
-        self._open_calls = 0
-        """Without streams, but with those that wait for their callers."""
-        self._answers = Share(Turns())
-        """Calls that are done have a budget of their own, so that new ones never delay them."""
+        self._limits = CallLimits()
+        self._submissions = Submissions(server)
+        self._batches = Batches(self._submissions)
         self._streams = StreamLimits()
         self._metrics = EtcdMetrics(server)
         routes = [Route(path, _JsonEndpoint(self), methods=["POST"]) for path in BY_JSON_PATH]
@@ -96,19 +74,28 @@ class EtcdApi(Application):
         """Renewals are urgent too."""
         return scope["path"].endswith("/lease/keepalive") or super().is_urgent(scope)
 
-    async def answer_grpc(self, call: GrpcCall, origin: Origin) -> EtcdError | None:
-        """Answer a call. Returns the error with which it ends, if any."""
-        path, began_s, failure = call.headers.get(b":path", b""), time.monotonic(), None
-        state: dict[str, Any] = {"route": "other", "token_name": None}
-        try:
-            method = grpc_method(path)
-            call.request_class, call.is_stream = method.request, method.is_lasting
-            await self._answer(method, call, origin, state)
-        except ClientDisconnect:
+    def begin_grpc(self, call: GrpcCall) -> None:
+        """Start to answer a call. Raises EtcdError."""
+        method = grpc_method(call.headers[b":path"])
+        call.route, call.request_class = method.path, method.request
+        caller = EtcdCaller(self.server, self.shared, call.origin)
+        caller.require_certificate()
+        if method.is_lasting:
+            call.run_lasting(partial(self._answer_lasting, method, caller))
+            return
+        unary = UnaryCall(
+            method, caller, call, self._limits, self._submissions, earlier_calls=call.earlier_calls
+        )
+        call.cancel = unary.cancel
+        self._batches.add(unary)
+
+    def end_grpc(self, call: GrpcCall, error: Exception | None) -> EtcdError | None:
+        """Count a call. Returns its error as the caller gets it."""
+        if isinstance(error, ClientDisconnect):
             return EtcdError(*failures.TIMED_OUT)
-        except Exception as error:
-            failure = self._failure(error, state, origin.address)
-        self.count(state, "POST", failure.counted_status if failure else 200, began_s)
+        state = {"route": call.route, "token_name": call.token_name or None}
+        failure = None if error is None else self._failure(error, state, call.origin.address)
+        self.count(state, "POST", failure.counted_status if failure else 200, call.began_s)
         return failure
 
     async def answer_json(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -123,18 +110,19 @@ class EtcdApi(Application):
             header(request, b"grpc-metadata-hasleader") == "true",
             scope[CONNECTION],
             is_grpc=False,
-            earlier_calls=stream.earlier_calls if stream else 0,
             large_calls=stream.large_calls if stream else None,
             is_http2=stream is not None,
         )
         call = JsonCall(request, send, method.request, is_stream=method.stream is not None)
+        scope["state"]["route"] = method.path
         if not method.is_lasting:  # nobody would read the answer
             origin.connection.task_to_cancel = asyncio.current_task()
         elif stream is not None:
             stream.keep()
         try:
             await call.run(
-                self._answer(method, call, origin, scope["state"]), is_lasting=method.is_lasting
+                self._answer_json(method, call, origin, stream.earlier_calls if stream else 0),
+                is_lasting=method.is_lasting,
             )
         except (EtcdError, ClientError, HttpError) as error:
             if not call.has_sent:
@@ -143,76 +131,39 @@ class EtcdApi(Application):
         else:
             await call.finish(None)
 
-    async def _answer(
-        self, method: Method, call: MessageStream, origin: Origin, state: MutableMapping[str, Any]
+    async def _answer_json(
+        self, method: Method, call: JsonCall, origin: Origin, earlier_calls: int
     ) -> None:
-        state["route"] = method.path
-        caller = EtcdCaller(self.server, self._space, self.shared, origin)
+        caller = EtcdCaller(self.server, self.shared, origin)
         caller.require_certificate()
-        if method.needs_token:
-            await caller.identify()
-            state["token_name"] = call.token_name = caller.token.name
         if method.is_lasting:
-            name = call.token_name or origin.address
-            with self._streams.use(method, name, takes_connection=not origin.is_http2):
-                await self._answer_lasting(method, caller, call)
+            await self._answer_lasting(method, caller, call)
             return
-        if self._open_calls >= ETCD_OPEN_CALLS_MAXIMUM and origin.earlier_calls >= SOME_CALLS:
-            text = f"this server has reached its limit of {ETCD_OPEN_CALLS_MAXIMUM:,} open calls"
-            raise HttpError(429, f"{text}: read the answers to earlier calls first")
-        self._open_calls += 1
-        try:
-            request = _only(await call.receive())
-            await call.send(await self._response(method, caller, call, request))
-        finally:
-            self._open_calls -= 1
-            caller.release_memory()
+        unary = UnaryCallInTask(
+            method, caller, call, self._limits, self._submissions, earlier_calls=earlier_calls
+        )
+        self._batches.add(unary)
+        await unary.follow()
 
     async def _answer_lasting(
         self, method: Method, caller: EtcdCaller, call: MessageStream
     ) -> None:
         """Such a call takes no slot, so it can't keep out the call for which it waits."""
-        if method.stream is not None:
-            await caller.origin.connection.urgent_share.take(CALL_WORK)
-            await method.stream(caller, call)
-            return
-        assert method.answer is not None, "a method has one of the two"
-        request = _only(await call.receive())
-        await caller.share.take(CALL_WORK)
-        await caller.known.confirm()
-        await call.send(await method.answer(caller, request))
-
-    async def _response(
-        self, method: Method, caller: EtcdCaller, call: MessageStream, request: Proto
-    ) -> Proto:
-        assert method.answer is not None, "a method has one of the two"
-        if caller.origin.earlier_calls >= FEW_CALLS:
-            await self._take_slot(request, call.token_name)
-            caller.slots = self._slots
-        is_plain = caller.origin.is_grpc and method.is_plain(request)
-        work = PLAIN_CALL_WORK if is_plain else CALL_WORK
-        self._work += work
-        try:
-            if self._work > WORK_WITHOUT_TURNS:
-                await caller.share.take(work)
-            if method.needs_token:
-                await caller.known.confirm()  # the request may have arrived long after the token
-            response = await method.answer(caller, request)
-            if self._work > WORK_WITHOUT_TURNS:
-                await self._answers.take(work)
-        finally:
-            self._work -= work
-            if caller.slots is not None:
-                caller.release_slot()
-        return response
-
-    async def _take_slot(self, request: Proto, token_name: str) -> None:
-        """Go's client does not repeat a call after `too many requests`. So it waits, if it can."""
-        if not self._slots.is_full:
-            await self._slots.acquire()
-            return
-        with self._waiting.use(CALL_BYTES + request.ByteSize(), token_name):
-            await self._slots.acquire()
+        origin = caller.origin
+        if method.needs_token:
+            caller.accept(await caller.identify())
+            call.token_name = caller.token.name
+        name = call.token_name or origin.address
+        with self._streams.use(method, name, takes_connection=not origin.is_http2):
+            if method.stream is not None:
+                await origin.connection.urgent_share.take(CALL_WORK)
+                await method.stream(caller, call)
+                return
+            assert method.answer is not None, "a lasting method has one of the two"
+            request = only_request(await call.receive())
+            await caller.share.take(CALL_WORK)
+            await caller.known.confirm()
+            await call.send(await method.answer(caller, request))
 
     def _failure(
         self, error: Exception, state: MutableMapping[str, Any], address: str
@@ -276,12 +227,6 @@ class EtcdApi(Application):
         self.server.keep_running(self.shared.streams.follow_leader)
         self.server.keep_running(self.shared.member_urls.follow)
         self.server.keep_running(self._metrics.follow)
-
-
-def _only(requests: list[Proto]) -> Proto:
-    if len(requests) != 1:
-        raise EtcdError(Code.INVALID_ARGUMENT, "raftudp: this call takes one request")
-    return requests[0]
 
 
 class _JsonEndpoint:

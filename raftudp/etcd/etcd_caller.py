@@ -5,12 +5,10 @@ from __future__ import annotations
 import asyncio
 import re
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
-from dataclasses import dataclass
 from functools import lru_cache
 from time import monotonic
 from typing import Final, NamedTuple
 
-from raftudp.client.keys import Keyspace
 from raftudp.client.slots import Slots
 from raftudp.etcd import failures
 from raftudp.etcd.failures import EtcdError
@@ -49,29 +47,27 @@ class Origin(NamedTuple):
     """Whether a watch must end if the cluster has no leader."""
     connection: Connection
     is_grpc: bool
-    earlier_calls: int = 0
-    """How many calls of the connection were running when this one arrived, without streams."""
     large_calls: asyncio.Semaphore | None = None
     """Limits the connection's calls with many keys. HTTP/1.1 has only one call at a time."""
     is_http2: bool = True
 
 
-@dataclass(slots=True)
 class EtcdCaller:
     """The cluster as one call sees it. Methods raise EtcdError, HttpError or ClientError."""
 
-    server: ApiServer
-    space: Keyspace
-    shared: SharedState
-    origin: Origin
-    slots: Slots | None = None
-    """The server's slots for running calls, while it has one."""
-    _known: KnownCaller | None = None
-    _reservation: Reservation | None = None
+    def __init__(self, server: ApiServer, shared: SharedState, origin: Origin) -> None:
+        self.server = server
+        self.space = server.client.keys
+        self.shared = shared
+        self.origin = origin
+        self.slots: Slots | None = None
+        """The server's slots for running calls, while it has one."""
+        self._known: KnownCaller | None = None
+        self._reservation: Reservation | None = None
 
     @property
     def known(self) -> KnownCaller:
-        """The caller after `identify`, for the audit log and for waiting."""
+        """The caller after `accept`, for the audit log and for waiting."""
         assert self._known is not None, "only calls that need a token ask for it"
         return self._known
 
@@ -155,16 +151,16 @@ class EtcdCaller:
             self.server.tls_refusals.note(WITHOUT_CERTIFICATE, self.origin.address, monotonic())
             raise EtcdError(*failures.NO_CERTIFICATE)
 
-    async def identify(self) -> None:
+    async def identify(self) -> ValidToken:
         """Find the token: the one that was sent, the certificate's, or the one for all others."""
         authenticator, token = self.server.authenticator, self.origin.token
         common_name = self.origin.certificate_name or ""
         default = self.shared.settings.default_name(has_users_file=authenticator.has_users_file)
         if token and not (default and _TOKEN_OF_ETCD.fullmatch(token)):
-            self.accept(await authenticator.identify(token))
-        elif common_name or default:
+            return await authenticator.identify(token)
+        if common_name or default:
             try:
-                self.accept(await authenticator.identify_by_name(Names(common_name, default)))
+                return await authenticator.identify_by_name(Names(common_name, default))
             except HttpError as error:
                 if error.status != 401 or not common_name:
                     raise
@@ -178,6 +174,10 @@ class EtcdCaller:
         origin = self.origin
         self._known = KnownCaller(self.server, token, origin.address, origin.connection)
         self._known.finishes_changes = origin.is_grpc  # such a connection cancels its calls itself
+
+    def accept_like(self, other: EtcdCaller) -> None:
+        """The same, if another call of the same origin was accepted just now."""
+        self._known = other._known
 
     async def confirm(self) -> None:
         """Refuse the call if its token has ended since it began. New rights apply from now on."""

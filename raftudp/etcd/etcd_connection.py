@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import re
 import socket
-from collections.abc import Awaitable
 from contextlib import suppress
 from functools import lru_cache
 from typing import Final
@@ -15,8 +14,8 @@ from starlette.requests import Request
 from raftudp.etcd.api import EtcdApi
 from raftudp.etcd.etcd_caller import Origin
 from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.etcd.failures import EtcdError
 from raftudp.etcd.grpc_call import GrpcCall, is_grpc
+from raftudp.etcd.http2.heads import Head
 from raftudp.etcd.http2.stream import Stream
 from raftudp.etcd.http2_request import Http2Request
 from raftudp.etcd.http2_socket import Call, Http2Socket
@@ -57,6 +56,8 @@ class _EtcdConnection(Connection):
         self._start: bytes | None = b""
         """The first bytes, until there are enough to know the protocol."""
         self._http2: Http2Socket | None = None
+        self._latest: tuple[Head, Origin] | None = None
+        """Of the latest call in gRPC. The next one often has the same headers."""
         self.certificate_name: str | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -103,18 +104,20 @@ class _EtcdConnection(Connection):
     def _new_call(self, stream: Stream) -> Call:
         assert self._http2 is not None, "it has called this method"
         self.idle_since_s = stream.opened_s
-        if is_grpc(stream.head.by_name):
-            return GrpcCall(self._http2, stream, self._answer, self._body_memory, self.share)
-        return Http2Request(self._http2, stream, self, self._api, self.certificate_name)
+        if self._latest is None or self._latest[0] is not stream.head:
+            if not is_grpc(stream.head.by_name):
+                return Http2Request(self._http2, stream, self, self._api, self.certificate_name)
+            self._latest = stream.head, self._origin_of(stream.head, self._http2)
+        return GrpcCall(self._http2, stream, self._api, self._latest[1], self._body_memory)
 
-    def _answer(self, call: GrpcCall) -> Awaitable[EtcdError | None]:
-        headers, scope = call.headers, self.common_scope
+    def _origin_of(self, head: Head, http2: Http2Socket) -> Origin:
+        headers, scope = head.by_name, self.common_scope
         address: str = (scope["client"] or ("",))[0]
         if trusted := self._api.server.settings.trusted_proxies:
-            address = caller_address(Request({**scope, "headers": call.head.fields}), trusted)
+            address = caller_address(Request({**scope, "headers": head.fields}), trusted)
         host = headers.get(b":authority") or headers.get(b"host", b"")
         token = headers.get(b"token") or headers.get(b"authorization") or b""
-        origin = Origin(
+        return Origin(
             address,
             _url(scope["scheme"], host, scope["server"]),
             token.decode("latin-1"),
@@ -122,10 +125,8 @@ class _EtcdConnection(Connection):
             headers.get(b"hasleader") == b"true",
             self,
             True,
-            call.earlier_calls,
-            call.large_calls,
+            http2.large_calls,
         )
-        return self._api.answer_grpc(call, origin)
 
     @property
     def is_idle(self) -> bool:

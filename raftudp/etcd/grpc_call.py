@@ -5,14 +5,17 @@ from __future__ import annotations
 import asyncio
 import re
 import struct
+import time
 import zlib
 from collections.abc import Awaitable, Callable
-from typing import Final
+from typing import Final, Protocol
 from urllib.parse import quote
 
 from google.protobuf.message import DecodeError
+from starlette.requests import ClientDisconnect
 
 from raftudp.etcd.deadlines import INVALID_TIMEOUT, TOO_LATE, seconds_of
+from raftudp.etcd.etcd_caller import Origin
 from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.http2.compression import Field, encode
 from raftudp.etcd.http2.frames import DEFAULT_WINDOW_BYTES, Reason
@@ -30,7 +33,7 @@ from raftudp.limits import (
 )
 from raftudp.serving.quota import Memory, Reservation
 from raftudp.serving.stall_timer import StallTimer
-from raftudp.serving.turns import Share, work_of
+from raftudp.serving.turns import work_of
 
 TIMER_ERROR_S: Final = 0.002
 """Timers round to milliseconds. A client must see its own deadline pass before the server's."""
@@ -54,44 +57,99 @@ def is_grpc(headers: dict[bytes, bytes]) -> bool:
     return _CONTENT_TYPE.fullmatch(headers.get(b"content-type", b"")) is not None
 
 
+class GrpcApi(Protocol):
+    """What answers the calls."""
+
+    def begin_grpc(self, call: GrpcCall) -> None:
+        """Use `call.run_lasting` or set `call.cancel`. Raises EtcdError."""
+
+    def end_grpc(self, call: GrpcCall, error: Exception | None) -> EtcdError | None:
+        """Count a call. Returns its error as the caller gets it."""
+
+
 class GrpcCall(Call):
-    """`answer` returns the error with which the call ends, if any. Methods raise EtcdError."""
+    """Its methods raise EtcdError."""
 
     def __init__(
         self,
         socket: Http2Socket,
         stream: Stream,
-        answer: Callable[[GrpcCall], Awaitable[EtcdError | None]],
+        api: GrpcApi,
+        origin: Origin,
         memory: Memory,
-        share: Share,
     ) -> None:
         super().__init__(socket, stream)
-        self.head = stream.head
+        self.origin = origin
+        self.route = "other"
+        self.began_s = time.monotonic()
         self.headers = stream.head.by_name
         self.request_class: Proto = None
         self.is_stream = False
         self.token_name = ""
-        self._answer = answer
+        self.cancel: Callable[[], None] | None = None
+        """Stops the work of a call that is not lasting. That leads to `end`."""
+        self._api = api
+        self._lasting_work: Callable[[GrpcCall], Awaitable[None]] | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._deadline_s = 0.0
         self._memory = memory
-        self._share = share
         self._reservation: Reservation | None = None
         """For a large request, until it is answered or the next one is read."""
         self._has_sent = False
 
-    async def answer(self) -> None:
-        """Run the call until it ends, or its deadline has passed."""
-        headers, timer = self.headers, None
+    def start(self) -> None:
+        """Give the call to the API. It runs until it ends, or its deadline has passed."""
+        headers = self.headers
+        if headers[b":method"] != b"POST" or headers.get(b"content-type") != _GRPC[1]:
+            self._refuse_other_protocols()
+        if b"grpc-timeout" in headers and not self._stream.is_closed:
+            self._timer = self._start_timer(headers[b"grpc-timeout"])
+        if self._stream.is_closed:
+            self._leave()
+            return
         try:
-            if headers[b":method"] != b"POST" or headers.get(b"content-type") != _GRPC[1]:
-                self._refuse_other_protocols()
-            if b"grpc-timeout" in headers and not self._stream.is_closed:
-                timer = self._start_timer(headers[b"grpc-timeout"])
-            if not self._stream.is_closed:
-                self._finish(await self._answer(self))
+            self._api.begin_grpc(self)
+        except EtcdError as error:
+            self.end(error)
+
+    def run_lasting(self, work: Callable[[GrpcCall], Awaitable[None]]) -> None:
+        """Answer a call that may stay open for ever, in a task."""
+        self.is_stream, self._lasting_work = True, work
+        super().start()
+
+    async def answer(self) -> None:
+        """The work of `run_lasting`."""
+        assert self._lasting_work is not None, "other calls don't start this task"
+        try:
+            self._require_time()
+            await self._lasting_work(self)
+        except Exception as error:
+            self.end(error)
+        else:
+            self.end(None)
         finally:
             self._release()
-            if timer is not None:
-                timer.cancel()
+
+    def end(self, error: Exception | None) -> None:
+        """Send the status."""
+        self._finish(self._api.end_grpc(self, error))
+        self._leave()
+
+    def abandon(self) -> None:
+        """The caller has reset the stream or has gone, or the deadline has passed."""
+        if self.cancel is not None:
+            self.cancel()
+        elif self.task is not None:
+            self.task.cancel()
+            self._leave()
+
+    def _leave(self) -> None:
+        self.cancel = None  # without this cycle, the call is freed at once
+        if self._reservation is not None:
+            self._release()
+        if self._timer is not None:
+            self._timer.cancel()
+        self._socket.remove(self._stream)
 
     def _refuse_other_protocols(self) -> None:
         """Such a caller does not read the status of gRPC, so that of HTTP says it too."""
@@ -106,11 +164,18 @@ class GrpcCall(Call):
             self._finish(EtcdError(Code.INTERNAL, INVALID_TIMEOUT), b"400")
             return None
         loop = self._socket.loop
-        left_s = self._stream.opened_s - loop.time() + timeout_s
+        self._deadline_s = self._stream.opened_s + timeout_s
+        left_s = self._deadline_s - loop.time()
         if left_s < -TIMER_ERROR_S or not timeout_s:
             self._finish(EtcdError(*TOO_LATE))
             return None
         return loop.call_later(left_s + TIMER_ERROR_S, self._expire)
+
+    def _require_time(self) -> None:
+        """After a long iteration, the work of a call could begin before its timer runs."""
+        if self._timer is not None and self._socket.loop.time() > self._deadline_s + TIMER_ERROR_S:
+            self._finish(EtcdError(*TOO_LATE))
+            raise ClientDisconnect
 
     def _expire(self) -> None:
         if self._stream.unsent_bytes:  # a status can't follow half a message
@@ -119,6 +184,25 @@ class GrpcCall(Call):
         self.abandon()
 
     # -- requests ---------------------------------------------------------------------------------
+
+    def receive_now(self) -> Proto | None:
+        """The only request, if it is small, not compressed, and has arrived."""
+        self._require_time()
+        received = self._stream.received
+        length = len(received) - _PREFIX.size
+        if not (self._stream.has_all and 0 <= length <= ETCD_HEAD_BYTES_MAXIMUM):
+            return None
+        if _PREFIX.unpack_from(received) != (False, length):
+            return None
+        data = bytes(received[_PREFIX.size :])
+        received.clear()
+        return self._decode(data)
+
+    def _decode(self, data: bytes) -> Proto:
+        try:
+            return self.request_class.FromString(data)
+        except DecodeError:
+            raise EtcdError(Code.INTERNAL, "grpc: error unmarshalling request") from None
 
     async def receive(self) -> list[Proto]:
         """Wait for messages. The list is empty when the caller has sent its last one."""
@@ -147,10 +231,7 @@ class GrpcCall(Call):
             if is_compressed:
                 data = await self._decompress(data, is_compressed)
             size_bytes += len(data)
-            try:
-                messages.append(self.request_class.FromString(data))
-            except DecodeError:
-                raise EtcdError(Code.INTERNAL, "grpc: error unmarshalling request") from None
+            messages.append(self._decode(data))
         if not self._stream.has_all:
             self._acknowledge()  # the next ones can arrive while these are handled
         return messages
@@ -217,7 +298,7 @@ class GrpcCall(Call):
             if size_bytes > maximum:
                 text = f"grpc: received message after decompression larger than max {maximum}"
                 raise EtcdError(Code.RESOURCE_EXHAUSTED, text)
-            await self._share.take(4 * work_of(len(part)))
+            await self.origin.connection.share.take(4 * work_of(len(part)))
         if not inflater.eof or inflater.unused_data:
             raise EtcdError(Code.INTERNAL, "grpc: failed to decompress the received message")
         return b"".join(parts)
@@ -236,14 +317,19 @@ class GrpcCall(Call):
 
     async def send(self, *responses: Proto | Encoded) -> None:
         """Send messages. This waits while the caller does not read. Only one task may send."""
+        rest = self.send_now(*responses)
+        del responses  # only their bytes wait
+        if rest is not None:
+            await rest()
+
+    def send_now(self, *responses: Proto | Encoded) -> Callable[[], Awaitable[None]] | None:
+        """The same. If bytes are left, returns what waits for them."""
         if not self._has_sent:
             self._has_sent = True
             self._http2.send_headers(self._stream, _HEADERS)
         self._http2.send_data(self._stream, *_framed(responses))
-        del responses  # only their bytes wait
         self._socket.flush_soon()
-        if self._stream.unsent_bytes:
-            await self._wait_until_sent()
+        return self._wait_until_sent if self._stream.unsent_bytes else None
 
     def _finish(self, error: EtcdError | None, http_status: bytes = b"200", *more: Field) -> None:
         block = _OK

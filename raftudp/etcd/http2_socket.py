@@ -1,4 +1,4 @@
-"""Runs an HTTP/2 connection on a socket: when to read and write, and a task for each stream."""
+"""Runs an HTTP/2 connection on a socket: when to read and write, and a call for each stream."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ WRITE_WORK: Final = work_of(OUTPUT_BYTES, 16)
 
 
 class Call(ABC):
-    """The bytes of one stream, for its task. Subclasses speak gRPC or plain HTTP on it."""
+    """The bytes of one stream. Subclasses speak gRPC or plain HTTP on it."""
 
     def __init__(self, socket: Http2Socket, stream: Stream) -> None:
         self._socket = socket
@@ -50,6 +50,10 @@ class Call(ABC):
     @abstractmethod
     async def answer(self) -> None:
         """Read the request, and end the stream with an answer."""
+
+    def start(self) -> None:
+        """Its headers have arrived."""
+        self.task = self._socket.loop.create_task(self.run())
 
     async def run(self) -> None:
         """The task. An answer that is not complete at its end is reset."""
@@ -188,7 +192,7 @@ class Http2Socket:
             if call is None:
                 if not stream.is_closed:
                     call = self.calls[stream] = self._new_call(stream)
-                    call.task = self.loop.create_task(call.run())
+                    call.start()
             elif stream.is_closed:
                 self.remove(stream)  # a task that is cancelled before its start runs nothing
                 call.abandon()

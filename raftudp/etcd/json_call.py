@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-from collections.abc import Coroutine, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from functools import partial
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -47,7 +48,6 @@ class JsonCall:
     """One HTTP request. Its methods raise EtcdError, HttpError or ClientDisconnect."""
 
     def __init__(self, request: Request, send: Send, kind: Proto, *, is_stream: bool) -> None:
-        self.token_name = ""
         self.has_sent = False
         self._request = request
         self._send = send
@@ -58,6 +58,15 @@ class JsonCall:
         self._is_stream = is_stream
         self._unparsed = ""
         self._has_all = False
+
+    @property
+    def token_name(self) -> str:
+        """It is in the state of the request, for the log and the memory of the body."""
+        return self._request.scope["state"]["token_name"] or ""
+
+    @token_name.setter
+    def token_name(self, name: str) -> None:
+        self._request.scope["state"]["token_name"] = name
 
     async def run(self, work: Coroutine[Any, Any, None], *, is_lasting: bool) -> None:
         """Do the work. It ends at its deadline, and if it is lasting, when its caller has gone."""
@@ -83,6 +92,16 @@ class JsonCall:
     async def _wait_for_disconnect(self) -> None:
         await asyncio.shield(self._request.scope[CONNECTION].closed)
         raise ClientDisconnect
+
+    def receive_now(self) -> None:
+        """A body is read and parsed in turns, so only `receive` has it."""
+
+    def send_now(self, response: Proto) -> Callable[[], Awaitable[None]]:
+        """A response is encoded in turns too."""
+        return partial(self.send, response)
+
+    def end(self, error: Exception | None) -> None:
+        """The task of the request raises the error, and the application answers it."""
 
     async def receive(self) -> list[Proto]:
         """Wait for requests. The list is empty when the caller has sent its last one."""

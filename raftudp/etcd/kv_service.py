@@ -3,22 +3,29 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
+from functools import partial
 from typing import Final, TypeAlias
 
 from raftudp.client.keys import (
     Compacted,
     FutureRevision,
     Range,
+    RangeResult,
     ranges,
+    transactions,
 )
-from raftudp.client.requests import ReadRange
+from raftudp.client.keys.failures import error_of
+from raftudp.client.requests import ReadRange, is_long
+from raftudp.client.results import Value, Written
+from raftudp.consensus.vocabulary import Cluster
 from raftudp.etcd import failures
 from raftudp.etcd.answer_formats import fill_item
 from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.key_ranges import NO_END
 from raftudp.etcd.messages import Proto, pb
+from raftudp.etcd.plans import Change, Later, Plan
 from raftudp.etcd.range_service import (
     PART_WORK,
     SMALL_TRANSACTION_PARTS,
@@ -28,17 +35,20 @@ from raftudp.etcd.range_service import (
     range_of,
     read_many,
 )
+from raftudp.etcd.small_answers import small_response
 from raftudp.limits import (
     ETCD_OPERATIONS_MAXIMUM,
     ETCD_UNCOUNTED_BYTES,
     KEY_BYTES_MAXIMUM,
     TRANSACTION_KEYS_MAXIMUM,
 )
+from raftudp.serving.turns import CALL_WORK, SMALL_CALL_WORK
 from raftudp.store.keys import commands
 from raftudp.store.keys.commands import (
     Compare,
     DeleteRange,
     Failure,
+    PlainPut,
     Prefixes,
     PutKey,
     Refuse,
@@ -47,6 +57,7 @@ from raftudp.store.keys.commands import (
     Target,
     Txn,
 )
+from raftudp.store.keys.visibility import USER_KEYS
 
 _Earlier: TypeAlias = dict[Range, Failure | None]
 """The reads of a transaction at earlier revisions, and how each fails. None until that is known."""
@@ -55,91 +66,140 @@ _OPERANDS: Final = ("version", "create_revision", "mod_revision", "value", "leas
 """The field of a comparison for each of etcd's targets."""
 
 
-async def read_range(caller: EtcdCaller, request: Proto) -> Proto:
+def read_range(caller: EtcdCaller, request: Proto) -> Plan | Later:
     """KV.Range."""
-    part = range_of(request)
-    caller.may_read(part.key, part.end)
-    if part.end and (part.limit != 1 or ranges.needs_all(part)):
-        return await read_many(caller, part, stale=request.serializable)
-    result = await caller.shared.reads.read_short((part, request.serializable))
-    while result.items and len(result.items[0].value) > ETCD_UNCOUNTED_BYTES:
-        if not isinstance(large := one_large_key(caller, result), int):
-            return large
-        del result  # many callers may wait
-        await caller.wait_for_memory(large)
-        result = await caller.shared.reads.read_short((part, request.serializable))
+    wanted, stale = range_of(request), request.serializable
+    caller.may_read(wanted.key, wanted.end)
+    if wanted.end and (wanted.limit != 1 or ranges.needs_all(wanted)):
+        return Later(read_many, caller, wanted, stale=stale)
+    if not caller.space.is_prepared(wanted, stale=stale):
+        return Later(_read_key, caller, wanted, stale)
+    read, cluster = caller.space.range_request(wanted, stale=stale)
+    return Plan(read, partial(_key_found, caller, wanted, stale, cluster))
+
+
+def _key_found(
+    caller: EtcdCaller, wanted: Range, stale: bool, cluster: Cluster | None, outcome: Value
+) -> Proto | Later:
+    if (result := caller.space.range_result(wanted, cluster, outcome)) is None:
+        return Later(_read_key, caller, wanted, stale)
+    if isinstance(response := _key_response(caller, result), int):
+        return Later(_read_key, caller, wanted, stale, response)
+    return response
+
+
+async def _read_key(caller: EtcdCaller, wanted: Range, stale: bool, needed_bytes: int = 0) -> Proto:
+    """For a read that waits for memory, or is the first one in a recovery epoch."""
+    while True:
+        if needed_bytes:
+            await caller.wait_for_memory(needed_bytes)
+        response = _key_response(caller, await caller.shared.reads.read((wanted, stale)))
+        if not isinstance(response, int):
+            return response
+        needed_bytes = response
+
+
+def _key_response(caller: EtcdCaller, result: RangeResult) -> Proto | int:
+    """The response with one key at most, or else the memory for which it must wait."""
+    if result.items and len(result.items[0].value) > ETCD_UNCOUNTED_BYTES:
+        return one_large_key(caller, result)
     response = caller.response(pb.RangeResponse, result.revision)
     response.more, response.count = result.more, result.total
-    for item in result.items:  # one at most
+    for item in result.items:
         fill_item(response.kvs.add(), item)
     return response
 
 
-async def put(caller: EtcdCaller, request: Proto) -> Proto:
+def put(caller: EtcdCaller, request: Proto) -> Plan:
     """KV.Put."""
-    steps = _put(request)
-    step = steps[-1]
-    assert isinstance(step, PutKey), "a read can only come before it"
-    within = _permit(caller, steps)
-    with caller.audited("put", step.key, size_bytes=len(step.key) + len(step.value)):
-        if len(steps) == 1:
-            written = await caller.space.put(step, within=within)
-            return caller.response(pb.PutResponse, written.revision)
-        return await execute(caller, Txn((), steps), request, within)
+    key, value = key_of(request), request.value
+    change = "put", (key,), len(key) + len(value)
+    has_options = request.lease or request.prev_kv or request.ignore_value or request.ignore_lease
+    if has_options or not USER_KEYS.shows(key):
+        steps = _put(request)
+        return _plan(caller, Txn((), steps), request, _permit(caller, steps), change)
+    caller.may_write(key, b"")
+    return Plan(PlainPut(key, value), partial(_written, caller), change)
 
 
-async def delete_range(caller: EtcdCaller, request: Proto) -> Proto:
+def _written(caller: EtcdCaller, outcome: Value) -> Proto:
+    if not isinstance(outcome, Written):
+        raise error_of(Failure.FORGOTTEN)
+    return caller.response(pb.PutResponse, outcome.revision)
+
+
+def delete_range(caller: EtcdCaller, request: Proto) -> Plan:
     """KV.DeleteRange."""
     steps = _delete(request)
-    _permit(caller, steps)
-    with caller.audited("delete-range" if request.range_end else "delete", *_named(steps)):
-        return await execute(caller, Txn((), steps), request)
+    change = _change("delete-range" if request.range_end else "delete", steps)
+    return _plan(caller, Txn((), steps), request, _permit(caller, steps), change)
 
 
-async def transact(caller: EtcdCaller, request: Proto) -> Proto:
+def work_of(request: Proto) -> int:
+    """The work of `transact` and its plan."""
+    parts = len(request.compare) + len(request.success) + len(request.failure)
+    return min(SMALL_CALL_WORK + PART_WORK * parts, CALL_WORK)
+
+
+def transact(caller: EtcdCaller, request: Proto) -> Plan | Later:
     """KV.Txn."""
-    if len(success := request.success) == 1 and len(request.ListFields()) == 1:
-        if (only := success[0]).HasField("request_put") and is_plain_put(only.request_put):
-            return await _transact_one_put(caller, only.request_put)
     count = _count_parts(request, ETCD_OPERATIONS_MAXIMUM)
-    if count <= SMALL_TRANSACTION_PARTS:
-        return await _transact(caller, request, 0)
+    if count > SMALL_TRANSACTION_PARTS:
+        return Later(_transact_large, caller, request, PART_WORK * count)
+    earlier: _Earlier = {}
+    txn, within, change = _checked(caller, request, earlier)
+    if earlier or (change is None and is_long(txn)):
+        return Later(_transact_in_steps, caller, request, 0)
+    return _plan(caller, txn, request, within, change)
+
+
+def _checked(
+    caller: EtcdCaller, request: Proto, earlier: _Earlier
+) -> tuple[Txn, Prefixes | None, Change | None]:
+    """Translate a transaction, and refuse it if it is not valid or not allowed."""
+    txn = _transaction(request, earlier)
+    parts = [*txn.parts()]
+    change = _change("transaction", parts)
+    if change is not None and len(change[1]) > 1:
+        _refuse_duplicates([txn])
+    return txn, _permit(caller, parts), change
+
+
+def _plan(
+    caller: EtcdCaller, txn: Txn, request: Proto, within: Prefixes | None, change: Change | None
+) -> Plan:
+    operation = transactions.request_of(txn, within)
+    return Plan(operation, partial(_executed, caller, txn, request), change)
+
+
+def _executed(caller: EtcdCaller, txn: Txn, request: Proto, outcome: Value) -> Proto | Later:
+    response = small_response(caller, request, *transactions.receipt_of(outcome))
+    return (
+        Later(execute, caller, txn, request, executed=[outcome]) if response is None else response
+    )
+
+
+async def _transact_large(caller: EtcdCaller, request: Proto, step_work: int) -> Proto:
     async with caller.large_call():
-        return await _transact(caller, request, PART_WORK * count)
+        return await _transact_in_steps(caller, request, step_work)
 
 
-async def _transact_one_put(caller: EtcdCaller, request: Proto) -> Proto:
-    """Without comparisons it is an ordinary put, which is much less work for the replicas."""
-    key, value = key_of(request), request.value
-    caller.may_write(key, b"")
-    with caller.audited("transaction", key, size_bytes=len(key) + len(value)):
-        revision = (await caller.space.put(PutKey(key, value))).revision
-    response = caller.response(pb.TxnResponse, revision)
-    response.succeeded = True
-    response.responses.add().response_put.header.revision = revision
-    return response
-
-
-async def _transact(caller: EtcdCaller, request: Proto, step_work: int) -> Proto:
+async def _transact_in_steps(caller: EtcdCaller, request: Proto, step_work: int) -> Proto:
     """A large transaction waits for a turn before each of its steps."""
     if step_work:
         await caller.share.take(step_work)
     earlier: _Earlier = {}
-    txn = _transaction(request, earlier)
-    parts = [*txn.parts()]
-    keys = [*_named(parts)]
-    if len(keys) > 1:
-        _refuse_duplicates([txn])
-    within = _permit(caller, parts)
+    txn, within, change = _checked(caller, request, earlier)
     if earlier:
         earlier = {wanted: await _failure_of(caller, wanted) for wanted in earlier}
         txn = _transaction(request, earlier)
     if step_work:
         await caller.share.take(step_work)
-    if keys:
-        with caller.audited("transaction", *keys, size_bytes=_size(parts)):
-            return await execute(caller, txn, request, within)
-    return await execute(caller, txn, request)
+    if change is None:
+        return await execute(caller, txn, request)
+    operation, keys, size_bytes = change
+    with caller.audited(operation, *keys, size_bytes=size_bytes):
+        return await execute(caller, txn, request, within)
 
 
 async def _failure_of(caller: EtcdCaller, wanted: Range) -> Failure:
@@ -162,16 +222,6 @@ async def compact(caller: EtcdCaller, request: Proto) -> Proto:
 
 
 # -- requests -------------------------------------------------------------------------------------
-
-
-def is_plain_range(request: Proto) -> bool:
-    """Whether it has nothing but its key."""
-    return len(request.ListFields()) == 1
-
-
-def is_plain_put(request: Proto) -> bool:
-    """Whether it has nothing but its key and value."""
-    return not (request.lease or request.prev_kv or request.ignore_value or request.ignore_lease)
 
 
 def _put(request: Proto) -> tuple[Step, ...]:
@@ -302,16 +352,15 @@ def _permit(caller: EtcdCaller, parts: Iterable[Compare | Step]) -> Prefixes | N
     return caller.lease_prefixes() if has_lease else None
 
 
-def _named(parts: Iterable[Compare | Step]) -> Iterator[bytes]:
-    """The keys for the audit log. A range is named by its start and its end."""
+def _change(operation: str, parts: Iterable[Compare | Step]) -> Change | None:
+    """None if the parts only read. A range is named by its start and its end."""
+    keys, size_bytes = [], 0
     for part in parts:
         if isinstance(part, PutKey):
-            yield part.key
+            keys.append(part.key)
+            size_bytes += len(part.key) + len(part.value)
         elif isinstance(part, DeleteRange):
-            yield part.key
+            keys.append(part.key)
             if part.end:
-                yield part.end[:KEY_BYTES_MAXIMUM]
-
-
-def _size(parts: Iterable[Compare | Step]) -> int:
-    return sum(len(part.key) + len(part.value) for part in parts if isinstance(part, PutKey))
+                keys.append(part.end[:KEY_BYTES_MAXIMUM])
+    return (operation, tuple(keys), size_bytes) if keys else None

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Final, NamedTuple
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final
 
 from raftudp.etcd import (
     auth_service,
@@ -17,14 +19,16 @@ from raftudp.etcd import (
 from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.messages import Proto, pb
+from raftudp.etcd.plans import Later, Plan
 from raftudp.etcd.streams import MessageStream
 
 _PACKAGES: Final = {"Lock": "v3lockpb", "Election": "v3electionpb", "Health": "grpc.health.v1"}
 """Of the services that are not in `etcdserverpb`."""
 
 
-class Method(NamedTuple):
-    """One call. It has either `answer` or `stream`."""
+@dataclass(frozen=True)
+class Method:
+    """One call. It has one of `answer`, `stream` and `plan`."""
 
     name: str
     """`SERVICE/METHOD`, as at the end of the path in gRPC."""
@@ -34,34 +38,29 @@ class Method(NamedTuple):
     """The class of its requests."""
     answer: Callable[[EtcdCaller, Proto], Awaitable[Proto]] | None = None
     stream: Callable[[EtcdCaller, MessageStream], Awaitable[None]] | None = None
+    plan: Callable[[EtcdCaller, Proto], Plan | Later] | None = None
     needs_token: bool = True
-    is_plain: Callable[[Proto], bool] = lambda _request: False
-    """Whether a request is much less work than most."""
+    work_of: Callable[[Proto], int] | None = None
+    """The work of a plan, if that depends on the request."""
     waits: bool = False
     """Whether its one answer may take for ever. Then it counts as a stream."""
 
-    @property
+    @cached_property
     def is_lasting(self) -> bool:
         """Whether it may stay open for ever."""
         return self.waits or self.stream is not None
 
-    @property
+    @cached_property
     def path(self) -> str:
         """The path in gRPC. It also names the call in metrics and log lines."""
         return f"/{_PACKAGES.get(self.name.partition('/')[0], 'etcdserverpb')}.{self.name}"
 
 
 METHODS: Final = (
-    Method(
-        "KV/Range",
-        "kv/range",
-        pb.RangeRequest,
-        kv_service.read_range,
-        is_plain=kv_service.is_plain_range,
-    ),
-    Method("KV/Put", "kv/put", pb.PutRequest, kv_service.put, is_plain=kv_service.is_plain_put),
-    Method("KV/DeleteRange", "kv/deleterange", pb.DeleteRangeRequest, kv_service.delete_range),
-    Method("KV/Txn", "kv/txn", pb.TxnRequest, kv_service.transact),
+    Method("KV/Range", "kv/range", pb.RangeRequest, plan=kv_service.read_range),
+    Method("KV/Put", "kv/put", pb.PutRequest, plan=kv_service.put),
+    Method("KV/DeleteRange", "kv/deleterange", pb.DeleteRangeRequest, plan=kv_service.delete_range),
+    Method("KV/Txn", "kv/txn", pb.TxnRequest, plan=kv_service.transact, work_of=kv_service.work_of),
     Method("KV/Compact", "kv/compaction", pb.CompactionRequest, kv_service.compact),
     Method("Watch/Watch", "watch", pb.WatchRequest, stream=watch_service.watch),
     Method("Lease/LeaseGrant", "lease/grant", pb.LeaseGrantRequest, lease_service.grant),

@@ -8,6 +8,7 @@ from typing import Final
 from raftudp.client.keys import Range, RangeResult, TxnResult, ranges
 from raftudp.client.keys.transactions import Reads
 from raftudp.client.requests import ReadRange
+from raftudp.client.results import Value
 from raftudp.etcd import failures
 from raftudp.etcd.answer_formats import Field, Parts, field_of
 from raftudp.etcd.etcd_caller import EtcdCaller
@@ -109,15 +110,18 @@ async def _range_parts(answer: Answer, response: Proto, keys: Keys, total: int) 
 
 
 async def execute(
-    caller: EtcdCaller, txn: Txn, request: Proto, within: Prefixes | None = None
+    caller: EtcdCaller,
+    txn: Txn,
+    request: Proto,
+    within: Prefixes | None = None,
+    executed: list[Value] | None = None,
 ) -> Response:
-    """Execute the transaction for a put, a delete or a TxnRequest, and build the response."""
+    """Execute the transaction for a put, a delete or a TxnRequest, and build the response.
+    `executed` is as for `Keyspace.txn_then`.
+    """
     kind, parts_of = _RESPONSES[type(request)]
 
     async def respond(result: TxnResult, reads: Reads, pages: list[Page | None]) -> Proto:
-        is_flat = kind is pb.TxnResponse and len(result.outcomes) == 1
-        if is_flat and not reads and len(result.steps) <= SMALL_TRANSACTION_PARTS:
-            return _without_keys(caller.response(kind, result.revision), request, result)
         answer = Answer(caller)
 
         def attempt() -> Awaitable[Parts]:
@@ -127,20 +131,7 @@ async def execute(
 
         return answer.format.response(kind, await answer.build(attempt))
 
-    return await caller.space.txn_then(txn, respond, within=within)
-
-
-def _without_keys(response: Proto, request: Proto, result: TxnResult) -> Proto:
-    """Fill a TxnResponse for a few puts and deletes. It is small, so it needs no `Answer`."""
-    (response.succeeded,) = result.outcomes
-    branch = request.success if response.succeeded else request.failure
-    for each, step in zip(branch[:], result.steps, strict=True):
-        if each.HasField("request_put"):
-            response.responses.add().response_put.header.revision = step.revision
-        else:
-            deletion = response.responses.add().response_delete_range
-            deletion.header.revision, _, deletion.deleted = step
-    return response
+    return await caller.space.txn_then(txn, respond, within=within, executed=executed)
 
 
 class _Steps:

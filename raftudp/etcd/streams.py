@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
 from raftudp.etcd.messages import Proto
@@ -38,6 +38,19 @@ class MessageStream(Protocol):
 
     async def send(self, *responses: Proto | Encoded | JsonParts) -> None:
         """Send responses. This waits while the caller does not read. Only one task may send."""
+
+
+class UnaryStream(MessageStream, Protocol):
+    """A call with one request and one response. Often neither has to wait."""
+
+    def receive_now(self) -> Proto | None:
+        """The request, if it is small and has arrived. Otherwise use `receive`."""
+
+    def send_now(self, response: Proto | Response, /) -> Callable[[], Awaitable[None]] | None:
+        """Send the response. If that has to wait, returns what does the rest."""
+
+    def end(self, error: Exception | None) -> None:
+        """The call is over. The error is ClientDisconnect if it was cancelled."""
 
 
 async def until_first_ends(*works: Coroutine[Any, Any, None]) -> None:

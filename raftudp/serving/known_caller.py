@@ -58,6 +58,17 @@ class KnownCaller:
         """Make a change in this block. `size_bytes`: the keys and values that it writes."""
         return _Change(self, operation, keys, size_bytes)
 
+    def audit_change(
+        self, operation: str, keys: tuple[bytes, ...], size_bytes: int, error: BaseException | None
+    ) -> None:
+        """Log a change that has ended, perhaps with an error."""
+        server, name = self._server, self.identity.name
+        outcome = DONE if error is None else _outcome_after(error)
+        self.may_have_changed |= outcome != NOT_DONE
+        if outcome == DONE:
+            server.written_bytes[name] += size_bytes
+        server.log.audit_change((name, self.address, operation, outcome), keys, size_bytes)
+
 
 class _Change:
     """The block of `KnownCaller.audited`. It ends with an audit line."""
@@ -78,23 +89,14 @@ class _Change:
         """
         caller = self._caller
         if not caller._connection.is_connected():
-            self._end(NOT_DONE)
+            self.__exit__(None, ClientDisconnect(), None)
             raise ClientDisconnect
         if not caller.finishes_changes:
             caller._connection.task_to_cancel = asyncio.current_task()
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
-        self._end(DONE if error is None else _outcome_after(error))
-
-    def _end(self, outcome: str) -> None:
-        caller = self._caller
-        server, name = caller._server, caller.identity.name
-        caller._connection.task_to_cancel = None
-        caller.may_have_changed |= outcome != NOT_DONE
-        if outcome == DONE:
-            server.written_bytes[name] += self._size_bytes
-        change = (name, caller.address, self._operation, outcome)
-        server.log.audit_change(change, self._keys, self._size_bytes)
+        self._caller._connection.task_to_cancel = None
+        self._caller.audit_change(self._operation, self._keys, self._size_bytes, error)
 
 
 def _outcome_after(error: BaseException) -> str:

@@ -8,6 +8,7 @@ from base64 import b64encode
 from collections.abc import Sequence
 from functools import lru_cache
 from json.encoder import encode_basestring_ascii as quoted
+from select import PIPE_BUF
 
 from raftudp.client.inspection.json_fields import text_or_base64
 from raftudp.runtime.telemetry import LogOutput, is_console, new_logger, standard_output
@@ -26,6 +27,17 @@ class ServerLog:
         """Whether lines of the level `debug` are written."""
         self._has_info = self.has_debug or log_level.lower() == "info"
         self._json = None if is_console(log_format, descriptor) else LogOutput(descriptor)
+        self._held: str | None = None
+
+    def hold_changes(self) -> None:
+        """Let the next lines of `audit_change` share system calls, until `write_changes`."""
+        self._held = ""
+
+    def write_changes(self) -> None:
+        """Write the lines that were held. Callers must get their answers only after this."""
+        if self._held and self._json is not None:
+            self._json.write(self._held)
+        self._held = None
 
     def audit(
         self, token_name: str, address: str, operation: str, outcome: str, **fields: object
@@ -44,11 +56,18 @@ class ServerLog:
             self.audit(*change, keys=[*map(text_or_base64, keys)], bytes=size_bytes)
         elif self._has_info:
             second, microsecond = divmod(time.time_ns() // 1_000, 1_000_000)
-            self._json.write(
+            line = (
                 f'{{"timestamp": "{_date_and_time(second)}.{microsecond:06}Z", "event": "audit",'
                 f' "level": "info", {_audit_json(change)},'
                 f' "keys": [{", ".join(map(_key_json, keys))}], "bytes": {size_bytes}}}\n'
             )
+            if self._held is None:
+                self._json.write(line)
+            elif len(self._held) + len(line) <= PIPE_BUF:
+                self._held += line
+            else:  # a pipe can mix a longer write with the lines of other processes
+                self._json.write(self._held)
+                self._held = line
 
 
 def _audit_fields(token_name: str, address: str, operation: str, outcome: str) -> dict[str, str]:

@@ -21,8 +21,8 @@ ITERATION_WORK: Final = 3_072
 PIECE_WORK: Final = 1_024
 CALL_WORK: Final = 96
 """The start of a request, and again its answer."""
-PLAIN_CALL_WORK: Final = 16
-"""The same for a put or a read of one key in gRPC, without options."""
+SMALL_CALL_WORK: Final = 16
+"""The same for a call in gRPC that needs no task."""
 CREDIT_WORK: Final = 4 * CALL_WORK
 """With so much, a caller that has been quiet goes before all that are busy."""
 MESSAGE_WORK: Final = 8

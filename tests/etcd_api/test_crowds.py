@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from raftudp.client.keys import Keyspace, LeaseForbidden, Range
 from raftudp.errors import NoAnswer
-from raftudp.etcd import api
+from raftudp.etcd import api, call_limits
 from raftudp.etcd.json_call import json_of
 from raftudp.etcd.key_ranges import prefix_end
 from raftudp.etcd.lease_rights import LeaseRights
@@ -150,8 +150,8 @@ def test_calls_beyond_the_limit_wait(world: World, monkeypatch: pytest.MonkeyPat
     """But not the first ones of a connection. If too many wait, further ones are refused.
     Cancelled calls make room.
     """
-    monkeypatch.setattr(api, "ETCD_SERVER_CALLS_MAXIMUM", 10 - api.FEW_CALLS)
-    monkeypatch.setattr(api, "ETCD_WAITING_BYTES_MAXIMUM", 2 * api.CALL_BYTES)
+    monkeypatch.setattr(call_limits, "ETCD_SERVER_CALLS_MAXIMUM", 10 - call_limits.FEW_CALLS)
+    monkeypatch.setattr(call_limits, "ETCD_WAITING_BYTES_MAXIMUM", 2 * call_limits.CALL_BYTES)
     server, begun = serve(world), []
 
     async def hold_puts(operation: object) -> None:

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from raftudp.etcd import api, shared_state, stream_limits
+from raftudp.etcd import call_limits, shared_state, stream_limits
 from raftudp.etcd.messages import pb
 from raftudp.limits import HTTP_TRANSFER_TIMEOUT_S, KIB, MIB
 from raftudp.serving.responses import HttpError
@@ -51,7 +51,7 @@ def test_small_answers_count(
     world: World, monkeypatch: pytest.MonkeyPatch, call: str, fields: Any
 ) -> None:
     """Those that wait hold no slots. A reader gets its answers meanwhile, the others later."""
-    monkeypatch.setattr(api, "ETCD_SERVER_CALLS_MAXIMUM", 4)
+    monkeypatch.setattr(call_limits, "ETCD_SERVER_CALLS_MAXIMUM", 4)
     server = Server(world, 2 * MIB, [60_000]).served
     world.store.write(Put(b"n/1", bytes(60_000)))
     stalled = [with_window(world, server, 0) for _ in range(2)]
@@ -83,7 +83,7 @@ def test_unread_answers_count_as_open_calls(
     world: World, server: Served, client: RawClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """However small they are. Only a connection with many is refused."""
-    monkeypatch.setattr(api, "ETCD_OPEN_CALLS_MAXIMUM", 40)
+    monkeypatch.setattr(call_limits, "ETCD_OPEN_CALLS_MAXIMUM", 40)
     stalled = with_window(world, server, 0)
     streams = [stalled.begin() for _ in range(41)]
     assert stalled.response(streams[-1]).status == 8
@@ -92,9 +92,9 @@ def test_unread_answers_count_as_open_calls(
 
 def test_which_calls_need_a_slot(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Watches don't use up the first calls of a connection. JSON in HTTP/2 counts as gRPC does."""
-    monkeypatch.setattr(api, "ETCD_SERVER_CALLS_MAXIMUM", 0)
-    monkeypatch.setattr(api, "ETCD_WAITING_BYTES_MAXIMUM", 0)
-    monkeypatch.setattr(api, "FEW_CALLS", 1)
+    monkeypatch.setattr(call_limits, "ETCD_SERVER_CALLS_MAXIMUM", 0)
+    monkeypatch.setattr(call_limits, "ETCD_WAITING_BYTES_MAXIMUM", 0)
+    monkeypatch.setattr(call_limits, "FEW_CALLS", 1)
     client = RawClient(world, server := raw.serve(world))
     watch = client.begin(WATCH, CREATE)
     client.until(lambda: client.responses[watch].body)
@@ -212,7 +212,7 @@ def test_one_token_cannot_use_up_a_quota(world: World, server: Served, name: str
     quota, amount = {
         "lock waits": (gateway.lock_quota, 16),
         "starting watches": (gateway.watches._contents, MIB),
-        "waiting calls": (server.connections.api._waiting, MIB),
+        "waiting calls": (server.connections.api._limits._waiting, MIB),
     }[name]
     with pytest.raises(HttpError, match="the token 'app' has reached"):
         [quota.take(amount, "app") for _ in range(1_000)]

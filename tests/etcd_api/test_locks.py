@@ -8,7 +8,7 @@ import pytest
 
 from raftudp.client.requests import ReadChanges, ReadRange
 from raftudp.errors import Compacted, InvalidRequest, NoAnswer
-from raftudp.etcd import api, http2_socket, lock_queues, lock_service, watch_sources
+from raftudp.etcd import call_limits, http2_socket, lock_queues, lock_service, watch_sources
 from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.methods import METHODS
 from raftudp.store.commands import Delete
@@ -219,7 +219,7 @@ def test_many_waiters_cost_little_and_keep_nobody_out(
     """They are more than the server's slots and the connection's calls. The keys are read once, and
     each waiter makes one more read, when it is its turn.
     """
-    monkeypatch.setattr(api, "ETCD_SERVER_CALLS_MAXIMUM", 4)
+    monkeypatch.setattr(call_limits, "ETCD_SERVER_CALLS_MAXIMUM", 4)
     monkeypatch.setattr(http2_socket, "ETCD_CALLS_MAXIMUM", 8)
     client = RawClient(world, server := serve(world))
     requests: list[Any] = []

@@ -33,8 +33,8 @@ def transact(server: Served, token: str = ADMINISTRATOR_TOKEN, **fields: Any) ->
     return Parse(answer.body, pb.TxnResponse()) if answer.status == 200 else answer.status
 
 
-def test_a_transaction_of_one_put_is_a_put(world: World, server: Served) -> None:
-    """Its answer and its audit line are those of a transaction."""
+def test_a_transaction_of_one_put_is_like_any_other(world: World, server: Served) -> None:
+    """Its command, its answer and its audit line are those of a transaction."""
     writes = []
 
     async def record(operation: object) -> None:
@@ -43,7 +43,7 @@ def test_a_transaction_of_one_put_is_a_put(world: World, server: Served) -> None
     server.client.before = record
     whole = transact(server, success=[PUT], failure=[{"request_range": {"key": b"a"}}])
     plain = transact(server, success=[PUT])
-    assert writes[-2:] == [Txn, PlainPut]
+    assert writes[-2:] == [Txn, Txn]
     whole.header.revision += 1
     whole.responses[0].response_put.header.revision += 1
     assert plain == whole
@@ -64,8 +64,8 @@ def test_a_transaction_of_one_put_has_all_checks(world: World, server: Served) -
     assert answer.responses[0].response_put.prev_kv.value == b"1"
 
 
-def test_an_answer_without_keys_is_the_same_as_with_them(server: Served) -> None:
-    """A nested transaction takes the general way."""
+def test_a_nested_transaction_has_the_same_answers(server: Served) -> None:
+    """Each step has the revision that it would have in a flat one."""
     deletes = [{"request_delete_range": {"key": key}} for key in (b"absent", b"b")]
     answers = []
     for steps in ([*deletes, PUT], [{"request_txn": {"success": [*deletes, PUT]}}]):
@@ -78,12 +78,12 @@ def test_an_answer_without_keys_is_the_same_as_with_them(server: Served) -> None
     assert len(answers[0]) == 3 and answers[0] == answers[1]
 
 
-@pytest.mark.parametrize(("options", "takes_turns"), [({}, False), ({"prev_kv": True}, True)])
-def test_hundreds_of_plain_puts_need_no_turns(
+@pytest.mark.parametrize(("parts", "takes_turns"), [(1, False), (16, True)])
+def test_hundreds_of_small_calls_need_no_turns(
     world: World,
     server: Served,
     monkeypatch: pytest.MonkeyPatch,
-    options: dict[str, bool],
+    parts: int,
     takes_turns: bool,
 ) -> None:
     """Turns would divide their batches. Calls with more work do take them."""
@@ -100,8 +100,8 @@ def test_hundreds_of_plain_puts_need_no_turns(
 
     monkeypatch.setattr(Share, "take", record)
     server.client.before, caller = hold, Http2(world, server)
-    put = framed(pb.PutRequest(key=b"a", **options))
+    txn = framed(pb.TxnRequest(success=[{"request_delete_range": {"key": b"a"}}] * parts))
     for _ in range(200):
-        caller.begin("KV/Put", put, headers={"token": ADMINISTRATOR_TOKEN})
+        caller.begin("KV/Txn", txn, headers={"token": ADMINISTRATOR_TOKEN})
     world.until(lambda: len(held) == 200)
     assert any(share.turns is server.server.turns for share in shares) == takes_turns

@@ -156,6 +156,17 @@ class MemoryClient(AsyncClient):
             return error
         return result
 
+    def _begin_for(self, operation: Any, timeout_s: float, receive: Any) -> Any:
+        """Faults may wait, so they need a task."""
+
+        async def run() -> None:
+            try:
+                receive(await self._result_of(operation, timeout_s))
+            except Exception as bug:
+                receive(bug)
+
+        return self._loop.create_task(run()).cancel
+
     async def _ask_for_lock(self, operation: Any, timeout_s: float, *_: Any) -> Any:
         return await self._result_of(operation, timeout_s)
 

@@ -52,7 +52,6 @@ from raftudp.client.results import (
 )
 from raftudp.client.session.range_reads import STARTS_MAXIMUM, too_many_changes
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.errors import (
     ChangesLost,
     ClientError,
@@ -92,6 +91,7 @@ _NOTHING: Final = Txn()
 _NO_KEYS: Final = commands.Range(b"", b"", 0, False)
 
 Outcomes: TypeAlias = Sequence[Value | ClientError]
+Receiver: TypeAlias = Callable[[Value | ClientError], None]
 T = TypeVar("T")
 
 
@@ -124,13 +124,16 @@ class Keyspace:
         cluster: Callable[[], Cluster | None],
         long_comparisons: AbstractAsyncContextManager[None] | None = None,
         results_of: Callable[[Sequence[Operation], float], Awaitable[Outcomes]] | None = None,
+        *,
+        begin: Callable[[Operation, float, Receiver], Callable[[], None]] | None = None,
     ) -> None:
         """`result_of` runs an operation of a session. `timeout_s` is for calls without their own.
         `cluster` returns the one that answered last. `long_comparisons` limits how many long
         transactions that only read run at a time. `results_of` runs several operations at the same
-        time.
+        time. `begin` starts one that nobody awaits.
         """
         self.results_of: Final = results_of or self._one_by_one
+        self._begin = begin
         self._result_of = result_of
         self._timeout_s = timeout_s
         self._cluster = cluster
@@ -152,15 +155,39 @@ class Keyspace:
         self, wanted: Range, *, stale: bool = False, timeout: float | None = None
     ) -> RangeResult:
         """Read keys at one revision. With `stale`, any replica answers."""
-        if not stale and _is_plain_key(wanted) and await self._has_floor(timeout):
+        if not self.is_prepared(wanted, stale=stale):
+            await self._learn_floor(timeout)
+        timeout_s = call_timeout(timeout, self._timeout_s)
+        while True:
+            read, cluster = self.range_request(wanted, stale=stale)
+            if result := self.range_result(wanted, cluster, await self._result_of(read, timeout_s)):
+                return result
+
+    def is_prepared(self, wanted: Range, *, stale: bool) -> bool:
+        """Whether `range_request` knows the cheapest operation. Otherwise `range` finds it."""
+        return stale or self._knows_floor or not _is_plain_key(wanted)
+
+    def range_request(
+        self, wanted: Range, *, stale: bool
+    ) -> tuple[Get | ReadRange, Cluster | None]:
+        """The operation for a range, and the recovery epoch that it relies on, if any."""
+        if not stale and _is_plain_key(wanted) and self._knows_floor:
             # A get tells the same. Gets share datagrams, and cost much less.
-            cluster = self._floor_in
-            item, revision = await self.call(Get(wanted.key, stale=False), Found, timeout)
-            if self._cluster() == cluster:  # a recovery may have lost the level
-                items = () if item is None else (_key_value(item),)
-                return RangeResult(revision, items, more=False, total=len(items))
-        read = ReadRange(ranges.fetch_of(wanted), max(wanted.revision, 0), stale=stale)
-        found = await self._read_range(read, timeout)
+            return Get(wanted.key, False), self._floor_in
+        return ReadRange(ranges.fetch_of(wanted), max(wanted.revision, 0), stale=stale), None
+
+    def range_result(
+        self, wanted: Range, cluster: Cluster | None, outcome: Value | ClientError
+    ) -> RangeResult | None:
+        """The result of `range_request`. None if the range must be read again."""
+        if isinstance(outcome, Found):
+            if self._cluster() != cluster:  # a recovery may have lost the level
+                return None
+            items = () if outcome.item is None else (_key_value(outcome.item),)
+            return RangeResult(outcome.applied_index, items, False, len(items))
+        found = value_or_raise(outcome, RangeKeys)
+        if found.failure:
+            raise error_of(found.failure)
         return ranges.result_of(wanted, found.current, found.items, found.total)
 
     async def read_into(self, sink: PageSink, read: ReadRange) -> RangeKeys:
@@ -292,21 +319,21 @@ class Keyspace:
         within: Prefixes | None = None,
         stale: bool = False,
         timeout: float | None = None,
+        executed: list[Value] | None = None,
     ) -> T:
         """The same, but `finish` reads the keys of the ranges with `read_rest`. It gets the first
         page of each, and may empty that list. It runs again if the transaction does.
+
+        If the caller has run `transactions.request_of` itself, `executed` has the outcome. The list
+        is emptied, so that the pages are freed.
         """
         may_write = txn.may_write
-        if may_write and within is not None and txn.leases:
-            txn = txn._replace(within=within)
         for start in range(STARTS_MAXIMUM):
-            if may_write:
-                receipt, pages, *_ = await self.call(txn, Executed, timeout)
-            else:
-                receipt, pages = await self._read_only(txn, stale and not start, timeout)
-            if receipt.failure:
-                raise error_of(receipt.failure)
-            first_pages, pages = [*pages], ()
+            receipt, first_pages = transactions.receipt_of(
+                executed.pop()
+                if executed
+                else await self._execute(txn, within, stale and not start, timeout)
+            )
             try:
                 return await finish(*transactions.result_of(txn, receipt), first_pages)
             except (NoAnswer, NotDone) as error:
@@ -316,13 +343,15 @@ class Keyspace:
                     raise
         raise too_many_changes()
 
-    async def _read_only(
-        self, txn: Txn, stale: bool, timeout: float | None
-    ) -> tuple[Receipt, tuple[Page | None, ...]]:
-        check_limits(txn)
-        question = Question(wire.TxnRequest(0, stale, encode_operation(txn)))
-        async with self._long_comparisons if is_long(txn) else nullcontext():
-            return decode_result((await self.call(question, wire.TxnAnswer, timeout)).result)
+    async def _execute(
+        self, txn: Txn, within: Prefixes | None, stale: bool, timeout: float | None
+    ) -> Value | ClientError:
+        request = transactions.request_of(txn, within, stale=stale)
+        timeout_s = call_timeout(timeout, self._timeout_s)
+        if isinstance(request, Question) and is_long(txn):
+            async with self._long_comparisons:
+                return await self._result_of(request, timeout_s)
+        return await self._result_of(request, timeout_s)
 
     async def read_rest(
         self, sink: PageSink, read: ReadRange, first: Page | None, timeout: float | None = None
@@ -441,14 +470,15 @@ class Keyspace:
                 return
             first = prefix_end(min(filter(page.keys[-1].startswith, within)))
 
-    async def _has_floor(self, timeout: float | None) -> bool:
-        """Whether the session knows that the log has the floor. Nothing is sent."""
-        if self._floor_in is not None and self._floor_in == self._cluster():
-            return True
-        level = (await self.call(KnownLevel(), LevelAtLeast, timeout)).level
-        if level >= FLOOR:
+    @property
+    def _knows_floor(self) -> bool:
+        """Whether the log is known to have the floor."""
+        return self._floor_in is not None and self._floor_in == self._cluster()
+
+    async def _learn_floor(self, timeout: float | None) -> None:
+        """Ask the session. Nothing is sent."""
+        if (await self.call(KnownLevel(), LevelAtLeast, timeout)).level >= FLOOR:
             self._floor_in = self._cluster()
-        return level >= FLOOR
 
     async def time_to_live(
         self, lease: int, *, with_keys: bool = False, timeout: float | None = None
@@ -501,6 +531,14 @@ class Keyspace:
         """Run any operation of a session, whose result has this type."""
         timeout_s = call_timeout(timeout, self._timeout_s)
         return value_or_raise(await self._result_of(operation, timeout_s), kind)
+
+    def begin(self, operation: Operation, receive: Receiver) -> Callable[[], None]:
+        """Start an operation without a task. Returns a function that cancels it.
+
+        `receive` gets the outcome while the session runs. So it must not fail, or use the client.
+        """
+        assert self._begin is not None, "only the servers use it, with an `AsyncClient`"
+        return self._begin(operation, self._timeout_s, receive)
 
     async def _one_by_one(self, operations: Sequence[Operation], timeout_s: float) -> Outcomes:
         return [await self._result_of(operation, timeout_s) for operation in operations]

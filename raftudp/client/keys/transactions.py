@@ -4,13 +4,35 @@ from __future__ import annotations
 
 from typing import TypeAlias
 
-from raftudp.client.calls import Expected, LeaseOrId, NoCondition, expectation, in_bytes, lease_id
+from raftudp.client.calls import (
+    Expected,
+    LeaseOrId,
+    NoCondition,
+    expectation,
+    in_bytes,
+    lease_id,
+    value_or_raise,
+)
+from raftudp.client.keys.failures import error_of
 from raftudp.client.keys.types import StepResult, TxnResult
-from raftudp.client.requests import ReadRange
-from raftudp.errors import InvalidRequest
+from raftudp.client.requests import Question, ReadRange, check_limits
+from raftudp.client.results import Executed, Value
+from raftudp.encoding.keyspace import decode_result, encode_operation
+from raftudp.errors import ClientError, InvalidRequest
 from raftudp.limits import RESERVED_PREFIX
-from raftudp.store.keys.commands import Compare, PutKey, Range, Receipt, Relation, Target, Txn
+from raftudp.store.keys.commands import (
+    Compare,
+    Page,
+    Prefixes,
+    PutKey,
+    Range,
+    Receipt,
+    Relation,
+    Target,
+    Txn,
+)
 from raftudp.store.keys.visibility import USER_KEYS
+from raftudp.wire.client_messages import TxnAnswer, TxnRequest
 
 Reads: TypeAlias = dict[int, ReadRange]
 """What reads the keys of each range that a transaction has executed, by the number of its step."""
@@ -50,6 +72,25 @@ def _is(key: bytes, content: bytes | int) -> Compare:
         raise InvalidRequest(f"{content} is not a valid revision")
     target = Target.VALUE if isinstance(content, bytes) else Target.MOD
     return Compare(key, b"", target, Relation.EQUAL, content)
+
+
+def request_of(txn: Txn, within: Prefixes | None, *, stale: bool = False) -> Txn | Question:
+    """A transaction that only reads needs no log entry. Raises InvalidRequest."""
+    if txn.may_write:
+        return txn._replace(within=within) if within is not None and txn.leases else txn
+    check_limits(txn)
+    return Question(TxnRequest(0, stale, encode_operation(txn)))
+
+
+def receipt_of(outcome: Value | ClientError) -> tuple[Receipt, list[Page | None]]:
+    """The receipt for `request_of`, and the first page of each range. Raises ClientError."""
+    if isinstance(outcome, Executed):
+        receipt, pages = outcome.receipt, outcome.pages
+    else:
+        receipt, pages = decode_result(value_or_raise(outcome, TxnAnswer).result)
+    if receipt.failure:
+        raise error_of(receipt.failure)
+    return receipt, [*pages]
 
 
 def result_of(txn: Txn, receipt: Receipt) -> tuple[TxnResult, Reads]:

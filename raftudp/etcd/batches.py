@@ -1,0 +1,80 @@
+"""Collects the calls that arrive together, and checks each of their tokens once."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TypeAlias
+
+from raftudp.etcd.submissions import Submissions
+from raftudp.etcd.unary_call import UnaryCall
+from raftudp.serving.authentication import ValidToken
+
+_Credentials: TypeAlias = tuple[str | None, str | None] | None
+"""The token and the name in the certificate. None for calls that need no token."""
+
+
+class Batches:
+    """A batch has the calls with the same credentials, so a slow check delays no other caller.
+
+    No call joins a batch whose check has begun, and no result is kept for the next batch. So each
+    call is checked after it has arrived.
+    """
+
+    def __init__(self, submissions: Submissions) -> None:
+        self._submissions = submissions
+        self._open: dict[_Credentials, _Batch] = {}
+
+    def add(self, call: UnaryCall) -> None:
+        """The call begins after this event-loop iteration."""
+        origin = call.caller.origin
+        credentials = (origin.token, origin.certificate_name) if call.method.needs_token else None
+        if (batch := self._open.get(credentials)) is None:
+            batch = self._open[credentials] = _Batch(asyncio.create_task(self._run(credentials)))
+        batch.calls[call] = None
+        call.leave_batch = batch.remove
+
+    async def _run(self, credentials: _Credentials) -> None:
+        batch = self._open.pop(credentials)
+        token = None
+        if credentials and batch.calls:
+            batch.is_checking = True
+            try:
+                token = await next(iter(batch.calls)).caller.identify()
+            except Exception as error:
+                for call in batch.take():
+                    call.end(error)
+        self._begin(batch.take(), token)
+
+    def _begin(self, calls: list[UnaryCall], token: ValidToken | None) -> None:
+        self._submissions.begin_batch()
+        accepted = None
+        for call in calls:
+            if token is not None:
+                call.stream.token_name = token.name
+                if accepted is not None and accepted.origin == call.caller.origin:
+                    call.caller.accept_like(accepted)
+                else:
+                    accepted = call.caller
+                    accepted.accept(token)
+            call.begin()
+        self._submissions.submit()
+
+
+class _Batch:
+    """Its calls, in the order of arrival."""
+
+    def __init__(self, task: asyncio.Task[None]) -> None:
+        self._task = task
+        self.calls: dict[UnaryCall, None] = {}
+        self.is_checking = False
+
+    def take(self) -> list[UnaryCall]:
+        """The calls that are left after the check."""
+        self.is_checking = False
+        return [*self.calls]
+
+    def remove(self, call: UnaryCall) -> None:
+        """A call has ended. Without a quorum, checks that nobody needs would pile up."""
+        del self.calls[call]
+        if self.is_checking and not self.calls:
+            self._task.cancel()
