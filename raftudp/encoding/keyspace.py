@@ -31,6 +31,7 @@ from raftudp.limits import (
     TRANSACTION_KEYS_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
+from raftudp.native import decode_transaction
 from raftudp.store.keys import commands
 from raftudp.store.keys.commands import (
     Compare,
@@ -145,6 +146,7 @@ _KINDS: Final = (
     commands.Refuse,
 )
 """The elements of a transaction. The position is the number of the kind."""
+_LIMITS: Final = (KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM)
 _STEP_KINDS: Final = tuple(kind for kind in _KINDS if kind is not Compare)
 _BRANCH_KINDS: Final[tuple[Sequence[type[Any]], ...]] = ((Compare,), _STEP_KINDS, _STEP_KINDS)
 """What its comparisons and its two branches can have."""
@@ -195,6 +197,10 @@ def _elements_of(txn: Txn) -> list[tuple[Any, ...]]:
 
 def decode_operation(kind: type[Any], data: bytes) -> KeyspaceOperation:
     """Decode and check the fields of an operation, or raise `DecodeError`."""
+    if kind is Txn and decode_transaction is not None:
+        txn: Txn | None = decode_transaction(data, _KINDS, _TARGETS, _RELATIONS, *_LIMITS)
+        if txn is not None:
+            return txn
     fields = cbor.decode(data)
     if kind is Txn:
         elements = iter(array_up_to(fields, TRANSACTION_KEYS_MAXIMUM))

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 VARIABLE: Final = "RAFTUDP_NATIVE"
 """The environment variable that disables the module."""
-INTERFACE: Final = 11
+INTERFACE: Final = 12
 """Must be equal to INTERFACE in native.h, so that a module built from older source is not used."""
 REBUILD: Final = (
     "install a C compiler and Python's headers (apt install gcc python3-dev), then install raftudp"
@@ -63,6 +63,7 @@ PutApplier: Final[type[_native.PutApplier] | None] = getattr(_module, "PutApplie
 DatagramSocket: Final[type[_native.DatagramSocket] | None] = getattr(
     _module, "DatagramSocket", None
 )
+decode_transaction: Final[Callable[..., Any] | None] = getattr(_module, "decode_transaction", None)
 encode_cbor: Final[Callable[[object], bytes | None] | None] = getattr(_module, "encode_cbor", None)
 encode_key_values: Final[Callable[[int, tuple[bytes, ...], tuple[bytes, ...]], bytes] | None] = (
     getattr(_module, "encode_key_values", None)

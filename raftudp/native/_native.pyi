@@ -5,6 +5,16 @@ from typing import Any, Final, final
 
 INTERFACE: Final[int]
 
+def decode_transaction(
+    data: bytes,
+    classes: tuple[type, ...],
+    targets: tuple[int, ...],
+    relations: tuple[int, ...],
+    key_bytes_maximum: int,
+    value_bytes_maximum: int,
+    elements_maximum: int,
+    /,
+) -> Any: ...
 def encode_cbor(value: object, /) -> bytes | None: ...
 def encode_key_values(
     number: int, keys: tuple[bytes, ...], records: tuple[bytes, ...], /

@@ -501,6 +501,120 @@ int read_piece(const unsigned char *body, Py_ssize_t size, Piece *piece)
     return data_bytes == (uint64_t)piece->data_bytes;
 }
 
+/* ---- transactions; encoding/keyspace.py has their format */
+
+enum element { TXN, COMPARE, RANGE, PUT_KEY, DELETE_RANGE, ELEMENT_COUNT };
+enum { FIRST_TARGET = 1, VALUE_TARGET = 4 };
+
+typedef struct {
+    Reader reader;
+    PyObject *classes[ELEMENT_COUNT], *targets, *relations; /* borrowed */
+    unsigned long long key_bytes, value_bytes, elements;    /* limits */
+} Transaction;
+
+/* Read the member of an enum, whose members are given in order. */
+static PyObject *read_member(Reader *reader, PyObject *members, uint64_t first, uint64_t *number)
+{
+    if (!read_number(reader, number) || *number < first || *number >= (uint64_t)PyTuple_Size(members))
+        return NULL;
+    return Py_NewRef(PyTuple_GetItem(members, (Py_ssize_t)*number));
+}
+
+static PyObject *read_limit(Reader *reader)
+{
+    if (reader->at >= reader->end || *reader->at != NULL_BYTE)
+        return read_integer(reader);
+    reader->at++;
+    return Py_NewRef(Py_None);
+}
+
+static PyObject *decode_element(Transaction *self, int is_compare)
+{
+    static const uint64_t FIELDS[] = {[COMPARE] = 5, [RANGE] = 4, [PUT_KEY] = 5, [DELETE_RANGE] = 2};
+    Reader *reader = &self->reader;
+    uint64_t count, kind, target_number = 0, relation_number;
+    if (!read_head(reader, ARRAY, UINT8_MAX, &count) || !read_head(reader, NUMBER, DELETE_RANGE, &kind)
+        || kind == TXN || (kind == COMPARE) != is_compare || count != 1 + FIELDS[kind])
+        return NULL;
+    PyObject *class = self->classes[kind];
+    if (kind == PUT_KEY) {
+        PyObject *key = read_bytes(reader, 0, self->key_bytes);
+        PyObject *value = key == NULL ? NULL : read_bytes(reader, 0, self->value_bytes);
+        PyObject *lease = value == NULL ? NULL : read_integer(reader);
+        PyObject *keeps_value = read_boolean(reader);
+        return instance_of(class, 5, key, value, lease, keeps_value, read_boolean(reader));
+    }
+    PyObject *key = read_bytes(reader, 0, self->key_bytes + 1);
+    PyObject *end = key == NULL ? NULL : read_bytes(reader, 0, self->key_bytes + 1);
+    if (kind == DELETE_RANGE)
+        return instance_of(class, 2, key, end);
+    if (kind == RANGE) {
+        PyObject *limit = end == NULL ? NULL : read_limit(reader);
+        return instance_of(class, 4, key, end, limit, read_boolean(reader));
+    }
+    PyObject *target = read_member(reader, self->targets, FIRST_TARGET, &target_number);
+    PyObject *relation = read_member(reader, self->relations, 0, &relation_number);
+    PyObject *operand = end == NULL ? NULL
+        : target_number == VALUE_TARGET ? read_bytes(reader, 0, self->value_bytes) : read_integer(reader);
+    return instance_of(class, 5, key, end, target, relation, operand);
+}
+
+static Py_ssize_t size_of_head(uint64_t value);
+static Py_ssize_t size_of_value(PyObject *value, int depth);
+
+/* Read so many elements, and add the size of their count and their shortest encoding to `size`. */
+static PyObject *decode_elements(Transaction *self, uint64_t count, int is_compare, Py_ssize_t *size)
+{
+    PyObject *elements = PyTuple_New((Py_ssize_t)count);
+    *size += size_of_head(count);
+    for (uint64_t i = 0; elements != NULL && i < count; i++) {
+        PyObject *element = decode_element(self, is_compare);
+        if (element == NULL) {
+            Py_CLEAR(elements);
+        } else {
+            *size += 1 + size_of_value(element, 0); /* its kind takes one byte */
+            PyTuple_SetItem(elements, (Py_ssize_t)i, element);
+        }
+    }
+    return elements;
+}
+
+/* decode_transaction(data, classes, targets, relations, three limits) -> a Txn. None if it is not
+   valid, or has nested transactions, prefixes, refusals or negative numbers. */
+PyObject *decode_transaction(PyObject *Py_UNUSED(module), PyObject *arguments)
+{
+    Transaction self;
+    PyObject *data, *classes;
+    if (!PyArg_ParseTuple(arguments, "SO!O!O!KKK", &data, &PyTuple_Type, &classes, &PyTuple_Type,
+                          &self.targets, &PyTuple_Type, &self.relations, &self.key_bytes,
+                          &self.value_bytes, &self.elements))
+        return NULL;
+    for (int i = 0; i < ELEMENT_COUNT; i++) {
+        PyObject *class = self.classes[i] = PyTuple_GetItem(classes, i);
+        if (class == NULL)
+            return NULL;
+        if (!PyType_Check(class) || !PyType_IsSubtype((PyTypeObject *)class, &PyTuple_Type))
+            return PyErr_Format(PyExc_TypeError, "an element needs a class of tuples");
+    }
+    Reader *reader = &self.reader;
+    reader->at = (const unsigned char *)PyBytes_AsString(data);
+    reader->end = reader->at + PyBytes_Size(data);
+    uint64_t total, kind, counts[3], most = Py_MIN(self.elements, (uint64_t)PyBytes_Size(data));
+    if (!read_head(reader, ARRAY, most, &total) || !read_array(reader, 4)
+        || !read_head(reader, NUMBER, TXN, &kind) || !read_head(reader, NUMBER, most, &counts[0])
+        || !read_head(reader, NUMBER, most, &counts[1]) || !read_head(reader, NUMBER, most, &counts[2])
+        || total != 1 + counts[0] + counts[1] + counts[2])
+        return Py_NewRef(Py_None);
+    Py_ssize_t size = size_of_head(total) + 2; /* with the head and the kind of the first element */
+    PyObject *compares = decode_elements(&self, counts[0], 1, &size);
+    PyObject *success = compares == NULL ? NULL : decode_elements(&self, counts[1], 0, &size);
+    PyObject *failure = success == NULL ? NULL : decode_elements(&self, counts[2], 0, &size);
+    PyObject *txn = instance_of(self.classes[TXN], 4, compares, success, failure, Py_NewRef(Py_None));
+    if (size != PyBytes_Size(data)) /* further bytes, or a longer encoding than necessary */
+        Py_CLEAR(txn);
+    return txn != NULL || PyErr_Occurred() ? txn : Py_NewRef(Py_None);
+}
+
 /* ---- writing CBOR */
 
 enum written { FAILED = -1, OTHER_TYPE = 0, WRITTEN_OK = 1 };
@@ -637,13 +751,53 @@ PyObject *encode_message(Codec *codec, PyObject *message)
     return finish(&writer, written);
 }
 
-/* encode_cbor(value) -> its bytes, or None if Python must encode it. */
+static Py_ssize_t size_of_head(uint64_t value)
+{
+    return value < 24 ? 1 : value <= UINT8_MAX ? 2 : value <= UINT16_MAX ? 3 : value <= UINT32_MAX ? 5 : 9;
+}
+
+/* The exact size that `write_value` writes. -1 for text, for what it can't write, and above 1 GiB. */
+static Py_ssize_t size_of_value(PyObject *value, int depth)
+{
+    enum { MOST = (1 << 30) - 16 };
+    if (value == Py_None || value == Py_False || value == Py_True)
+        return 1;
+    if (PyLong_Check(value)) {
+        int overflow;
+        long long number = PyLong_AsLongLongAndOverflow(value, &overflow); /* -1 after an overflow */
+        return number < 0 ? -1 : size_of_head((uint64_t)number);
+    }
+    if (PyBytes_CheckExact(value)) {
+        Py_ssize_t size = PyBytes_Size(value);
+        return size > MOST ? -1 : size_of_head((uint64_t)size) + size;
+    }
+    if (!PyTuple_Check(value) || depth == DEPTH_MAXIMUM)
+        return -1;
+    Py_ssize_t count = PyTuple_Size(value), total = size_of_head((uint64_t)count);
+    for (Py_ssize_t i = 0; i < count; i++) {
+        Py_ssize_t size = size_of_value(PyTuple_GetItem(value, i), depth + 1);
+        if (size < 0 || (total += size) > MOST)
+            return -1;
+    }
+    return total;
+}
+
+/* encode_cbor(value) -> its bytes, or None if Python must encode it. The value can't change, so it
+   is measured first and copied only once. */
 PyObject *encode_cbor(PyObject *Py_UNUSED(module), PyObject *value)
 {
+    Py_ssize_t size = size_of_value(value, 0);
+    if (size < 0)
+        return Py_NewRef(Py_None);
+    PyObject *encoded = PyBytes_FromStringAndSize(NULL, size);
+    if (encoded == NULL)
+        return NULL;
     Writer writer;
     start_writer(&writer);
-    PyObject *encoded = finish(&writer, write_value(&writer, value, 0));
-    return encoded != NULL || PyErr_Occurred() ? encoded : Py_NewRef(Py_None);
+    writer.data = (unsigned char *)PyBytes_AsString(encoded);
+    writer.size = PY_SSIZE_T_MAX; /* it never grows */
+    write_value(&writer, value, 0);
+    return encoded;
 }
 
 PyObject *encode_piece(const Piece *piece, const char *data)

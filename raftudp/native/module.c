@@ -27,6 +27,7 @@ static int add_types(PyObject *module)
 }
 
 static PyMethodDef functions[] = {
+    {"decode_transaction", decode_transaction, METH_VARARGS, NULL},
     {"encode_cbor", encode_cbor, METH_O, NULL},
     {"encode_key_values", encode_key_values, METH_VARARGS, NULL},
     {NULL, NULL, 0, NULL},

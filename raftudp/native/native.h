@@ -11,7 +11,7 @@
 #include <stdint.h>
 
 /* Must be equal to INTERFACE in __init__.py. Increase both if a function or its arguments change. */
-#define INTERFACE 11
+#define INTERFACE 12
 
 /* Names that are looked up often: attributes, methods, and reasons for a refusal. */
 enum name_index {
@@ -114,6 +114,7 @@ void free_instance(PyObject *self);
 extern PyType_Spec codec_spec, replay_window_spec, datagram_socket_spec, put_applier_spec;
 PyObject *codec_decrypt(PyObject *self, PyObject *arguments);
 PyObject *codec_encrypt(PyObject *self, PyObject *arguments);
+PyObject *decode_transaction(PyObject *module, PyObject *arguments);
 PyObject *encode_cbor(PyObject *module, PyObject *value);
 PyObject *encode_key_values(PyObject *module, PyObject *arguments);
 
