@@ -117,6 +117,12 @@ static int read_put(PyObject *data, Put *put)
         && put->value_bytes >= 0 && put->value_bytes <= RECORD_BYTES - REVISION_BYTES;
 }
 
+static int read_entry(PyObject *entry, PyObject *kind, Put *put)
+{
+    return PyTuple_Check(entry) && PyTuple_Size(entry) == 3 && PyTuple_GetItem(entry, 1) == kind
+        && read_put(PyTuple_GetItem(entry, 2), put);
+}
+
 /* Return the client ID, `opened_at` and the sequence number. */
 static PyObject *key_of(const Put *put)
 {
@@ -327,9 +333,7 @@ static enum applied apply_entry(Store *store, PyObject *entry, PyObject *kind, u
                                 PyObject *applied)
 {
     Put put;
-    if (!PyTuple_Check(entry) || PyTuple_Size(entry) != 3 || PyTuple_GetItem(entry, 1) != kind
-        || !read_put(PyTuple_GetItem(entry, 2), &put)
-        || (put.code == PLAIN_ASSIGN_CODE && store->offset < 0))
+    if (!read_entry(entry, kind, &put) || (put.code == PLAIN_ASSIGN_CODE && store->offset < 0))
         return NOT_ORDINARY;
     int is_leased = has_lease(store, &put);
     if (is_leased)
@@ -445,6 +449,9 @@ static PyObject *applier_apply(PyObject *self, PyObject *arguments)
         PyErr_SetString(PyExc_IndexError, "a position can't be negative");
         return NULL;
     }
+    Put first;
+    if (position >= PyList_Size(entries) || !read_entry(PyList_GetItem(entries, position), kind, &first))
+        return PyLong_FromLong(0); /* to open the store takes longer than a put */
     store.outstanding_maximum = outstanding_maximum;
     store.results_maximum = results_maximum;
     enum applied result = open_store(&store) ? APPLIED : FAILED;

@@ -173,10 +173,11 @@ class ReplicatedState:
         if command and 0 < self._skipped < index and type(command[4]) in _FOR_MACHINES:
             self._sessions.admit(command, index)  # later writes of keys depend on the session
             command = None
-        result = Result(Outcome.INVALID, index)
         self.is_applying = True
         try:
-            if command is not None:
+            if command is None:
+                result = Result(Outcome.INVALID, index)
+            else:
                 if work := work_of(decoding_work(command[4]), size_bytes):
                     yield work
                 result = yield from self._apply(command, index)

@@ -9,7 +9,7 @@ which place in the history each one belongs, and only the replica that answers t
 from __future__ import annotations
 
 import operator
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from itertools import starmap
 from typing import Any, Final, NamedTuple, assert_never
 
@@ -65,7 +65,6 @@ from raftudp.store.work import (
     PASSED_PER_KEY,
     STEP_WORK,
     Steps,
-    finish,
     work_of,
 )
 
@@ -97,58 +96,71 @@ class Changes(NamedTuple):
 class _Comparisons:
     """The comparisons of one transaction. All of them see the keys at one place."""
 
-    def __init__(self, store: KeyValueStore, place: Place) -> None:
+    __slots__ = ("_after", "_compared", "_store", "succeeded")
+
+    def __init__(self, store: KeyValueStore) -> None:
         self._store = store
-        self._place = place
+        self._after = store.changed_at
         self._compared = 0
-        self._succeeded: list[bool] = []
+        self.succeeded: list[bool] = []
+        """The outcome of each transaction on the way."""
 
-    @classmethod
-    def choose(cls, store: KeyValueStore, txn: Txn) -> Steps[tuple[list[Step], tuple[bool, ...]]]:
-        """The steps to execute, and the outcome of each transaction on the way. The only step is a
-        refusal if the comparisons must look at too many keys.
+    def steps_of(self, txn: Txn) -> Steps[list[Step]]:
+        """The steps to execute. The only one is a refusal if the comparisons must look at too many
+        keys.
         """
-        comparisons = cls(store, Place(store.changed_at))
-        steps = yield from comparisons._steps_of(txn)
-        if comparisons._compared > COMPARED_KEYS_MAXIMUM:
-            return [Refuse(Failure.TOO_LARGE)], ()
-        return steps, tuple(comparisons._succeeded)
-
-    def _steps_of(self, txn: Txn) -> Steps[list[Step]]:
         succeeds = True
         for compare in txn.compares:
-            if not (succeeds := (yield from self.holds(compare))):
+            is_cheap = not compare.end and type(compare.operand) is int
+            if is_cheap and self._store.changed_at == self._after:
+                succeeds = self.holds_now(compare)
+                yield COMPARISON_WORK + 1
+            else:
+                succeeds = yield from self._holds(compare)
+            if not succeeds:
                 break
-        self._succeeded.append(succeeds)
+        self.succeeded.append(succeeds)
         steps: list[Step] = []
         for step in txn.success if succeeds else txn.failure:
             if isinstance(step, Txn):
-                steps += yield from self._steps_of(step)
+                steps += yield from self.steps_of(step)
             else:
                 steps.append(step)
-        return steps
+        return [Refuse(Failure.TOO_LARGE)] if self._compared > COMPARED_KEYS_MAXIMUM else steps
 
-    def holds(self, compare: Compare) -> Steps[bool]:
-        """Whether a comparison is true."""
-        key, end, target, relation, operand = compare
-        relates, field, is_empty = _RELATIONS[relation], FIELDS[target], True
-        # One byte more than the operand has decides each relation. The rest is not copied.
-        value_bytes = len(operand) + 1 if isinstance(operand, bytes) else 0
+    def holds_now(self, compare: Compare) -> bool:
+        """Whether a comparison of one key is true for the present state."""
+        key = compare.key
+        record = self._store.records.get(key) if USER_KEYS.shows(key) else None
+        return self._holds_for(compare, key, record)
+
+    def _holds(self, compare: Compare) -> Steps[bool]:
+        place, is_empty = Place(self._after), True
+        value_bytes = len(compare.operand) + 1 if isinstance(compare.operand, bytes) else 0
         yield COMPARISON_WORK
-        for first, last in USER_KEYS.of_range(key, end):
+        for first, last in USER_KEYS.of_range(compare.key, compare.end):
             start = first
             while start < last:
-                items, start = yield from window_at(self._store, start, last, self._place)
-                for name, record in items:
-                    head = head_bytes(record)
-                    self._compared += 1 + (len(record) - head) // COMPARED_KEY_BYTES
-                    item = key_value_of(name, record[: head + value_bytes])
-                    if self._compared > COMPARED_KEYS_MAXIMUM or not relates(item[field], operand):
+                items, start = yield from window_at(self._store, start, last, place)
+                for key, record in items:
+                    if not self._holds_for(compare, key, record):
                         return False
                     is_empty = False
-                    if len(item.value) >= BYTES_PER_KEY:
-                        yield work_of(0, len(item.value))
-        return not is_empty or (target is not Target.VALUE and relates(0, operand))
+                    if (copied_bytes := min(value_bytes, len(record))) >= BYTES_PER_KEY:
+                        yield work_of(0, copied_bytes)
+        return not is_empty or self._holds_for(compare, compare.key, None)
+
+    def _holds_for(self, compare: Compare, key: bytes, record: bytes | None) -> bool:
+        _, _, target, relation, operand = compare
+        relates = _RELATIONS[relation]
+        if record is None:
+            return target is not Target.VALUE and relates(0, operand)
+        head = head_bytes(record)
+        self._compared += 1 + (len(record) - head) // COMPARED_KEY_BYTES
+        # One byte more than the operand has decides each relation. The rest is not copied.
+        value_bytes = len(operand) + 1 if isinstance(operand, bytes) else 0
+        field = key_value_of(key, record[: head + value_bytes])[FIELDS[target]]
+        return self._compared <= COMPARED_KEYS_MAXIMUM and relates(field, operand)
 
 
 def _restricted_leases(operation: WithReceipt) -> list[tuple[int, Prefixes]]:
@@ -176,7 +188,8 @@ class KeyspaceExecutor:
 
     def execute(self, operation: WithReceipt, index: int) -> Steps[None]:
         """Execute the command at this log index. Nothing else may change the store meanwhile."""
-        if not (yield from self._is_permitted(operation)):
+        restricted = _restricted_leases(operation)
+        if restricted and not (yield from self._is_permitted(restricted)):
             receipt = Receipt(Failure.LEASE_FORBIDDEN, self.store.revision, self.store.revision)
         elif isinstance(operation, Txn):
             receipt = yield from self._transact(operation, index)
@@ -189,9 +202,9 @@ class KeyspaceExecutor:
         self._receipts[index] = receipt
         self._numbers_kept += 1 + len(receipt.succeeded) + len(receipt.numbers)
 
-    def _is_permitted(self, operation: WithReceipt) -> Steps[bool]:
+    def _is_permitted(self, restricted: list[tuple[int, Prefixes]]) -> Steps[bool]:
         """Whether the leases of a command have only keys that its sender may write."""
-        for lease, prefixes in _restricted_leases(operation):
+        for lease, prefixes in restricted:
             if not (yield from self.store.shared_leases.is_within(lease, prefixes)):
                 return False
         return True
@@ -256,24 +269,23 @@ class KeyspaceExecutor:
         """Comparisons of ranges take too long here, and so do those of a very large transaction.
         Either branch may follow them.
         """
-        single = [each for each in txn.compares if may_compare and not each.end]
-        place = Place(self.store.changed_at)
-        if not all(finish(_Comparisons(self.store, place).holds(each)) for each in single):
-            possible = [txn.failure]
-        elif len(single) == len(txn.compares):
-            possible = [txn.success]
-        else:
-            possible = [txn.success, txn.failure]
-        return max(
-            sum([self._growth_of_step(one, may_compare) for one in steps]) for steps in possible
-        )
+        possible = [txn.success]
+        for compare in txn.compares:
+            if compare.end or not may_compare:
+                possible = [txn.success, txn.failure]
+            elif not _Comparisons(self.store).holds_now(compare):
+                possible = [txn.failure]
+                break
+        return max([self._growth_of_steps(steps, may_compare) for steps in possible])
 
-    def _growth_of_step(self, step: Step | Txn, may_compare: bool) -> int:
-        if isinstance(step, Txn):
-            return self._growth_of_txn(step, may_compare)
-        if isinstance(step, PutKey) and not step.keeps_value:
-            return self.store.growth_of_put(step.key, step.value)
-        return 0
+    def _growth_of_steps(self, steps: Sequence[Step | Txn], may_compare: bool) -> int:
+        growth = 0
+        for step in steps:
+            if isinstance(step, Txn):
+                growth += self._growth_of_txn(step, may_compare)
+            elif isinstance(step, PutKey) and not step.keeps_value:
+                growth += self.store.growth_of_put(step.key, step.value)
+        return growth
 
     # ---- changes of single keys
 
@@ -311,18 +323,21 @@ class KeyspaceExecutor:
         ChangesMissing.
         """
         revision = self.store.revision
-        steps, succeeded = yield from _Comparisons.choose(self.store, txn)
-        if failure := next(self._failures(steps), Failure.NONE):
+        comparisons = _Comparisons(self.store)
+        steps = yield from comparisons.steps_of(txn)
+        if failure := self._failure_of(steps):
             return Receipt(failure, revision, revision)
+        succeeded = tuple(comparisons.succeeded)
         return Receipt(failure, revision, revision, succeeded, *[(0,) * len(steps)] * 2)
 
     def _transact(self, txn: Txn, index: int) -> Steps[Receipt]:
         """Execute a transaction completely, or not at all."""
         store, before = self.store, self.store.revision
-        steps, succeeded = yield from _Comparisons.choose(store, txn)
-        failure = next(self._failures(steps), Failure.NONE)
-        if failure:
+        comparisons = _Comparisons(store)
+        steps = yield from comparisons.steps_of(txn)
+        if failure := self._failure_of(steps):
             return Receipt(failure, before, before)
+        succeeded = tuple(comparisons.succeeded)
         changes, numbers, first = [], [], store.history.changes.end
         for step in steps:
             deleted = 0
@@ -334,19 +349,23 @@ class KeyspaceExecutor:
             changes.append(store.history.changes.end - first)
         return Receipt(failure, before, store.revision, succeeded, tuple(changes), tuple(numbers))
 
-    def _failures(self, steps: list[Step]) -> Iterator[Failure]:
-        """In the order in which etcd checks: first all writes, then all reads."""
+    def _failure_of(self, steps: list[Step]) -> Failure:
+        """The first one in the order in which etcd checks: all writes, then all reads."""
+        refusal, keeps_values = Failure.NONE, False
         for step in steps:
             if isinstance(step, PutKey):
                 if not USER_KEYS.shows(step.key):
-                    yield Failure.RESERVED_KEY
+                    return Failure.RESERVED_KEY
                 if (step.keeps_value or step.keeps_lease) and not self.store.records.get(step.key):
-                    yield Failure.KEY_NOT_FOUND
+                    return Failure.KEY_NOT_FOUND
                 if step.lease and self.store.shared_leases.get(step.lease) is None:
-                    yield Failure.LEASE_NOT_FOUND
-        yield from (step.failure for step in steps if isinstance(step, Refuse))
-        if self._kept_bytes(steps) > KEPT_VALUES_BYTES_MAXIMUM:
-            yield Failure.TOO_LARGE
+                    return Failure.LEASE_NOT_FOUND
+                keeps_values |= step.keeps_value
+            elif isinstance(step, Refuse):
+                refusal = refusal or step.failure
+        if not refusal and keeps_values and self._kept_bytes(steps) > KEPT_VALUES_BYTES_MAXIMUM:
+            return Failure.TOO_LARGE
+        return refusal
 
     def _kept_bytes(self, steps: list[Step]) -> int:
         """The size of the values that the writes keep, or of their records."""
