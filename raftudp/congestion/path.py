@@ -209,19 +209,20 @@ class Path:
         if not self.may_send(now_us):
             return 0
         room_bytes = self.window_bytes - self.in_flight_bytes
-        if us_per_byte := self._us_per_byte:
-            paced_us = max(self._paced_us, now_us - self._burst_us(us_per_byte))
+        paced_us, us_per_byte = self._pace(now_us)
+        if us_per_byte:
             room_bytes = min(room_bytes, int((now_us + TIMER_US - paced_us) / us_per_byte) + 1)
         return 1 if self.may_probe else max(room_bytes, self._run_bytes)
 
-    @property
-    def _us_per_byte(self) -> float:
-        """A window leaves in 4/5 of a round trip, so that late timers don't leave it unused."""
-        return 0.8 * self._base_rtt_us / self.window_bytes
+    def _pace(self, now_us: int) -> tuple[float, float]:
+        """When the next datagram would leave at an even pace, and the microseconds for each byte.
 
-    def _burst_us(self, us_per_byte: float) -> float:
+        A window leaves in 4/5 of a round trip, so that late timers don't leave it unused.
+        """
+        us_per_byte = 0.8 * self._base_rtt_us / self.window_bytes
         datagrams = BURST_DATAGRAMS_CONGESTED if self._ceiling_bytes else BURST_DATAGRAMS
-        return datagrams * self._datagram_bytes * us_per_byte
+        burst_us = datagrams * self._datagram_bytes * us_per_byte
+        return max(self._paced_us, now_us - burst_us), us_per_byte
 
     def next_send_us(self) -> int:
         """When a sender that has more to send should ask `may_send` again. NEVER if the window is
@@ -289,9 +290,8 @@ class Path:
         in_flight_bytes = self.in_flight_bytes = self.in_flight_bytes + size_bytes
         if in_flight_bytes >= self.window_bytes:
             self._cycle.was_full = True
-        us_per_byte = self._us_per_byte
-        earliest_us = now_us - self._burst_us(us_per_byte)
-        self._paced_us = max(self._paced_us, earliest_us) + size_bytes * us_per_byte
+        paced_us, us_per_byte = self._pace(now_us)
+        self._paced_us = paced_us + size_bytes * us_per_byte
         return Sent(size_bytes, now_us, self.delivered_bytes, in_flight_bytes, measures_base)
 
     def arrived(self, count: int, size_bytes: int, timed: Sent | None, now_us: int) -> None:

@@ -38,8 +38,8 @@ from raftudp.limits import (
 
 ToFollower: TypeAlias = AppendEntries | EntryPiece
 """In place of an EntryPiece there may be a `Run` of them."""
-_Built: TypeAlias = dict[tuple[Index, Index], AppendEntries]
-"""The messages of one step, by the arguments of `_build`."""
+_Built: TypeAlias = dict[tuple[Index, Index, int, range], ToFollower]
+"""The messages of one step, by their entries and their pieces."""
 
 
 # ---- the follower
@@ -302,8 +302,8 @@ def flush(
     """Return the messages to send at the end of a step, as far as each follower's path allows.
 
     With `heartbeat` every follower gets a message, and lost probes are repeated. With `asked` a
-    round begins, and these followers get a message to confirm it. Followers at the same index get
-    the same message object, so it is encoded only once.
+    round begins, and these followers get a message to confirm it. Followers that need the same
+    entries get the same message object, so it is built only once.
 
     A follower that does not support the log's feature level, or has not said so yet, gets no
     entries.
@@ -339,7 +339,7 @@ def flush(
             )
         ):
             previous = progress.next_index - 1
-            messages.append(_build(state, previous, previous, built))
+            messages.append(_build(state, previous, previous))
             if heartbeat:
                 transfer.watch(round_, 1, now_us)
         elif progress.path.loss and _wants_copy(state, progress, messages):
@@ -396,7 +396,7 @@ def _wants_copy(state: State, progress: Progress, messages: list[ToFollower]) ->
 def _entries_for(state: State, progress: Progress, built: _Built, now_us: int) -> list[ToFollower]:
     """The messages with entries that may leave for a follower now: lost ones first."""
     if progress.mode is not Mode.REPLICATE:
-        return _probe_for(state, progress, built)
+        return _probe_for(state, progress)
     transfer, path, round_ = progress.entries, progress.path, state.round + 1
     messages: list[ToFollower] = []
     while transfer.lost.count or progress.next_index <= state.log.last_index:
@@ -407,25 +407,29 @@ def _entries_for(state: State, progress: Progress, built: _Built, now_us: int) -
         if message is None:
             break
         numbers = transfer.send(message, round_, now_us)
-        if message.piece_bytes:
-            messages.append(_build_pieces(state, message, numbers))
-        else:
+        key = (message.previous, message.last, message.piece_bytes, numbers)
+        if key not in built:
             # A repetition must end where the first copy ended: the follower finds the next message
             # in its buffer by this index.
-            messages.append(_build(state, message.previous, message.last, built))
+            built[key] = (
+                _build_pieces(state, message, numbers)
+                if message.piece_bytes
+                else _build(state, message.previous, message.last)
+            )
+        messages.append(built[key])
         if numbers.stop == message.count:
             progress.next_index = max(progress.next_index, message.last + 1)
     return messages
 
 
-def _probe_for(state: State, progress: Progress, built: _Built) -> list[ToFollower]:
+def _probe_for(state: State, progress: Progress) -> list[ToFollower]:
     """The one message that finds out whether the logs agree before `next_index`, if it is due."""
     is_waiting = progress.mode is Mode.SNAPSHOT or progress.probe_sent
     if is_waiting or (message := _next_new(state, progress)) is None:
         return []
     progress.probe_sent = True
     last = message.previous if message.piece_bytes else message.last  # pieces wait for the answer
-    return [_build(state, message.previous, last, built)]
+    return [_build(state, message.previous, last)]
 
 
 def _next_new(state: State, progress: Progress) -> SentMessage | None:
@@ -468,14 +472,10 @@ def heard_from_quorum_us(state: State, now_us: int) -> int:
     return quorum_value(state.membership, heard, absent=-NEVER)
 
 
-def _build(state: State, previous: Index, last: Index, built: _Built) -> AppendEntries:
+def _build(state: State, previous: Index, last: Index) -> AppendEntries:
     """The message of the next round with the entries after `previous` up to `last`."""
-    message = built.get((previous, last))
-    if message is None:
-        entries = tuple(state.log.between(previous + 1, last))
-        message = AppendEntries(*_first_fields(state, previous), entries)
-        built[previous, last] = message
-    return message
+    entries = tuple(state.log.between(previous + 1, last)) if last > previous else ()
+    return AppendEntries(*_first_fields(state, previous), entries)
 
 
 def _build_pieces(state: State, message: SentMessage, numbers: range) -> EntryPiece:

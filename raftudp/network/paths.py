@@ -189,13 +189,16 @@ class Paths(Generic[ReceiverT]):
         socket: UdpSocket,
         maximum_bytes: int,
         encrypt: Callable[[ReceiverT, Part], Datagram | None],
+        on_deadline: Callable[[int], None] = lambda _: None,
     ) -> None:
         """`maximum_bytes`: the largest datagram that is ever sent. `encrypt` makes the datagram for
-        a probe, or returns None if the receiver can't be addressed.
+        a probe, or returns None if the receiver can't be addressed. `on_deadline` gets each new time
+        at which `send_probes` must be called.
         """
         self._socket = socket
         self._maximum_bytes = maximum_bytes
         self._encrypt = encrypt
+        self._on_deadline = on_deadline
         self._paths: OrderedDict[ReceiverT, _Path] = OrderedDict()
         """The one whose latest round is oldest comes first."""
         self._timers: list[tuple[int, int, ReceiverT]] = []
@@ -303,3 +306,4 @@ class Paths(Generic[ReceiverT]):
         path.due_us = when_us
         heapq.heappush(self._timers, (when_us, next(self._numbers), receiver))
         self.next_deadline_us = min(self.next_deadline_us, when_us)
+        self._on_deadline(when_us)

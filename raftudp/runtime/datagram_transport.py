@@ -10,6 +10,7 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 
 from raftudp.compat.clients.figures import packed_figures
+from raftudp.congestion.path import NEVER
 from raftudp.congestion.runs import datagram_count, split_segments
 from raftudp.consensus.messages import AddressedMessage, DiscoveryMessage, EpochNotice, Message
 from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
@@ -85,15 +86,19 @@ class DatagramTransport:
     ) -> None:
         self._process = process
         self._datagram_bytes_maximum = datagram_bytes_maximum
-        self._peer_paths = Paths(socket, datagram_bytes_maximum, self._probe_for_peer)
-        self._client_paths = Paths(socket, datagram_bytes_maximum, self._probe_for_client)
+        self._peer_paths = Paths(
+            socket, datagram_bytes_maximum, self._probe_for_peer, self._probe_at
+        )
+        self._client_paths = Paths(
+            socket, datagram_bytes_maximum, self._probe_for_client, self._probe_at
+        )
         self.versions: Final = PeerVersions(self._send_request)
         self._translations: dict[str, Callable[[Message], Message] | None] = {}
         """By a peer's name: the one for its process that was heard last."""
         self._noted: dict[str, object] = {}
         """By a peer's name: the source and the time of the latest `_note_heard`."""
-        self._has_path_news = False
-        """Whether a peer has acknowledged a probe since the last `measure_paths`."""
+        self.paths_deadline_us = NEVER
+        """When `measure_paths` must be called."""
         self._logged_bytes: dict[str, int] = {}
         self._identity = ServerId("", ANY_INSTANCE)
         """The identity of this replica. It is set when its instance starts."""
@@ -344,20 +349,18 @@ class DatagramTransport:
             for name in paths.sizes()
         }
 
-    @property
-    def paths_deadline_us(self) -> int:
-        """When `measure_paths` must be called."""
-        if self._has_path_news:
-            return 0
-        return min(self._peer_paths.next_deadline_us, self._client_paths.next_deadline_us)
+    def _probe_at(self, when_us: int) -> None:
+        self.paths_deadline_us = min(self.paths_deadline_us, when_us)
 
     def measure_paths(self, now_us: int) -> list[PathChange]:
         """Send the probes that are due. Returns the new results for other replicas, except a first
         one that is the upper limit.
         """
-        self._has_path_news = False
         self._peer_paths.send_probes(now_us)
         self._client_paths.send_probes(now_us)
+        self.paths_deadline_us = min(
+            self._peer_paths.next_deadline_us, self._client_paths.next_deadline_us
+        )
         changes = [
             PathChange(name, size_bytes)
             for name, (size_bytes, is_settled) in self._peer_paths.sizes().items()
@@ -397,7 +400,7 @@ class DatagramTransport:
             self.refused["malformed"] += 1
         elif isinstance(answer, PartsArrived):
             self._peer_paths.acknowledge(opened.sender.name, answer, now_us)
-            self._has_path_news = True
+            self.paths_deadline_us = 0  # its size may have changed
         elif held := self.versions.handle_answer(opened.process, answer, now_us):
             self._translations[opened.sender.name] = self.versions.accepted[opened.process]
             arrivals.addressed_messages.extend(held)

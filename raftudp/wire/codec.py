@@ -7,7 +7,7 @@ active, it encodes and decodes the common messages.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any, TypeVar, cast
 
 from raftudp.compat import peers
@@ -40,30 +40,10 @@ _TABLES: dict[Kind, Mapping[int, Row[Any]]] = {
 }
 
 
-class _MessageEncoder:
-    """Encodes a message only once when a leader sends the same object to several followers.
-
-    It keeps a reference to the last message, so no other message can have the same identity.
-    Message and bytes are stored in one tuple. So a thread can't see the message of one call with
-    the bytes of another.
-    """
-
-    def __init__(self) -> None:
-        self._last: tuple[Message | None, bytes] = (None, b"")
-
-    def encode(self, message: Message) -> bytes:
-        """Encode a message between servers."""
-        last_message, last_encoded = self._last
-        if message is last_message:
-            return last_encoded
-        encoded = None if CODEC is None else CODEC.encode(message)
-        if encoded is None:
-            encoded = cbor.encode((_MESSAGE_CODES[type(message)], *message))
-        self._last = (message, encoded)
-        return encoded
-
-
-encode_message: Callable[[Message], bytes] = _MessageEncoder().encode
+def encode_message(message: Message) -> bytes:
+    """Encode a message between servers."""
+    encoded = None if CODEC is None else CODEC.encode(message)
+    return encoded or cbor.encode((_MESSAGE_CODES[type(message)], *message))
 
 
 def decode_message(data: bytes) -> Message:

@@ -231,15 +231,6 @@ def test_requests_answers_and_messages_are_not_mixed():
             decode(encoded)
 
 
-def test_a_message_to_several_followers_is_encoded_once():
-    """The same object returns the same bytes object. An equal message is encoded on its own."""
-    heartbeat = m.AppendEntries(1, 1, 0, 0, 0, ())
-    encoded = encode_message(heartbeat)
-    assert encode_message(heartbeat) is encoded
-    assert decode_message(encode_message(heartbeat._replace(round=2))).round == 2
-    assert encode_message(heartbeat) == encoded
-
-
 def command_entry(data_bytes: int) -> Entry:
     return Entry(1, EntryKind.COMMAND, bytes(data_bytes))
 
