@@ -51,12 +51,24 @@ class Handler(Protocol):
         """`may_be_long`: whether a long command may enter the log."""
 
 
+class Acceptor(Protocol):
+    """Handles those requests together that need no decision of their own."""
+
+    def __call__(
+        self, requests: Sequence[ReceivedRequest], allowance: int, now_us: int, /
+    ) -> tuple[Sequence[ReceivedRequest], int]:
+        """Returns the other requests, and the work."""
+
+
 class Intake:
     """The requests that have arrived and were not handled yet. To their clients, they are still on
     the network: neither accepted nor refused.
     """
 
-    def __init__(self, budget: WorkBudget, log_work: LogWork, handle: Handler) -> None:
+    def __init__(
+        self, budget: WorkBudget, log_work: LogWork, handle: Handler, accept: Acceptor
+    ) -> None:
+        self._accept = accept
         self._budget = budget
         self._log_work = log_work
         self._handle = handle
@@ -98,6 +110,9 @@ class Intake:
 
     def _admit(self, requests: Sequence[ReceivedRequest], now_us: int) -> None:
         """Handle new requests, or let them wait."""
+        if now_us < self.alarm.due_us:  # otherwise they would overtake those that wait
+            requests, work = self._accept(requests, self._left, now_us)
+            self._left -= work
         for origin, request, cluster in requests:
             is_busy = self._left <= 0 or now_us >= self.alarm.due_us
             if is_busy and _is_large(request, is_overdrawn=self._left <= -self._budget.share):

@@ -174,16 +174,18 @@ class Reads:
         now_us: int,
     ) -> None:
         """Handle reads. An empty replica refuses stale ones, because it has no data."""
-        wanted = request.gets if isinstance(request, Read) else (request,)
-        for one in wanted:
-            if request.stale and is_empty:
+        wanted: Sequence[ReadItem] = request.gets if isinstance(request, Read) else (request,)
+        if not request.stale:
+            self._gather(origin, wanted, now_us)
+        elif is_empty:
+            for one in wanted:
                 self._responses.add_refused(origin, RefusalReason.EMPTY, one.request)
-            elif request.stale and len(self) < PENDING_READS_MAXIMUM:
-                self._due.append((origin, one))
-                self.alarm.set()
-            else:
-                is_token = type(one) is GetRequest and one.key.startswith(RIGHTS_PREFIXES)
-                self._gather(origin, one, now_us, is_urgent=is_token)
+        else:
+            room = max(PENDING_READS_MAXIMUM - len(self), 0)
+            self._due += [(origin, one) for one in wanted[:room]]
+            self.alarm.set()
+            if len(wanted) > room:  # urgent ones may still use the reserve
+                self._gather(origin, wanted[room:], now_us)
 
     def receive_lifetime(
         self,
@@ -196,15 +198,15 @@ class Reads:
         """
         if isinstance(request, RenewLeases):
             renewal = self._keyspace.expiry.begin_renewal(request, now_us)
-            self._gather(origin, renewal, now_us, is_urgent=True)
+            self._gather(origin, [renewal], now_us)
         else:
-            self._gather(origin, request, now_us, is_urgent=type(request) is LeaseCheck)
+            self._gather(origin, [request], now_us)
 
     def receive_backup(self, origin: Origin, request: Backup, now_us: int) -> int:
         """A client asks for a block of the current backup, or for a new one. Returns the work."""
         if not self._backups.is_known(request):
             if request.number == 0:
-                self._gather(origin, request, now_us)
+                self._gather(origin, [request], now_us)
             else:
                 self._refuse(origin, request, RefusalReason.NO_BACKUP, 0)
             return 0
@@ -228,22 +230,23 @@ class Reads:
         was_saved, self._has_saved_backup = self._has_saved_backup, False
         return was_saved
 
-    def _gather(
-        self, origin: Origin, one: ReadItem, now_us: int, *, is_urgent: bool = False
-    ) -> None:
-        """Let a read wait for a read index."""
-        if self._pending + len(self._due) >= PENDING_READS_MAXIMUM + RENEWALS_RESERVE * is_urgent:
-            self._budget.dropped += 1
-            self._refuse(origin, one, RefusalReason.OVERLOADED, 0)
-            return
-        if self._gathering is None:
-            self._gathering = _Batch(now_us)
-            self.round_alarm.set(self._next_round_us)
-        if is_urgent:
-            self._gathering.urgent.append((origin, one))
-        else:
-            self._gathering.wanted.append((origin, one))
-        self._pending += 1
+    def _gather(self, origin: Origin, reads: Sequence[ReadItem], now_us: int) -> None:
+        """Let reads wait for a read index."""
+        room = PENDING_READS_MAXIMUM - len(self._due)
+        for one in reads:
+            if type(one) is GetRequest:
+                is_urgent = one.key.startswith(RIGHTS_PREFIXES)
+            else:
+                is_urgent = type(one) in (Renewal, LeaseCheck)
+            if self._pending >= room + RENEWALS_RESERVE * is_urgent:
+                self._budget.dropped += 1
+                self._refuse(origin, one, RefusalReason.OVERLOADED, 0)
+                continue
+            if self._gathering is None:
+                self._gathering = _Batch(now_us)
+                self.round_alarm.set(self._next_round_us)
+            (self._gathering.urgent if is_urgent else self._gathering.wanted).append((origin, one))
+            self._pending += 1
 
     def refuse_all(
         self,

@@ -80,10 +80,11 @@ class ResponseBatcher:
         self.has_large = True
         self._answers.append(AnswerTo(origin, answer))
 
-    def add_written(self, origin: Origin, client_id: bytes, result: WriteResult) -> None:
-        """Add the result of a command."""
+    def add_written(self, results: Sequence[tuple[Origin, bytes, WriteResult]]) -> None:
+        """Add results of commands, each with its origin and its client ID."""
         self.is_empty = False
-        self._write_results.setdefault((origin, client_id), []).append(result)
+        for origin, client_id, result in results:
+            self._write_results.setdefault((origin, client_id), []).append(result)
 
     def add_write_refused(
         self, origin: Origin, client_id: bytes, attempt: int, reason: RefusalReason, sequence: int

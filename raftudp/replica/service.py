@@ -43,6 +43,7 @@ from raftudp.replica.unapplied import LatestEntries, UnappliedCommands
 from raftudp.replica.watch_requests import Watches
 from raftudp.replica.write_requests import PROPOSAL, WriteRequests
 from raftudp.store.keys.changes import Place
+from raftudp.store.keys.range_reads import ITEM_OVERHEAD_BYTES
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import CHANGE_WORK
 from raftudp.wire import client_messages as wire
@@ -138,8 +139,10 @@ class ClientService:
         """Reads, watches and results that are being read from the store."""
         self._inputs: list[Input] = []
         """For the core, from the requests of this iteration."""
+        self._has_writes = False
+        """Whether one of these requests is a Write."""
         self.log_work = LogWork(budget.share)
-        self.intake = Intake(budget, self.log_work, self._handle)
+        self.intake = Intake(budget, self.log_work, self._handle, self._accept_puts)
         self._unapplied = UnappliedCommands(state_machine, latest_entries)
         self._describe = describe
         self._tell_history = tell_history
@@ -262,17 +265,32 @@ class ClientService:
         """Handle new requests and those that wait. Adds what the core must do to `inputs`, and
         returns the work.
         """
-        leads = self._status.role is Role.LEADER
-        self.writes.data_limit.begin_iteration(leads=leads)
         work = self.intake.take_in(requests, allowance, now_us)
         inputs += self._inputs
         self._inputs.clear()
-        inputs += self.writes.core_inputs()
-        if leads and self._keyspace.is_advance_wanted:
+        if self._has_writes:
+            self._has_writes = False
+            inputs += self.writes.core_inputs()
+        if self._keyspace.is_advance_wanted and self._status.role is Role.LEADER:
             inputs += self._keyspace.core_inputs(now_us)
         if self._state_machine.own_machine.has_new_results:
             inputs += self._machine_comparison.core_inputs(now_us)
         return work
+
+    def _begin_writes(self) -> None:
+        self._has_writes = True
+        self.writes.data_limit.begin_iteration(leads=self._status.role is Role.LEADER)
+
+    def _accept_puts(
+        self, requests: Sequence[ReceivedRequest], allowance: int, now_us: int
+    ) -> tuple[Sequence[ReceivedRequest], int]:
+        """See `intake.Acceptor`."""
+        cluster = self._status.cluster
+        if cluster is None or Write not in [type(request) for _, request, _ in requests]:
+            return requests, 0
+        if not self._has_writes:
+            self._begin_writes()
+        return self.writes.accept_puts(requests, cluster, allowance, now_us)
 
     def _handle(
         self,
@@ -289,6 +307,8 @@ class ClientService:
                 origin, request = self.door.translate(origin, request, now_us)
             # Writes and reads are the most frequent requests, so they are checked first.
             if type(request) is Write:
+                if not self._has_writes:
+                    self._begin_writes()
                 refusal = None if is_served else self._refusal_of(request, cluster)
                 work = self.writes.receive(
                     origin, request, now_us, refusal=refusal, may_be_long=may_be_long
@@ -317,6 +337,12 @@ class ClientService:
     ) -> int:
         """Returns the work beyond `intake_work`."""
         match request:
+            case Part() | Run():
+                body = self.large_messages.receive_part(origin, request, now_us)
+                if body is not None:
+                    self.intake.admit_joined(origin, body, cluster, now_us)
+            case PartsArrived():
+                self.large_messages.receive_acknowledgement(origin, request, now_us)
             case Write():
                 raise AssertionError("`_handle` takes these")
             case _ if isinstance(request, _OnStore) and (
@@ -341,12 +367,6 @@ class ClientService:
                 self.reads.receive_saved_backup(origin, request)
             case wire.UnknownRequest(number):
                 self.responses.add_refused(origin, RefusalReason.UNKNOWN_REQUEST, number)
-            case Part() | Run():
-                body = self.large_messages.receive_part(origin, request, now_us)
-                if body is not None:
-                    self.intake.admit_joined(origin, body, cluster, now_us)
-            case PartsArrived():
-                self.large_messages.receive_acknowledgement(origin, request, now_us)
             case Hello(number) if self._loss is not None:
                 self.responses.add_refused(origin, self._loss, number)
             case Hello(number):
@@ -532,7 +552,11 @@ class ClientService:
             self.reports[:] = map(with_plain_number, self.reports)
         if self.responses.has_large:
             self.responses.has_large = False
-            taken = [one for one in taken if not self._send_in_parts(*one, now_us)]
+            taken = [
+                one
+                for one in taken
+                if type(one.answer) in SMALL or not self._send_in_parts(*one, now_us)
+            ]
         if now_us < large_messages.alarm.due_us:
             return taken, 0
         self.history_release.now_us = now_us
@@ -576,10 +600,13 @@ def _may_be_large(answer: Answer, body_bytes: int) -> bool:
     if isinstance(answer, ReadAnswer):
         value = answer.results[0].value
         return value is not None and len(value) > body_bytes // 2
-    if isinstance(answer, wire.RangePage) and len(answer.page.keys) <= 1:
+    if isinstance(answer, Called):
+        return len(answer.data) > body_bytes // 2
+    if isinstance(answer, wire.RangePage):
         _, keys, records = answer.page
-        return len(answer.start) + sum(map(len, keys + records)) > body_bytes // 2
-    return type(answer) not in SMALL
+        size_bytes = sum(map(len, keys + records)) + ITEM_OVERHEAD_BYTES * len(keys)
+        return len(answer.start) + size_bytes > body_bytes // 2
+    return True
 
 
 def _request_of(answer: Answer) -> int:

@@ -4,14 +4,15 @@ it was sent several times, the latest request is answered.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Final, NamedTuple
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
 from unicodedata import ucd_3_2_0
 
 from raftudp.common.histogram import Durations
 from raftudp.consensus.inputs import CommandsProposed
 from raftudp.consensus.outputs import Refusal
-from raftudp.consensus.vocabulary import FIRST_EPOCH
+from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import DecodeError
 from raftudp.feature_level import FLOOR
@@ -27,7 +28,7 @@ from raftudp.replica.data_limit import DataLimit
 from raftudp.replica.keyspace_requests import KeyspaceRequests
 from raftudp.replica.lock_queues import LockQueues
 from raftudp.replica.log_work import LogWork
-from raftudp.replica.received import Origin, RequestReport
+from raftudp.replica.received import Origin, ReceivedRequest, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
 from raftudp.replica.token_audit import TokenAudit
 from raftudp.replica.turns import Turns
@@ -89,20 +90,15 @@ PROPOSAL: Final = "writes"
 """The token of the proposal with the writes of an iteration."""
 
 
-class ProposedWrite(NamedTuple):
-    """A command that is in the log and not yet applied, and who gets its result."""
-
-    origin: Origin
-    received_us: int
-    proposal: int
-    """The number of the proposal that has it."""
-
-
-class _Proposed(NamedTuple):
-    """The new commands of one Write request, proposed in this iteration."""
+@dataclass(slots=True)
+class ProposedWrite:
+    """A Write whose new commands are proposed, and who gets their results."""
 
     origin: Origin
     attempt: int
+    received_us: int
+    proposal: int
+    """The number of the proposal that has them."""
     keys: list[CommandKey]
 
 
@@ -134,9 +130,10 @@ class WriteRequests:
         self._state_machine = state_machine
         self._responses = responses
         self.pending: dict[CommandKey, ProposedWrite] = {}
+        """Commands that are in the log and not yet applied."""
         self._gathered: list[bytes] = []
         """Commands to propose in this iteration."""
-        self._proposed: list[_Proposed] = []
+        self._proposed: list[ProposedWrite] = []
         """The requests to refuse if the core refuses the proposal."""
         self._proposal = 0
         """The number of the next proposal."""
@@ -161,6 +158,40 @@ class WriteRequests:
     def __len__(self) -> int:
         return len(self.pending)
 
+    def accept_puts(
+        self, requests: Sequence[ReceivedRequest], cluster: Cluster, allowance: int, now_us: int
+    ) -> tuple[Sequence[ReceivedRequest], int]:
+        """Accept the Writes that have only new ordinary puts, while no limit is near. These need no
+        decision for each command. Returns all other requests, and the work.
+        """
+        if self.data_limit.is_near or self._keyspace.refusal_of_all():
+            return requests, 0
+        pending, others, work = self.pending, [], 0
+        behind: set[Origin] = set()  # a client's puts don't overtake its other requests
+        for received in requests:
+            origin, write, named = received
+            if (
+                type(write) is Write
+                and work + CHANGE_WORK * len(write.commands) <= allowance
+                and (named, write.process) == (cluster, self._process)
+                and type(origin) is Origin
+                and not (origin.is_application or (behind and origin in behind))
+                and (keys := self._state_machine.new_puts(write.commands))
+                and len(pending) + len(keys) <= PENDING_WRITES_MAXIMUM
+                and pending.keys().isdisjoint(keys)
+                and (data := b"".join(write.commands)).find(TOKEN_RECORD_PREFIX) < 0
+            ):
+                proposed = ProposedWrite(origin, write.attempt, now_us, self._proposal, keys)
+                for key in keys:
+                    pending[key] = proposed
+                self._proposed.append(proposed)
+                self._gathered += write.commands
+                work += CHANGE_WORK * (1 + len(keys)) + len(data) // _BYTES_PER_KEY
+            else:
+                others.append(received)
+                behind.add(origin)
+        return others, work
+
     def receive(
         self,
         origin: Origin,
@@ -179,19 +210,21 @@ class WriteRequests:
         Raises DecodeError before anything is changed, if its content is not commands of one client.
         """
         state_machine, all_pending = self._state_machine, self.pending
-        commands, work = self._read_commands(origin, write)
-        pending = ProposedWrite(origin, now_us, self._proposal)
-        keys, is_checked = [], refusal is not None or origin.is_application
+        pending = ProposedWrite(origin, write.attempt, now_us, self._proposal, [])
+        is_application = origin.is_application
+        keys, is_checked = pending.keys, refusal is not None or is_application
         is_below_floor, held = state_machine.level < FLOOR, None
         if is_below_floor or self._keyspace.epoch > FIRST_EPOCH:
             held = self._keyspace.refusal_of_all()
+        commands, work = self._read_commands(write)
+        work += CHANGE_WORK * len(commands) * is_application
         for (key, operation), data in zip(commands, write.commands, strict=False):
             if is_checked and (reason := _forbidden(origin, data, operation) or refusal):
                 self._refuse(origin, key, write.attempt, reason, 0)
             # The order of these checks matters. A write that is pending or has a result must never
             # be refused as new: its client would report "not done" for a write that was executed.
             elif key in all_pending:
-                all_pending[key] = all_pending[key]._replace(origin=origin)
+                all_pending[key] = replace(all_pending[key], origin=origin)
                 # A command that arrives twice in one iteration is refused twice.
                 if all_pending[key].proposal == self._proposal:
                     keys.append(key)
@@ -216,12 +249,10 @@ class WriteRequests:
                     keys.append(key)
                     work += self._gather(origin, key, data, operation, applying, now_us=now_us)
         if keys:
-            self._proposed.append(_Proposed(origin, write.attempt, keys))
+            self._proposed.append(pending)
         return work
 
-    def _read_commands(
-        self, origin: Origin, write: Write
-    ) -> tuple[list[tuple[CommandKey, Operation | None]], int]:
+    def _read_commands(self, write: Write) -> tuple[list[tuple[CommandKey, Operation | None]], int]:
         """The first commands of a Write, and the work to take them in."""
         read_command, commands, work = self._state_machine.read_command, [], 0
         for data in write.commands:
@@ -235,7 +266,7 @@ class WriteRequests:
             raise DecodeError("a Write must have commands of one client only")
         if len(commands) < len(write.commands):
             self.postponed.append((write._replace(commands=write.commands[len(commands) :]), False))
-        return commands, work + CHANGE_WORK * len(commands) * origin.is_application
+        return commands, work
 
     def _gather(
         self,
@@ -269,21 +300,15 @@ class WriteRequests:
         if len(self.pending) >= PENDING_WRITES_MAXIMUM + reserve:
             self._budget.dropped += 1
             return RefusalReason.OVERLOADED
-        if operation is not None and (reason := self._refusal_of_kind(operation)):
-            return reason
+        if type(operation) in OF_LEADERS or (
+            type(operation) is RestoreMachine and not self._is_portable(operation.name)
+        ):
+            return RefusalReason.INVALID
         data_limit = self.data_limit
         if (data_limit.is_near or type(operation) in _OF_MANY_KEYS) and not data_limit.admits(
             key, operation or decode_command(data)[4]
         ):
             return RefusalReason.STORE_FULL
-        return None
-
-    def _refusal_of_kind(self, operation: Operation) -> RefusalReason | None:
-        kind = type(operation)
-        if kind in OF_LEADERS or (
-            type(operation) is RestoreMachine and not self._is_portable(operation.name)
-        ):
-            return RefusalReason.INVALID
         return None
 
     def _prepare(self, data: bytes, operation: Operation, now_us: int) -> bytes:
@@ -337,12 +362,12 @@ class WriteRequests:
         self._proposal += 1
         if refusal is None:
             return
-        for origin, attempt, keys in proposed:
-            for key in keys:
+        for write in proposed:
+            for key in write.keys:
                 self.pending.pop(key, None)
                 self._audit.cancel(key)
                 self.data_limit.forget(key)
-                self._refuse(origin, key, attempt, RefusalReason(refusal), 0)
+                self._refuse(write.origin, key, write.attempt, RefusalReason(refusal), 0)
 
     def applied(self, command: Command, result: Result, now_us: int) -> int:
         """A command was applied: answer it if this process has its request. Returns the work."""
@@ -371,21 +396,23 @@ class WriteRequests:
         if self._audit.pending:
             for key in keys:
                 self._audit.end(key, "done")
-        take_pending, add = self.pending.pop, self._responses.add_written
-        served, offset = self.served, self._state_machine.store.revisions.offset
+        written: list[tuple[Origin, bytes, WriteResult]] = []
+        by_duration: dict[int, int] = {}
+        done, offset = Outcome.DONE, self._state_machine.store.revisions.offset
         for revision, key in enumerate(keys, index + offset):
-            pending = take_pending(key, None)
+            pending = self.pending.pop(key, None)
             if pending is None:
                 continue
-            origin, received_us, _ = pending
             client_id, _, sequence = key
-            served += 1
-            add(origin, client_id, WriteResult(sequence, Outcome.DONE, revision))
-            duration_us = now_us - received_us
-            self.durations.note(duration_us)
+            written.append((pending.origin, client_id, WriteResult(sequence, done, revision)))
+            duration_us = now_us - pending.received_us
+            by_duration[duration_us] = by_duration.get(duration_us, 0) + 1
             if duration_us > SLOW_US:
-                self._report(origin, key, Outcome.DONE.name, duration_us)
-        self.served = served
+                self._report(pending.origin, key, done.name, duration_us)
+        self.served += len(written)
+        self._responses.add_written(written)
+        for duration_us, count in by_duration.items():
+            self.durations.note(duration_us, count)
 
     def refuse_pending(self, now_us: int) -> None:
         """Leadership is lost, so the outcome of pending writes is unknown: refuse them."""
@@ -424,15 +451,17 @@ class WriteRequests:
         revision = machine.revision_at(index)
         if is_done and type(operation) is not PlainPut and is_keyspace_operation(operation):
             data = self._keyspace.result_of(operation, index)
-            called = Called(client_id, sequence, revision, CallStatus.DONE, b"")
             if isinstance(data, bytes):
-                self._responses.add(origin, called._replace(data=data))
+                self._responses.add(
+                    origin, Called(client_id, sequence, revision, CallStatus.DONE, data)
+                )
             else:  # if there is no room for it, the client repeats the command
+                called = Called(client_id, sequence, revision, CallStatus.DONE, b"")
                 steps = self._answer_later(origin, called, data)
                 self._turns.add((origin.process, Called), (origin, key), steps, now_us)
         else:
             written = WriteResult(sequence, outcome, revision)
-            self._responses.add_written(origin, client_id, written)
+            self._responses.add_written([(origin, client_id, written)])
         return 0
 
     def _answer_later(self, origin: Origin, called: Called, steps: Steps[bytes]) -> Steps[int]:

@@ -94,10 +94,10 @@ def _answer_on_proposal(
     for proposal in proposals:
         if proposal.refusal is None and proposal.token == PROPOSAL:
             result = Result(Outcome.DONE, proposal.index)
-            for origin, _, keys in self.writes._proposed:
-                for key in keys:
+            for write in self.writes._proposed:
+                for key in write.keys:
                     if self.writes.pending.pop(key, None) is not None:
-                        self.writes._answer(origin, key, result, now_us)
+                        self.writes._answer(write.origin, key, result, now_us)
     _handle_core_answers(self, proposals, grants, now_us)
 
 
