@@ -7,6 +7,7 @@ works once for each run.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any, Final, NamedTuple, TypeVar
 
@@ -102,6 +103,16 @@ def datagram_count(message: object) -> tuple[type, int]:
     if type(message) is not Run:
         return type(message), 1
     return type(message.message), -(-len(message.message.data) // message.piece_bytes)
+
+
+def count_by_class(messages: Iterable[object], counts: Counter[type]) -> None:
+    """Add the `datagram_count` of each message to `counts`."""
+    for message in messages:
+        if type(message) is Run:
+            message_class, count = datagram_count(message)
+            counts[message_class] += count
+        else:
+            counts[type(message)] += 1
 
 
 def split_segments(

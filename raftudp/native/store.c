@@ -471,7 +471,7 @@ static PyObject *applier_apply(PyObject *self, PyObject *arguments)
 static PyObject *applier_key_of(PyObject *Py_UNUSED(self), PyObject *data)
 {
     Put put;
-    return read_put(data, &put) && put.code == PUT_CODE ? key_of(&put) : Py_NewRef(Py_None);
+    return read_put(data, &put) ? key_of(&put) : Py_NewRef(Py_None);
 }
 
 /* ---- the type */

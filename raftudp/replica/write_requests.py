@@ -176,20 +176,24 @@ class WriteRequests:
                 and (named, write.process) == (cluster, self._process)
                 and type(origin) is Origin
                 and not (origin.is_application or (behind and origin in behind))
-                and (keys := self._state_machine.new_puts(write.commands))
-                and len(pending) + len(keys) <= PENDING_WRITES_MAXIMUM
-                and pending.keys().isdisjoint(keys)
-                and (data := b"".join(write.commands)).find(TOKEN_RECORD_PREFIX) < 0
             ):
-                proposed = ProposedWrite(origin, write.attempt, now_us, self._proposal, keys)
-                for key in keys:
-                    pending[key] = proposed
-                self._proposed.append(proposed)
-                self._gathered += write.commands
-                work += CHANGE_WORK * (1 + len(keys)) + len(data) // _BYTES_PER_KEY
-            else:
-                others.append(received)
-                behind.add(origin)
+                keys = self._state_machine.new_puts(write.commands)
+                if (
+                    keys
+                    and len(pending) + len(keys) <= PENDING_WRITES_MAXIMUM
+                    and pending.keys().isdisjoint(keys)
+                    and (data := b"".join(write.commands)).find(TOKEN_RECORD_PREFIX) < 0
+                ):
+                    proposed = ProposedWrite(origin, write.attempt, now_us, self._proposal, keys)
+                    for key in keys:
+                        pending[key] = proposed
+                    self._proposed.append(proposed)
+                    self._gathered += write.commands
+                    work += CHANGE_WORK * (1 + len(keys)) + len(data) // _BYTES_PER_KEY
+                    continue
+                work += len(write.commands) // 2  # they were looked at in vain
+            others.append(received)
+            behind.add(origin)
         return others, work
 
     def receive(

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from raftudp.compat.clients.figures import packed_figures
 from raftudp.congestion.path import NEVER
-from raftudp.congestion.runs import datagram_count, split_segments
+from raftudp.congestion.runs import count_by_class, datagram_count, split_segments
 from raftudp.consensus.messages import AddressedMessage, DiscoveryMessage, EpochNotice, Message
 from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.diagnosis.path_figures import DATAGRAM_BYTES
@@ -149,6 +149,7 @@ class DatagramTransport:
         decrypted = decrypt_batch(self._decryptor, datagrams)
         if of_applications:
             decrypted += self._applications.decrypt(of_applications)
+        requests = []
         for opened, address in decrypted:
             if isinstance(opened, str):
                 self.refused[opened] += 1
@@ -157,11 +158,13 @@ class DatagramTransport:
             elif opened.kind is Kind.SERVER:
                 self._take_message(opened, address, arrivals, now_us)
             elif opened.kind is Kind.REQUEST:
-                self._take_request(opened, address, arrivals, now_us)
+                requests.append((opened, address))
             elif opened.receiver.instance_id == self._process:
                 self._take_answer(opened, arrivals, now_us)
             else:
                 self.refused["misaddressed"] += datagram_count(opened.message)[1]
+        if requests:
+            self._take_requests(requests, arrivals, now_us)
         return arrivals
 
     def _take_message(
@@ -204,21 +207,26 @@ class DatagramTransport:
             # The size must be known before it is needed, also by a follower that may soon lead.
             self._peer_paths.note_sent(sender.name, WORTHWHILE_BYTES)
 
-    def _take_request(
-        self, opened: DecryptedDatagram, address: SocketAddress, arrivals: Arrivals, now_us: int
+    def _take_requests(
+        self,
+        requests: list[tuple[DecryptedDatagram, SocketAddress]],
+        arrivals: Arrivals,
+        now_us: int,
     ) -> None:
-        _, sender, receiver, cluster, process, _, _, _, message = opened
-        message_class, count = datagram_count(message)
-        if (receiver != ANY_SERVER or cluster != self.cluster) and not self._is_for_me(opened):
-            self.refused["misaddressed"] += count
-            return
-        if message is None:
-            self.refused["malformed"] += 1
-            return
-        self.received[message_class] += count
-        origin = (Origin if sender.name else UnversionedOrigin)(address, process)
-        if not (type(message) in _ABOUT_TRANSPORT and self._handle_here(origin, message, now_us)):
-            arrivals.requests.append(ReceivedRequest(origin, message, cluster))
+        valid = []
+        for opened, address in requests:
+            _, sender, receiver, cluster, process, _, _, _, message = opened
+            if (receiver != ANY_SERVER or cluster != self.cluster) and not self._is_for_me(opened):
+                self.refused["misaddressed"] += datagram_count(message)[1]
+            elif message is None:
+                self.refused["malformed"] += 1
+            else:
+                valid.append(message)
+                origin = (Origin if sender.name else UnversionedOrigin)(address, process)
+                is_for_transport = type(message) in _ABOUT_TRANSPORT
+                if not (is_for_transport and self._handle_here(origin, message, now_us)):
+                    arrivals.requests.append(ReceivedRequest(origin, message, cluster))
+        count_by_class(valid, self.received)
 
     def _handle_here(self, origin: Origin, request: Request, now_us: int) -> bool:
         """Returns False if the request is for the replica."""
@@ -319,9 +327,7 @@ class DatagramTransport:
         """Send answers to clients."""
         datagrams = self._encrypt_answers(answers)
         self._socket.send_batch(datagrams)
-        for _, answer in answers:
-            message_class, count = datagram_count(answer)
-            self.sent[message_class] += count
+        count_by_class([answer for _, answer in answers], self.sent)
         self._note_large_answers(answers, datagrams)
 
     def _encrypt_answers(self, answers: Sequence[AnswerTo]) -> list[Datagrams]:

@@ -10,11 +10,13 @@ from raftudp.encoding.records import decode_command, encode_command
 from raftudp.feature_level import FLOOR
 from raftudp.replica.received import Origin
 from raftudp.replica.write_requests import WriteRequests
-from raftudp.store.commands import Command, OpenSession, RestoreMachine
+from raftudp.store.commands import Command, Delete, OpenSession, Put, RestoreMachine
+from raftudp.store.keys.commands import PlainPut
 from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import Write
 from tests.client.world import Counter
+from tests.replica.in_memory_cluster import InMemoryClient, Node
 
 CLIENT, PROCESS = b"c" * 16, b"p" * 16
 RECENT = "STRA\N{LATIN CAPITAL LETTER SHARP S}E"
@@ -48,3 +50,18 @@ def test_the_class_name_of_a_restore(running: str, restored: str, is_proposed: b
     writes.receive(Origin(("10.0.0.9", 50_000), CLIENT), Write(PROCESS, 1, (command,)), 0)
     assert bool(writes.core_inputs()) is is_proposed
     assert responses.add_write_refused.called is not is_proposed
+
+
+@pytest.mark.parametrize("put", [Put(b"k", b"v"), PlainPut(b"k", b"v")])
+def test_puts_keep_their_order_and_are_proposed_once(
+    client: InMemoryClient, leader: Node, put: Put | PlainPut
+) -> None:
+    """Although the puts of an iteration are accepted before its other requests."""
+    before = leader.replica.last_applied
+    first, delete, last = (
+        client.write(leader, {sequence: operation})
+        for sequence, operation in enumerate([put, Delete(b"k"), put], 1)
+    )
+    answers = client.send(leader, first, first, delete, last)
+    assert client.send(leader, first, delete, last) == answers
+    assert (client.get(leader, b"k"), leader.replica.last_applied) == (b"v", before + 3)

@@ -43,6 +43,7 @@ SPOILT = PlantedBug("spoilt", ("one vote",), (Patch(Victim, "answer", "spoilt"),
         "lock-granted-after-renewal",
         "renewal-moves-no-end",
         "transaction-reads-before-its-writes",
+        "watches-without-alarm",
         "write-names-a-future-revision",
     ],
 )

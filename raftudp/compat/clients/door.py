@@ -80,7 +80,7 @@ class Door:
             # commands can check the prefixes of leases.
             if operation.within is None and operation.leases:
                 told = wire.WriteResult(old.LEVEL_SEQUENCE, Outcome.DONE, self._state_machine.level)
-                self._responses.add_written(origin, key[0], told)
+                self._responses.add_written([(origin, key[0], told)])
 
 
 def translate_answers(taken: list[AnswerTo]) -> list[AnswerTo]:
