@@ -135,9 +135,11 @@ def is_number(value: object) -> TypeGuard[float]:
 
 def in_bytes(text: str | bytes) -> bytes:
     """Text as UTF-8, bytes unchanged. Raises InvalidRequest for anything else."""
-    if isinstance(text, bytes | bytearray | memoryview):
-        return bytes(text)
+    if type(text) is bytes:
+        return text
     if not isinstance(text, str):
+        if isinstance(text, bytes | bytearray | memoryview):
+            return bytes(text)
         raise InvalidRequest(f"a key or value is text or bytes, not {type(text).__name__}")
     try:
         return text.encode()

@@ -291,9 +291,17 @@ def command_bytes(operation: LoggedOperation) -> int:
     return len(encode_command(Command(bytes(IDENTIFIER_BYTES), 1, 1, 1, operation)))
 
 
+_PUTS: Final = (Put, PlainPut)
+
+
 def check_limits(operation: Operation) -> None:
     """Raise `InvalidRequest` for an invalid operation."""
-    if is_keyspace_operation(operation):
+    if isinstance(operation, _PUTS):  # the most frequent come first
+        _check_key(operation.key)
+        _check_value("value", operation.value)
+    elif isinstance(operation, Get):
+        _check_key(operation.key)
+    elif is_keyspace_operation(operation):
         _check_keyspace(operation)
     else:
         _check_other(operation)
@@ -311,11 +319,7 @@ def _check_list(wanted: ListKeys) -> None:
 
 def _check_other(operation: _Other) -> None:
     match operation:
-        case Put():
-            key, value = operation  # in half the time of a pattern with the fields
-            _check_key(key)
-            _check_value("value", value)
-        case Delete(key) | Get(key) | Question(LifetimeRequest(_, key)):
+        case Delete(key) | Question(LifetimeRequest(_, key)):
             _check_key(key)
         case CompareAndSet(key, expected, value):
             _check_key(key)
@@ -340,6 +344,8 @@ def _check_other(operation: _Other) -> None:
             check_limits(write)
         case ReadChanges(prefix):
             _check_key_length("a prefix", prefix)
+        case Put() | Get():
+            pass  # `check_limits` has checked them
         case Question() | ReadRange() | Administer() | KnownLevel():
             pass
         case _:
@@ -348,7 +354,7 @@ def _check_other(operation: _Other) -> None:
 
 def _check_keyspace(operation: KeyspaceWrite) -> None:
     match operation:
-        case PlainPut(key, value) | RestoreKey(key=key, value=value):
+        case RestoreKey(key=key, value=value):
             _check_key(key)
             _check_value("value", value)
         case DeletePrefix(prefix):

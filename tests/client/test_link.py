@@ -82,8 +82,8 @@ def test_a_single_answer_can_be_received_by_itself(monkeypatch: pytest.MonkeyPat
             select.select([link.socket], [], [])
             completion = link.receive_one()
             assert completion is not None
-            assert completion.handle == handle
-            assert type(completion.value) is kind
+            assert completion[0] == handle
+            assert type(completion[1]) is kind
         handles = [submit(link, get(key, stale=False)) for key in ("key", "other")]
         link.send(start_us)
         select.select([link.socket], [], [])

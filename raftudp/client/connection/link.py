@@ -68,6 +68,9 @@ two processors idle.
 READS_AT_A_TIME: Final = 32
 """The same for reads. Smaller groups are worth it, because the servers need no sync for them."""
 
+DEADLINE_STEP_US: Final = 1_000
+"""Deadlines are rounded up to this, because equal ones share their place in the session's heap."""
+
 WAIT_S_MAXIMUM: Final = 3_600.0
 """Selectors refuse to wait for more than some days."""
 
@@ -178,6 +181,7 @@ class Link:
         """Start an operation, as `Session.submit` does. It is sent with the next `send`, or now if
         many wait for that.
         """
+        deadline_us += -deadline_us % DEADLINE_STEP_US
         handle = self.session.submit(operation, time_us, deadline_us)
         self._unsent += 1
         if self._unsent >= (READS_AT_A_TIME if type(operation) is Get else WRITES_AT_A_TIME):
@@ -187,6 +191,11 @@ class Link:
     def turn(self) -> list[Completion]:
         """Process received datagrams and due timers, and send requests. Returns what has ended."""
         self.send(self.receive())
+        return self.session.take_completions()
+
+    def send_submitted(self) -> list[Completion]:
+        """Like `turn`, if there are only new operations. It saves a look at the socket."""
+        self.send(monotonic_us())
         return self.session.take_completions()
 
     def receive(self, maximum: int = DATAGRAMS_PER_WAKEUP) -> int:

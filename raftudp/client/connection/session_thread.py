@@ -14,7 +14,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, TypeVar
 from weakref import WeakSet
@@ -232,8 +232,10 @@ class SessionThread:
 
     def wake(self) -> None:
         """End the thread's wait for datagrams, so that it sees new work. This never blocks."""
-        with suppress(OSError):  # full: it will wake; closed: it has ended
+        try:
             self._waker.send(b"\0")
+        except OSError:
+            return  # full: it will wake; closed: it has ended
 
     def _require_open(self, operation: Operation | None) -> None:
         """Raise ClientError if the client is closed. Locks can still be released."""
@@ -266,13 +268,15 @@ class SessionThread:
             self._end()
 
     def _turn(self, wait_s: float | None) -> None:
-        self._selector.select(wait_s)
+        ready = [key.fileobj for key, _ in self._selector.select(wait_s)]
         self._turns += 1
-        with suppress(BlockingIOError):
+        if self._wakened in ready:
             self._wakened.recv(WAKE_BYTES)
+        only_sends = ready == [self._wakened] and wait_s != 0
         with self._in_turn:
-            self._take_submissions()
-            completions = self.link.turn()
+            if self._submissions or self._renewals or self._interrupted:
+                self._take_submissions()
+            completions = self.link.send_submitted() if only_sends else self.link.turn()
         for handle, value in completions:
             self._outcomes.pop(handle).put(value)
 

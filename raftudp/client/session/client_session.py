@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from itertools import count
 from random import Random
-from typing import NamedTuple
+from typing import Final, TypeAlias
 
 from raftudp.client.requests import (
     Administer,
@@ -54,8 +54,8 @@ from raftudp.congestion.runs import Run
 from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.errors import ClientError, NoAnswer, NotDone
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN, IDENTIFIER_BYTES
-from raftudp.store.commands import Put
-from raftudp.store.keys.commands import PlainPut
+from raftudp.store.commands import Put, Transaction
+from raftudp.store.keys.commands import PlainPut, Txn
 from raftudp.wire.client_messages import (
     AddressAnswer,
     Answer,
@@ -74,13 +74,9 @@ from raftudp.wire.client_messages import (
 )
 from raftudp.wire.codec import decode_answer, encode_request
 
-
-class Completion(NamedTuple):
-    """An operation has ended."""
-
-    handle: int
-    """The handle that `submit` returned."""
-    value: Value | ClientError
+Completion: TypeAlias = tuple[int, Value | ClientError]
+"""The handle that `submit` returned for an operation that has ended, and its outcome."""
+_FREQUENT_WRITES: Final = (Put, PlainPut, Txn, Transaction)
 
 
 class Session:
@@ -169,7 +165,7 @@ class Session:
         return handle
 
     def _start(self, handle: int, operation: Operation, now_us: int) -> None:
-        if type(operation) is Put or type(operation) is PlainPut:  # the most frequent operations
+        if isinstance(operation, _FREQUENT_WRITES):
             self._writes.submit(handle, operation, now_us)
             return
         submission = Submission(self._requests, handle, now_us)
@@ -455,7 +451,7 @@ class Session:
         if handle in self._read_ahead.asked and not self._read_ahead.complete(handle, value):
             return
         self._endings.releases.discard(handle)
-        self._completions.append(Completion(handle, value))
+        self._completions.append((handle, value))
 
     def cancel(self, handle: int) -> None:
         """End an operation as if its time were over, because the caller no longer waits.

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.client.requests import Get, Operation
 from raftudp.client.results import Found, Written
-from raftudp.client.session.client_session import Completion, Session
+from raftudp.client.session.client_session import Session
 from raftudp.client.session.pending import Submission
 from raftudp.client.session.questions import PendingGet, expect_answers, found
 from raftudp.client.session.request_transport import Delivery, Outgoing
@@ -95,14 +95,15 @@ class FastPathSession(Session):
     def submit(self, operation: Operation, now_us: int, deadline_us: int) -> int:
         """Start an operation, like `Session.submit`."""
         path = self._path
-        if path is None and not self._deadlines:
+        if path is None and not self._requests.by_handle:
             path = self._find_path()
         if path is not None and self._request is None and self._may_take(path, operation):
             assert type(operation) is Put or type(operation) is PlainPut or type(operation) is Get
             handle = next(self._handles)
             self._request = _Request(handle, operation, now_us, deadline_us)
             return handle
-        self._leave()
+        if path is not None or self.is_quiet:
+            self._leave()
         return super().submit(operation, now_us, deadline_us)
 
     def _may_take(self, path: _Route, operation: Operation) -> bool:
@@ -203,7 +204,7 @@ class FastPathSession(Session):
         leader.answered_us, leader.unanswered_count = now_us, 0
         self._response_timers.answered(leader, request.asked_us)
         self._request = None
-        self._completions.append(Completion(request.handle, value))
+        self._completions.append((request.handle, value))
         return True
 
     def handle_timer(self, now_us: int) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from functools import cached_property
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from raftudp.client.results import Value
 from raftudp.client.session.leadership import LeaderSearch
@@ -107,12 +107,15 @@ class PendingRequests:
             self.search.want(now_us)
 
 
-class Submission(NamedTuple):
+class Submission:
     """Where and when an operation was submitted."""
 
-    requests: PendingRequests
-    handle: int
-    time_us: int
+    __slots__ = ("handle", "requests", "time_us")
+
+    def __init__(self, requests: PendingRequests, handle: int, time_us: int) -> None:
+        self.requests = requests
+        self.handle = handle
+        self.time_us = time_us
 
 
 class PendingOperation(ABC):
@@ -159,12 +162,12 @@ class PendingRequest(PendingOperation):
         number: int | None = None,
         window: Window[PendingRequest] | None = None,
     ) -> None:
-        self.requests, self.handle, self.submitted_us = submission
+        requests = self.requests = submission.requests
+        self.handle, self.submitted_us = submission.handle, submission.time_us
         self.kind = kind
         self.directed_to = server
         """The address of the only server that is asked, if the caller named one."""
         self.is_for_leader = kind.receiver is Receiver.LEADER and server is None and not stale
-        requests = self.requests
         self.number = number or next(requests.numbers)
         requests.by_handle[self.handle] = requests.by_number[self.number] = self
         self.window = window

@@ -172,7 +172,7 @@ def expect_answers(
             if question.response_timer is timer and not question.is_pausing:
                 question.repeat()
 
-    tries = max(question.tries for question in questions)
+    tries = max([question.tries for question in questions])
     expect, window = questions[0].requests.response_timers.expect, questions[0].window
     of_kind = None if window is None else window.round_trips
     timer = expect(server, delivery, tries, ask_again, now_us, of_kind=of_kind)
@@ -218,10 +218,9 @@ class PendingGet(PendingQuestion):
         """
         if self.is_for_leader:
             self.requests.search.confirm(server)
-        timer = self.response_timer
-        is_small = len(result.value or b"") < BODY_BYTES_MINIMUM
-        if is_first and is_small and timer is not None and timer.server is server:
-            self.requests.response_timers.answered(timer.server, self.asked_us)
+        if is_first and len(result.value or b"") < BODY_BYTES_MINIMUM:
+            if (timer := self.response_timer) is not None and timer.server is server:
+                self.requests.response_timers.answered(timer.server, self.asked_us)
         self.finish(found(self.key, result, applied_index))
 
 
