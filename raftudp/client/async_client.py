@@ -726,7 +726,7 @@ class AsyncClient(ClientBase):
         else:
             self._receivers[handle] = receive
         if self._next_turn is None:
-            self._next_turn = self._loop.call_soon(self._turn)
+            self._next_turn = self._loop.call_soon(self._turn, False)
         return handle
 
     def _require_open(self) -> None:
@@ -740,8 +740,10 @@ class AsyncClient(ClientBase):
         with suppress(RuntimeError):  # the loop has ended meanwhile
             self._loop.call_soon_threadsafe(self._turn)
 
-    def _turn(self) -> None:
-        """Run the session once, and set the timer for the next run."""
+    def _turn(self, receives: bool = True) -> None:
+        """Run the session once, and set the timer for the next run. A turn for new operations need
+        not receive: the socket and the timer cause their own turns.
+        """
         if self._is_link_closed:
             return
         if self._link.is_forked:
@@ -751,7 +753,7 @@ class AsyncClient(ClientBase):
             self._next_turn.cancel()
             self._next_turn = None
         try:
-            self._complete(self._link.turn())
+            self._complete(self._link.turn() if receives else self._link.send_submitted())
             self._set_timer()
         except Exception as error:
             self._fail(calls.failure_of(error))

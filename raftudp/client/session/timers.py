@@ -96,10 +96,6 @@ class Deadlines:
         """All waiting operations, in order of submission."""
         return iter(self._time_of)
 
-    def __bool__(self) -> bool:
-        """Whether any operation is waiting."""
-        return bool(self._time_of)
-
     def __contains__(self, handle: int) -> bool:
         return handle in self._time_of
 
