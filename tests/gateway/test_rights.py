@@ -14,7 +14,7 @@ from raftudp.gateway.loading import gateway_api
 from raftudp.limits import KEY_BYTES_MAXIMUM, TOKEN_PREFIXES_MAXIMUM
 from raftudp.serving import authentication, known_caller
 from raftudp.serving.access.management import rights_from
-from raftudp.serving.access.tokens import hash_of, record_key
+from raftudp.serving.access.tokens import hash_of, new_token, record_key
 from raftudp.serving.settings import parse_token_limits
 from raftudp.store.commands import Delete, Put
 from tests.gateway.world import Served, World
@@ -93,6 +93,23 @@ def test_a_slow_cluster_and_a_removed_token(
     assert http("PUT /v1/keys/reports/1", token=token).status == 200
     assert reads == [record_key("reports"), b"reports/1"]
     world.store.write(Delete(record_key("reports")))
+    assert http("PUT /v1/keys/reports/1", token=token).status == 401
+
+
+@pytest.mark.parametrize("cause", ["expiry", "newer read", "user"])
+def test_a_token_that_was_just_accepted_can_end(
+    http: Served, world: World, token: str, monkeypatch: pytest.MonkeyPatch, cause: str
+) -> None:
+    """The server does not wait until its read of the record is old, if it knows better."""
+    monkeypatch.setattr(authentication, "RECORD_AGE_US_MAXIMUM", 10**12)
+    assert http("PUT /v1/keys/reports/1", token=token).status == 200
+    if cause == "expiry":
+        monkeypatch.setattr(authentication.TokenHash, "has_expired", lambda *_: True)
+    elif cause == "user":
+        monkeypatch.setitem(http.server.authenticator.users.by_name, "reports", None)
+    else:
+        world.store.write(Delete(record_key("reports")))
+        assert http("GET /v1/keys", token=new_token("reports")).status == 401
     assert http("PUT /v1/keys/reports/1", token=token).status == 401
 
 

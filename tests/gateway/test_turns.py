@@ -64,6 +64,18 @@ def test_a_caller_that_has_gone_uses_no_budget() -> None:
     asyncio.run(main())
 
 
+def test_the_work_of_earlier_iterations_makes_nobody_wait() -> None:
+    """Callers that fit into the budget together need no place in the queue, round after round."""
+
+    async def main() -> None:
+        turns = Turns()
+        for _ in range(5):
+            assert all(turns.take_now(ITERATION_WORK // 32) for _ in range(32))
+            await asyncio.sleep(0)
+
+    asyncio.run(main())
+
+
 def test_pieces_have_all_items_in_order() -> None:
     """A large item ends its piece."""
     items = [1, PIECE_WORK, 2, 3]
