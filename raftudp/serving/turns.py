@@ -18,6 +18,8 @@ from raftudp.limits import KIB
 
 ITERATION_WORK: Final = 3_072
 """Each budget. A key takes about 2 µs."""
+_RENEWED_BELOW: Final = ITERATION_WORK * 3 // 4
+"""A budget with more left is carried into the next iteration, which saves a callback."""
 PIECE_WORK: Final = 1_024
 CALL_WORK: Final = 96
 """The start of a request, and again its answer."""
@@ -42,6 +44,7 @@ class Turns:
         self._waiting: list[tuple[int, int, int, asyncio.Future[None]]] = []
         """A heap: the place, the order of arrival, the work, and who waits."""
         self._arrivals = count()
+        self._is_renewing = False
         self.place = 0
         """The highest one of the pieces that had to wait and got their turn."""
 
@@ -53,27 +56,32 @@ class Turns:
         if self._left <= 0 or self._waiting:
             return False
         self._left -= work
+        if self._left < _RENEWED_BELOW and not self._is_renewing:
+            self._renew_soon()
         return True
 
     def wait(self, place: int, work: int) -> asyncio.Future[None]:
         """The future ends when the work may begin. Lower places go first."""
-        loop = asyncio.get_running_loop()
-        if not self._waiting:
-            loop.call_soon(self._begin_iteration)
-        turn = loop.create_future()
+        if not self._is_renewing:
+            self._renew_soon()
+        turn = asyncio.get_running_loop().create_future()
         heappush(self._waiting, (place, next(self._arrivals), work, turn))
         return turn
 
+    def _renew_soon(self) -> None:
+        self._is_renewing = True
+        asyncio.get_running_loop().call_soon(self._begin_iteration)
+
     def _begin_iteration(self) -> None:
-        self._left = ITERATION_WORK
+        self._left, self._is_renewing = ITERATION_WORK, False
         while self._waiting and self._left > 0:
             place, _, work, turn = heappop(self._waiting)
             self.place = max(self.place, place)
             if not turn.cancelled():
                 self._left -= work
                 turn.set_result(None)
-        if self._waiting:
-            asyncio.get_running_loop().call_soon(self._begin_iteration)
+        if self._left < _RENEWED_BELOW:  # also if some still wait
+            self._renew_soon()
 
 
 class Share:

@@ -15,6 +15,7 @@ from raftudp.gateway.loading import gateway_api
 from tests.benchmarks.api_loads import WatchStream, kubernetes_update
 from tests.benchmarks.stress.grpc_client import Connection
 from tests.calls.programs import KEYS, LIST_LENGTH, SOCKET_FILE, TOKEN_NAME, VALUE, WATCHED, Cluster
+from tests.calls.scheduler import scheduler
 
 
 class EtcdCaller:
@@ -109,7 +110,7 @@ def server_load(
             cluster.write_watched()
         await asyncio.gather(*(getattr(caller, operation)() for caller in callers))
 
-    with cluster.server(kind.API), asyncio.Runner() as runner:
+    with cluster.server(kind.API), scheduler.program(""), asyncio.Runner() as runner:
         runner.run(connect())
         yield lambda: runner.run(run_round())
         for caller in callers:
