@@ -5,16 +5,17 @@ from __future__ import annotations
 import asyncio
 from typing import TypeAlias
 
+from raftudp.etcd.pacing import Pace
 from raftudp.etcd.submissions import Submissions
 from raftudp.etcd.unary_call import UnaryCall
 from raftudp.serving.authentication import ValidToken
 
-_Credentials: TypeAlias = tuple[str | None, str | None] | None
-"""The token and the name in the certificate. None for calls that need no token."""
+_Key: TypeAlias = tuple[str, str | None, str | None]
+"""The method, the token, and the name in the certificate."""
 
 
 class Batches:
-    """A batch has the calls with the same credentials, so a slow check delays no other caller.
+    """The calls of a batch have the same credentials, so a slow check delays no other caller.
 
     No call joins a batch whose check has begun, and no result is kept for the next batch. So each
     call is checked after it has arrived.
@@ -22,24 +23,26 @@ class Batches:
 
     def __init__(self, submissions: Submissions) -> None:
         self._submissions = submissions
-        self._open: dict[_Credentials, _Batch] = {}
+        self._loop = asyncio.get_running_loop()
+        self._open: dict[_Key, _Batch] = {}
 
     def add(self, call: UnaryCall) -> None:
-        """The call begins after this event-loop iteration."""
+        """The call begins after this event-loop iteration, or as its `Pace` says."""
         origin = call.caller.origin
-        credentials = (origin.token, origin.certificate_name) if call.method.needs_token else None
-        if (batch := self._open.get(credentials)) is None:
-            batch = self._open[credentials] = _Batch(asyncio.create_task(self._run(credentials)))
+        key = call.method.name, origin.token, origin.certificate_name
+        if (batch := self._open.get(key)) is None:
+            batch = self._open[key] = _Batch(self._loop.create_task(self._run(key, call.pace)))
         batch.calls[call] = None
         call.leave_batch = batch.remove
 
-    async def _run(self, credentials: _Credentials) -> None:
-        batch = self._open.pop(credentials)
-        token = None
-        if credentials and batch.calls:
+    async def _run(self, key: _Key, pace: Pace) -> None:
+        await pace.wait()
+        batch = self._open.pop(key)
+        first, token = next(iter(batch.calls), None), None
+        if first is not None and first.method.needs_token:
             batch.is_checking = True
             try:
-                token = await next(iter(batch.calls)).caller.identify()
+                token = await first.caller.identify()
             except Exception as error:
                 for call in batch.take():
                     call.end(error)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from typing import Final
 
 from raftudp.client.slots import Slots
 from raftudp.etcd.etcd_caller import EtcdCaller
+from raftudp.etcd.pacing import Pace
 from raftudp.limits import (
     ETCD_OPEN_CALLS_MAXIMUM,
     ETCD_SERVER_CALLS_MAXIMUM,
@@ -36,6 +38,8 @@ class CallLimits:
         """Without streams, but with those that wait for their callers."""
         self.answers = Share(Turns())
         """Calls that are done have a budget of their own, so that new ones never delay them."""
+        self.paces: defaultdict[str, Pace] = defaultdict(Pace)
+        """By the name of the method."""
         self._slots = Slots(ETCD_SERVER_CALLS_MAXIMUM)
         self._waiting = Quota(
             ETCD_WAITING_BYTES_MAXIMUM * 4 // 3,
