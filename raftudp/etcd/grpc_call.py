@@ -332,6 +332,7 @@ class GrpcCall(Call):
         return self._wait_until_sent if self._stream.unsent_bytes else None
 
     def _finish(self, error: EtcdError | None, http_status: bytes = b"200", *more: Field) -> None:
+        """The status is written when the call leaves its socket."""
         block = _OK
         if error is not None:
             text = quote(str(error), _UNESCAPED, errors="backslashreplace").encode()
@@ -339,7 +340,6 @@ class GrpcCall(Call):
         if not self._has_sent:
             block = encode([(b":status", http_status), _GRPC, _ENCODINGS, *more]) + block
         self._http2.end(self._stream, block)
-        self._socket.flush_soon()
 
 
 def _framed(responses: tuple[Proto | Encoded, ...]) -> tuple[list[bytes], int]:

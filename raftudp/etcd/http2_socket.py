@@ -281,7 +281,8 @@ class Http2Socket:
             self.http2.answer_ping()
         if data := self.http2.take_output():
             self._transport.write(data)
-        self._handle_changes()
+        if self.http2.changed:
+            self._handle_changes()
 
     async def _write_in_turns(self) -> None:
         while self._can_write():

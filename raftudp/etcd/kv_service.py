@@ -29,6 +29,7 @@ from raftudp.etcd.plans import Change, Later, Plan
 from raftudp.etcd.range_service import (
     PART_WORK,
     SMALL_TRANSACTION_PARTS,
+    TARGETS,
     execute,
     key_of,
     one_large_key,
@@ -54,7 +55,6 @@ from raftudp.store.keys.commands import (
     Refuse,
     Relation,
     Step,
-    Target,
     Txn,
 )
 from raftudp.store.keys.visibility import USER_KEYS
@@ -64,6 +64,7 @@ _Earlier: TypeAlias = dict[Range, Failure | None]
 _NO_KEYS: Final = commands.Range(b"", b"", 0)
 _OPERANDS: Final = ("version", "create_revision", "mod_revision", "value", "lease")
 """The field of a comparison for each of etcd's targets."""
+_RELATIONS: Final = tuple(Relation)
 
 
 def read_range(caller: EtcdCaller, request: Proto) -> Plan | Later:
@@ -72,9 +73,9 @@ def read_range(caller: EtcdCaller, request: Proto) -> Plan | Later:
     caller.may_read(wanted.key, wanted.end)
     if wanted.end and (wanted.limit != 1 or ranges.needs_all(wanted)):
         return Later(read_many, caller, wanted, stale=stale)
-    if not caller.space.is_prepared(wanted, stale=stale):
-        return Later(_read_key, caller, wanted, stale)
     read, cluster = caller.space.range_request(wanted, stale=stale)
+    if cluster is None and not caller.space.is_prepared(wanted, stale=stale):
+        return Later(_read_key, caller, wanted, stale)
     return Plan(read, partial(_key_found, caller, wanted, stale, cluster))
 
 
@@ -250,13 +251,12 @@ def _read(request: Proto, earlier: _Earlier) -> Step:
 
 
 def _comparison(request: Proto) -> Compare:
-    key = key_of(request)
-    if not (0 <= request.target < len(_OPERANDS) and 0 <= request.result < len(Relation)):
+    key, target, relation = key_of(request), request.target, request.result
+    if not (0 <= target < len(_OPERANDS) and 0 <= relation < len(_RELATIONS)):
         raise EtcdError(Code.INVALID_ARGUMENT, "raftudp: a comparison has an unknown kind")
-    target, operand = Target(request.target + 1), getattr(request, _OPERANDS[request.target])
-    return Compare(
-        *ranges.bounds(key, request.range_end), target, Relation(request.result), operand
-    )
+    key, end = ranges.bounds(key, request.range_end)
+    operand = getattr(request, _OPERANDS[target])
+    return Compare(key, end, TARGETS[target + 1], _RELATIONS[relation], operand)
 
 
 def _count_parts(request: Proto, room: int) -> int:

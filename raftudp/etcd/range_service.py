@@ -22,6 +22,8 @@ from raftudp.store.keys.records import record_of
 
 SMALL_TRANSACTION_PARTS: Final = 16
 PART_WORK: Final = 4
+TARGETS: Final = tuple(Target)
+"""By their numbers."""
 
 _KVS: Final = field_of(pb.RangeResponse, "kvs")
 _PREV_KV: Final = field_of(pb.PutResponse, "prev_kv", is_repeated=False)
@@ -31,6 +33,7 @@ _OPERATIONS: Final = {
     f"request_{name}": field_of(pb.ResponseOp, f"response_{name}", is_repeated=False)
     for name in ("range", "put", "delete_range", "txn")
 }
+_DESCEND: Final = pb.SortOrder.DESCEND
 _NOTHING: Final = pb.ResponseOp()
 _ALL: Final = Range(b"")
 """Without a limit or other options."""
@@ -51,20 +54,20 @@ def key_of(request: Proto) -> bytes:
 
 def range_of(request: Proto) -> Range:
     """What a RangeRequest asks for. Raises EtcdError."""
-    key = key_of(request)
-    if len(request.ListFields()) == 1:  # reading all the others takes longer
-        return Range(key)
+    key, end, limit = key_of(request), request.range_end, request.limit
+    if len(request.ListFields()) == 1 + bool(end) + bool(limit):  # reading the others takes longer
+        return Range(key, end, max(limit, 0))
     if not (0 <= request.sort_order <= 2 and 0 <= request.sort_target <= 4):
         raise EtcdError(*failures.INVALID_SORT)
     return Range(
         key,
-        request.range_end,
-        limit=max(request.limit, 0),
+        end,
+        limit=max(limit, 0),
         revision=max(request.revision, 0),
         keys_only=request.keys_only,
         count_only=request.count_only,
-        sort_by=Target(request.sort_target),
-        descending=request.sort_order == pb.SortOrder.DESCEND,
+        sort_by=TARGETS[request.sort_target],
+        descending=request.sort_order == _DESCEND,
         min_mod_revision=request.min_mod_revision,
         max_mod_revision=request.max_mod_revision,
         min_create_revision=request.min_create_revision,

@@ -68,9 +68,10 @@ class Http2Connection:
         """Whether `answer_ping` must be called soon."""
         self.streams_maximum = streams_maximum
         self._block_bytes_maximum = BLOCK_FACTOR * head_bytes_maximum
-        self._changed: dict[Stream, None] = {}
+        self.changed: dict[Stream, None] = {}
+        """See `take_changed`."""
         self._credit = floods.Credit()
-        self.sender = Sender(self._changed, self._credit)
+        self.sender = Sender(self.changed, self._credit)
         self._heads = Heads(head_bytes_maximum)
         self._input = b""
         self._at = 0
@@ -128,8 +129,8 @@ class Http2Connection:
 
     def take_changed(self) -> list[Stream]:
         """The streams that are new, have more of their request, have sent all, or were reset."""
-        changed = [*self._changed]
-        self._changed.clear()
+        changed = [*self.changed]
+        self.changed.clear()
         return changed
 
     def take_output(self) -> bytes:
@@ -203,7 +204,7 @@ class Http2Connection:
             return
         for stream in [*self.streams.values()]:
             self._forget(stream)
-            self._changed[stream] = None
+            self.changed[stream] = None
         payload = self._last_stream_id.to_bytes(4) + reason.to_bytes(4) + text.encode()
         self.sender.add(frames.GOAWAY, 0, 0, payload)
         self.closed_for = reason, text
@@ -267,7 +268,7 @@ class Http2Connection:
 
     def _refuse(self, stream: Stream, reason: Reason) -> None:
         self.reset(stream, reason)
-        self._changed[stream] = None
+        self.changed[stream] = None
         self._credit.spend(floods.RESET_COST, self._now_s)
 
     def _read_data(self, flags: int, stream_id: int, payload: bytes) -> None:
@@ -298,7 +299,7 @@ class Http2Connection:
             self._note_arrival(stream, flags)
 
     def _note_arrival(self, stream: Stream, flags: int) -> None:
-        self._changed[stream] = None
+        self.changed[stream] = None
         if flags & END_STREAM:
             stream.has_all = True
         if (announced := stream.head.body_bytes) is not None:
@@ -405,7 +406,7 @@ class Http2Connection:
     def _read_reset(self, stream: Stream | None) -> None:
         if stream is not None:
             self._forget(stream)
-            self._changed[stream] = None
+            self.changed[stream] = None
         if stream is None or self._now_s - stream.opened_s < floods.EARLY_RESET_S:
             self._credit.spend_on_cancel(self._now_s)
 

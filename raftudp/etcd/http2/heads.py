@@ -34,6 +34,9 @@ class Head(NamedTuple):
     """What `content-length` says."""
 
 
+_MALFORMED: Final = Head([], {})
+
+
 class Heads:
     """Reads the blocks of one connection. A client sends the same few again and again."""
 
@@ -42,11 +45,14 @@ class Heads:
         self._decoder = Decoder()
         self.known: dict[bytes, Head] = {}
         """The blocks that need not be read again."""
+        self._valid: set[Field] = set()
+        """The ordinary fields of the last block. Often only the deadline is new in the next one."""
 
     def read(self, block: bytes) -> Head:
         """Raises Violation. A malformed request is none, because it ends only its stream."""
         changes = self._decoder.changes
-        head = _head_of(self._decoder.decode(block), self._bytes_maximum)
+        head = _head_of(self._decoder.decode(block), self._bytes_maximum, self._valid)
+        self._valid = set(head.fields)
         if self._decoder.changes != changes or len(self.known) >= KNOWN_BLOCKS_MAXIMUM:
             self.known.clear()
         elif len(block) <= KNOWN_BLOCK_BYTES_MAXIMUM:
@@ -54,28 +60,33 @@ class Heads:
         return head
 
 
-def _head_of(fields: list[Field], bytes_maximum: int) -> Head:
+def _head_of(fields: list[Field], bytes_maximum: int, valid: set[Field]) -> Head:
     # First the size: a small block can name a large field thousands of times.
     if sum([len(name) + len(value) + ENTRY_BYTES for name, value in fields]) > bytes_maximum:
         return Head([], {}, is_too_large=True)
-    by_name, malformed = dict(fields), Head([], {})
+    by_name = dict(fields)
     pseudo = len(_PSEUDO_NAMES.intersection(by_name))
-    for _, value in fields:
+    for _, value in fields[:pseudo]:
         if not _VALUE.fullmatch(value):
-            return malformed
+            return _MALFORMED
     # A name with a colon is left here if it is unknown, doubled, or behind an ordinary one.
-    for name, value in fields[pseudo:]:
-        if not _NAME.fullmatch(name) or name in _OF_HTTP_1:
-            return malformed
-        if name == b"te" and value.lower() != b"trailers":
-            return malformed
+    for field in fields[pseudo:]:
+        name, value = field
+        if field not in valid and not _is_ordinary(name, value):
+            return _MALFORMED
         if name in (b"content-length", b"host") and value != by_name[name]:
-            return malformed
+            return _MALFORMED
     length = by_name.get(b"content-length")
     if length is not None and not _LENGTH.fullmatch(length):
-        return malformed
+        return _MALFORMED
     body_bytes = None if length is None else int(length)
     return Head(fields[pseudo:], by_name, _is_request(by_name), not pseudo, False, body_bytes)
+
+
+def _is_ordinary(name: bytes, value: bytes) -> bool:
+    if name in _OF_HTTP_1 or (name == b"te" and value.lower() != b"trailers"):
+        return False
+    return bool(_NAME.fullmatch(name) and _VALUE.fullmatch(value))
 
 
 def _is_request(by_name: dict[bytes, bytes]) -> bool:
