@@ -17,6 +17,7 @@ from typing import Any, assert_never
 
 from raftudp.congestion.runs import Run, message_of, piece_of
 from raftudp.consensus import (
+    bursts,
     discovery,
     election,
     first_membership,
@@ -166,7 +167,8 @@ class Server:
         assert not state.instance_ended, "an instance that is over takes no step"
         before = invariants.before_step(state)
         outputs = self._outputs = Outputs()
-        for event in inputs:
+        may_have_burst = len(inputs) > 1 and state.role is not Role.LEADER
+        for event in bursts.joined(state, inputs) if may_have_burst else inputs:
             if isinstance(event, MessageReceived):
                 self._receive_message(event.addressed, now_us)
             else:

@@ -192,8 +192,8 @@ class Paths(Generic[ReceiverT]):
         on_deadline: Callable[[int], None] = lambda _: None,
     ) -> None:
         """`maximum_bytes`: the largest datagram that is ever sent. `encrypt` makes the datagram for
-        a probe, or returns None if the receiver can't be addressed. `on_deadline` gets each new time
-        at which `send_probes` must be called.
+        a probe, or returns None if the receiver can't be addressed. `on_deadline` gets each new
+        time at which `send_probes` must be called.
         """
         self._socket = socket
         self._maximum_bytes = maximum_bytes

@@ -77,6 +77,7 @@ CONCERNS = {
     "leadership_transfer",
     "levels",
     "first_membership",
+    "bursts",
     "discovery",
     "newcomers",
     "skipping",

@@ -1,4 +1,4 @@
-"""The native module encodes CBOR and decodes transactions as the Python code does."""
+"""The native module encodes CBOR and decodes commands as the Python code does."""
 
 from __future__ import annotations
 
@@ -11,9 +11,21 @@ from hypothesis import strategies as st
 
 from raftudp import native
 from raftudp.encoding import cbor, keyspace
+from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import DecodeError
 from raftudp.limits import KEY_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM, VALUE_BYTES_MAXIMUM
-from raftudp.store.keys.commands import Compare, DeleteRange, PutKey, Range, Relation, Target, Txn
+from raftudp.store.commands import Command, OpenSession, Put
+from raftudp.store.keys.commands import (
+    Compare,
+    DeleteRange,
+    PlainPut,
+    PutKey,
+    Range,
+    Relation,
+    Target,
+    Txn,
+)
+from raftudp.store.state_machine import ReplicatedState
 
 pytestmark = pytest.mark.skipif(not native.IS_ACTIVE, reason="the native module is not active")
 
@@ -77,3 +89,16 @@ def test_both_decoders_accept_the_same_transactions(encodings, monkeypatch):
     monkeypatch.setattr(keyspace, "decode_transaction", None)
     assert natively == [*map(decoded, encodings())]
     assert any(natively) and not all(natively)
+
+
+def test_puts_are_new_only_if_all_are():
+    """They are of one session, all differ, and none has a result."""
+    state, first = ReplicatedState(decode_command), Command(bytes(16), 1, 1, 1, Put(b"k", b"v"))
+    state.apply_command(1, 1, encode_command(Command(bytes(16), 0, 0, 0, OpenSession())))
+    state.apply_command(2, 1, encode_command(first))
+    second, third = first._replace(sequence=2), first._replace(sequence=3)
+    third = third._replace(operation=PlainPut(b"k", b"v"))
+    assert state.new_puts([*map(encode_command, (second, third))]) == [second[:3], third[:3]]
+    for other in (first, second, third._replace(opened_at=7), third._replace(operation=TXN)):
+        assert state.new_puts([*map(encode_command, (second, other))]) is None
+    assert state.new_puts([]) is None

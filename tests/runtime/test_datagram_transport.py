@@ -473,3 +473,10 @@ def test_an_old_client_gets_packed_figures(me: Place) -> None:
     assert isinstance(told, DiagnosisAnswer) and len(told.figures) == 16
     assert dict(told.figures[:2]) == {"levels": 6_003, "follower_losses": 1 + (1_001 << 10)}
     assert dict(current_answer(told).figures[:4]) == figures
+
+
+def test_a_new_address_of_a_peer_is_used_at_once(me: Place, peer: Place) -> None:
+    """Also within the time in which a peer is noted only once."""
+    for address in (HOME, MOVED, HOME):
+        me.hear(peer, address, 1)
+        assert me.send(PEER)[1] == address

@@ -1,0 +1,67 @@
+"""Joins the messages of one round that continue a follower's log, before Raft's rules see them.
+
+A leader cuts the entries of a round into datagrams. The joined message is the one that it would
+have sent in a larger datagram. So the rules run once for a burst, with the same result and the same
+answer. After a gap nothing is joined, because the leader needs an answer for each such message.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from raftudp.congestion.runs import Run
+from raftudp.consensus.inputs import Input, MessageReceived
+from raftudp.consensus.messages import AddressedMessage, AppendEntries, EntryPiece
+from raftudp.consensus.state import State
+from raftudp.consensus.vocabulary import Entry, EntryKind
+
+
+def joined(state: State, inputs: Sequence[Input]) -> Iterator[Input]:
+    """The inputs with one message for each burst. Process each one before you take the next."""
+    position = 0
+    while position < len(inputs):
+        event, count = _burst_at(state, inputs, position)
+        yield event
+        position += count
+
+
+def _burst_at(state: State, inputs: Sequence[Input], start: int) -> tuple[Input, int]:
+    """The input that stands for those from `start` on, and their number."""
+    log, leader = state.log, state.leader
+    if leader is None or state.reorder_buffer.size_bytes:
+        return inputs[start], 1
+    route = (leader, state.identity, state.cluster)
+    entries: list[Entry] = []
+    count, last_term, round_, commit = 0, log.last_term, 0, 0
+    while start + count < len(inputs):
+        event = inputs[start + count]
+        if not isinstance(event, MessageReceived) or event.addressed[:3] != route:
+            break
+        message, more = _whole_entries(event.addressed.message)
+        if not more:
+            break
+        if not count:
+            round_, commit = message.round, message.leader_commit
+        # AppendEntries and EntryPiece begin with the same five fields.
+        expected = (state.current_term, round_, log.last_index + len(entries), last_term, commit)
+        if message[:5] != expected:
+            break
+        entries += more
+        count, last_term = count + 1, more[-1].term
+    if not count:
+        return inputs[start], 1
+    whole = AppendEntries(
+        state.current_term, round_, log.last_index, log.last_term, commit, tuple(entries)
+    )
+    return MessageReceived(AddressedMessage(*route, whole)), count
+
+
+def _whole_entries(content: Any) -> tuple[Any, Sequence[Entry]]:
+    """A message, or the first piece of a run, with the entries that it has completely."""
+    if type(content) is AppendEntries:
+        return content, content.entries
+    if type(content) is Run and type(piece := content.message) is EntryPiece:
+        if len(piece.data) == piece.entry_bytes:
+            return piece, (Entry(piece.entry_term, EntryKind.COMMAND, piece.data),)
+    return content, ()
