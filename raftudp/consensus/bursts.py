@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from raftudp.congestion.runs import Run
-from raftudp.consensus.inputs import Input, MessageReceived
+from raftudp.consensus.inputs import Input
 from raftudp.consensus.messages import AddressedMessage, AppendEntries, EntryPiece
 from raftudp.consensus.state import State
 from raftudp.consensus.vocabulary import Entry, EntryKind
@@ -36,9 +36,9 @@ def _burst_at(state: State, inputs: Sequence[Input], start: int) -> tuple[Input,
     count, last_term, round_, commit = 0, log.last_term, 0, 0
     while start + count < len(inputs):
         event = inputs[start + count]
-        if not isinstance(event, MessageReceived) or event.addressed[:3] != route:
+        if not isinstance(event, AddressedMessage) or event[:3] != route:
             break
-        message, more = _whole_entries(event.addressed.message)
+        message, more = _whole_entries(event.message)
         if not more:
             break
         if not count:
@@ -54,7 +54,7 @@ def _burst_at(state: State, inputs: Sequence[Input], start: int) -> tuple[Input,
     whole = AppendEntries(
         state.current_term, round_, log.last_index, log.last_term, commit, tuple(entries)
     )
-    return MessageReceived(AddressedMessage(*route, whole)), count
+    return AddressedMessage(*route, whole), count
 
 
 def _whole_entries(content: Any) -> tuple[Any, Sequence[Entry]]:

@@ -13,12 +13,6 @@ from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.vocabulary import Cluster, Index, Membership, ServerId, SnapshotHead, Term
 
 
-class MessageReceived(NamedTuple):
-    """An authenticated message arrived. It may be for another instance: the core checks that."""
-
-    addressed: AddressedMessage
-
-
 class CommandsProposed(NamedTuple):
     """Commands of clients, as opaque bytes. Either all are accepted or none. One `Proposal` in the
     outputs of the same step is the answer.
@@ -240,4 +234,5 @@ RuntimeInput: TypeAlias = (
     | TooOldPeersChanged
 )
 """Inputs that come from the server's own runtime."""
-Input: TypeAlias = MessageReceived | RuntimeInput
+Input: TypeAlias = AddressedMessage | RuntimeInput
+"""A message is authenticated. It may be for another instance: the core checks that."""

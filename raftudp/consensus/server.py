@@ -47,7 +47,6 @@ from raftudp.consensus.inputs import (
     MachineRequested,
     MemberAdditionRequested,
     MemberRemovalRequested,
-    MessageReceived,
     OpenRequested,
     PathMeasured,
     ProcessPaused,
@@ -169,8 +168,8 @@ class Server:
         outputs = self._outputs = Outputs()
         may_have_burst = len(inputs) > 1 and state.role is not Role.LEADER
         for event in bursts.joined(state, inputs) if may_have_burst else inputs:
-            if isinstance(event, MessageReceived):
-                self._receive_message(event.addressed, now_us)
+            if isinstance(event, AddressedMessage):
+                self._receive_message(event, now_us)
             else:
                 self._handle_runtime_input(event, now_us)
             if state.instance_ended:

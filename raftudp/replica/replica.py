@@ -16,7 +16,6 @@ from raftudp.consensus.inputs import (
     EntriesPersisted,
     Input,
     LeaveRequested,
-    MessageReceived,
     PathMeasured,
     ProcessPaused,
     StopRequested,
@@ -257,7 +256,7 @@ class Replica:
             addressed_messages = snapshots.without_excess_pieces(addressed_messages)
             self._load_snapshot()
         inputs = self._inputs
-        inputs += map(MessageReceived, addressed_messages)
+        inputs += addressed_messages
         if requests or now_us >= service.intake.alarm.due_us:
             budget.requests -= service.receive(requests, inputs, budget.requests, now_us)
         if now_us >= service.reads.round_alarm.due_us:

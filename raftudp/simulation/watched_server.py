@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from random import Random
 
-from raftudp.consensus.inputs import Input, MessageReceived, ReadRequested
+from raftudp.consensus.inputs import Input, ReadRequested
+from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.recovered import RecoveredState
 from raftudp.consensus.server import Server, ServerConfiguration
@@ -37,8 +38,8 @@ class WatchedServer(Server):
         state, incomplete = self._state, self.checks.incomplete_entries
         had_pieces = bool(state.incoming_entries.size_bytes)
         for happened in inputs:
-            if type(happened) is MessageReceived:
-                incomplete.before_message(state, happened.addressed.message)
+            if type(happened) is AddressedMessage:
+                incomplete.before_message(state, happened.message)
             elif type(happened) is ReadRequested:
                 self.checks.before_step(self._state.identity, happened)
         outputs = super().step(inputs, now_us)

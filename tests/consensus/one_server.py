@@ -11,7 +11,6 @@ from raftudp.consensus.inputs import (
     CreateRequested,
     EntriesPersisted,
     Input,
-    MessageReceived,
     OpenRequested,
     ReadRequested,
 )
@@ -143,7 +142,7 @@ class OneServer:
         addressed_messages = [
             AddressedMessage(origin, target, cluster, message) for message in messages
         ]
-        return self.give(*(MessageReceived(addressed) for addressed in addressed_messages))
+        return self.give(*addressed_messages)
 
     def greet(
         self,

@@ -9,7 +9,6 @@ import pytest
 
 from raftudp.congestion.runs import Run
 from raftudp.consensus import bursts
-from raftudp.consensus.inputs import MessageReceived
 from raftudp.consensus.messages import AddressedMessage, AppendEntries, EntryPiece
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER
 from tests.consensus.one_server import command, follower_of, identity
@@ -27,8 +26,8 @@ def test_a_burst_is_one_message() -> None:
     """Also with an entry whose pieces have arrived together."""
     entries = (command(1), command(2), command(2, b"pieces"), command(2, b"last"))
     whole = BURST[0]._replace(message=AppendEntries(2, 5, 1, 1, 2, entries))
-    joined = bursts.joined(follower_of("b").state, [*map(MessageReceived, BURST)])
-    assert [*joined] == [MessageReceived(whole)]
+    joined = bursts.joined(follower_of("b").state, BURST)
+    assert [*joined] == [whole]
 
 
 def replacements(sent: Any) -> Iterator[list[AddressedMessage]]:
@@ -48,6 +47,6 @@ def replacements(sent: Any) -> Iterator[list[AddressedMessage]]:
 def test_joining_changes_no_output(at: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Whichever message is lost, repeated, early or incomplete, or has another field."""
     cases = [[*BURST[:at], *other, *BURST[at + 1 :]] for other in replacements(BURST[at])]
-    outputs = [follower_of("b").give(*map(MessageReceived, case)) for case in cases]
+    outputs = [follower_of("b").give(*case) for case in cases]
     monkeypatch.setattr(bursts, "joined", lambda _, inputs: inputs)
-    assert outputs == [follower_of("b").give(*map(MessageReceived, case)) for case in cases]
+    assert outputs == [follower_of("b").give(*case) for case in cases]

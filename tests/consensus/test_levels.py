@@ -10,10 +10,10 @@ from raftudp.consensus.inputs import (
     LevelRequested,
     LogCompacted,
     MachineRequested,
-    MessageReceived,
     OpenRequested,
 )
 from raftudp.consensus.messages import (
+    AddressedMessage,
     AppendEntries,
     AppendEntriesResponse,
     InstallSnapshot,
@@ -157,7 +157,7 @@ class MixedCluster(ScriptedCluster):
             inputs = tuple(
                 one
                 for one in inputs
-                if not isinstance(one, MessageReceived) or not has_level(one.addressed.message)
+                if not isinstance(one, AddressedMessage) or not has_level(one.message)
             )
         return super().step(name, *inputs)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.inputs import MessageReceived, ReadRequested
+from raftudp.consensus.inputs import ReadRequested
 from raftudp.consensus.messages import AddressedMessage, AppendEntries, RequestVote
 from raftudp.consensus.outputs import ReadGrant, Refusal
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, ScriptedCluster, opened
@@ -125,9 +125,7 @@ def test_a_leader_that_hears_no_quorum_refuses_waiting_reads() -> None:
 
 def test_a_read_and_the_news_of_a_higher_term_in_one_step() -> None:
     """In either order, the read is refused."""
-    news = MessageReceived(
-        AddressedMessage(identity("b"), identity("a"), CLUSTER, RequestVote(9, 99, 9))
-    )
+    news = AddressedMessage(identity("b"), identity("a"), CLUSTER, RequestVote(9, 99, 9))
     for inputs in ([ReadRequested("r"), news], [news, ReadRequested("r")]):
         one = Leading()
         one.give(*inputs)

@@ -11,7 +11,6 @@ from raftudp.congestion.runs import run_of
 from raftudp.consensus.inputs import (
     EntriesPersisted,
     Input,
-    MessageReceived,
     PathMeasured,
     VoteSaving,
 )
@@ -204,7 +203,7 @@ def test_a_leader_learns_of_its_own_write_with_the_answers() -> None:
     leader.handle([], [], 1)
     assert script.inputs == []
     leader.handle(addressed(VOTE), [], 2)
-    assert script.inputs == [EntriesPersisted(4, 1), MessageReceived(*addressed(VOTE))]
+    assert script.inputs == [EntriesPersisted(4, 1), *addressed(VOTE)]
     leader.handle([], [], 3)
     assert len(script.inputs) == 2
 

@@ -22,7 +22,6 @@ from raftudp.consensus.inputs import (
     Input,
     LeaveRequested,
     LogCompacted,
-    MessageReceived,
     OpenRequested,
     PathMeasured,
     RecoverRequested,
@@ -382,7 +381,7 @@ class ScriptedCluster:
                 reached = [key for key, m in self.machines.items() if m.identity.name == name]
             for key in reached:
                 if (sender, key) not in self.cut_links and key in self.machines:
-                    self.step(key, MessageReceived(sent))
+                    self.step(key, sent)
 
     def key(self, identity: ServerId) -> str:
         """The name of the machine on which this server runs or ran."""

@@ -10,7 +10,7 @@ from operator import attrgetter
 from typing import Final
 
 from raftudp.congestion.runs import Run, cut_runs
-from raftudp.consensus.inputs import EntriesPersisted, Input, MessageReceived
+from raftudp.consensus.inputs import EntriesPersisted, Input
 from raftudp.consensus.messages import AddressedMessage, DiscoveryMessage, FirstMembership
 from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.state import State
@@ -107,7 +107,7 @@ class _RecordedCluster(ScriptedCluster):
     def step(self, name: str, *inputs: Input) -> Outputs:
         recording = self._recording
         match inputs:
-            case [MessageReceived(addressed)]:
+            case [AddressedMessage() as addressed]:
                 for sent in self._datagrams_of(addressed):
                     sent_us = recording.traffic.sent_us(sent) or 0
                     recording.now_us = max(recording.now_us + ARRIVAL_US, sent_us + FLIGHT_US)
