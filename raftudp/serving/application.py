@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from typing import Any, Final, TypeAlias
 
 from starlette.exceptions import HTTPException
@@ -55,17 +56,7 @@ class Application:
             "body_memory": None,
         }
         scope["state"] = state
-        request, began_s, has_started = Request(scope, receive), time.monotonic(), False
-
-        async def send_with_headers(message: Message) -> None:
-            nonlocal has_started
-            if message["type"] == "http.response.start":
-                has_started = True
-                message["headers"] = _with_default_headers(message["headers"])
-                status = state.get("counted_status") or message["status"]
-                self.count(state, scope["method"], status, began_s)
-            await send(message)
-
+        request, began_s = Request(scope, receive), time.monotonic()
         try:
             refuse_foreign_pages(request, self.server.settings.allowed_hosts)
             found = self._routes.find(scope)
@@ -75,16 +66,25 @@ class Application:
                 send_whole(status, _with_default_headers(answer.raw_headers), answer.body)
                 self.count(state, scope["method"], status, began_s)
             else:
-                await answer(scope, receive, send_with_headers)
+                await answer(scope, receive, partial(self._send, send, scope, began_s))
         except ClientDisconnect:
             return
         except Exception as error:
             response = self.response_to(request, error)
-            if not has_started:
-                await response(scope, receive, send_with_headers)
+            if "has_started" not in state:
+                await response(scope, receive, partial(self._send, send, scope, began_s))
         finally:
             if state["body_memory"] is not None:
                 state["body_memory"].release()
+
+    async def _send(self, send: Send, scope: Scope, began_s: float, message: Message) -> None:
+        if message["type"] == "http.response.start":
+            state = scope["state"]
+            state["has_started"] = True
+            message["headers"] = _with_default_headers(message["headers"])
+            status = state.get("counted_status") or message["status"]
+            self.count(state, scope["method"], status, began_s)
+        await send(message)
 
     def is_urgent(self, scope: Scope) -> bool:
         """Whether a request goes before new work."""

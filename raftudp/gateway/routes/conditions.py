@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import lru_cache
 from typing import Final, TypeVar
 
 from starlette.requests import Request
@@ -23,12 +24,13 @@ ResultT = TypeVar("ResultT")
 
 def etag_of(version: Position) -> str:
     """The ETag, with its quotation marks."""
-    return f'"{version}"'
+    return etag_template(version.cluster) % version.revision
 
 
+@lru_cache(maxsize=4)
 def etag_template(cluster: Cluster) -> str:
-    """An ETag with `%d` for its revision. For a list, that is faster than `etag_of`."""
-    return etag_of(Position(cluster, 0)).replace('-0"', '-%d"')
+    """An ETag with `%d` for its revision."""
+    return f'"{Position(cluster, 0)}"'.replace('-0"', '-%d"')
 
 
 def version_in(etag: str) -> Position | None:
