@@ -93,8 +93,13 @@ RATIOS = (
     *of_rates("writes, bare pipeline, in memory", MEMORY, BARE_MEMORY, TOGETHER),
     *of_rates("writes, bare pipeline, on disk", DISK, BARE_DISK, TOGETHER),
 )
-GOALS = {ALONE[0]: 1.2, ALONE[1]: 2.5, TOGETHER[0]: 3, READS[0]: 1.5, READS[1]: 2.2}
-"""The lowest ratios of our rates on disk to etcd's."""
+GOALS = {
+    Ratio("writes, etcd", DISK, ETCD, ALONE[0]): 1.2,
+    Ratio("writes, etcd", DISK, ETCD, ALONE[1]): 2.5,
+    Ratio("linearizable reads, etcd", DISK, ETCD, READS[0]): 1.5,
+    Ratio("linearizable reads, etcd", DISK, ETCD, READS[1]): 2.2,
+}
+assert GOALS.keys() <= {*RATIOS}
 PROGRAM_RATIOS = tuple(
     Ratio(f"{load.kind}s with {style}, etcd", f"raftudp, {style}", f"etcd, {style}", load)
     for style in STYLES
@@ -189,7 +194,7 @@ def _ratios(ratios: Sequence[Ratio], measured: Measured) -> str:
             figures = ([getattr(side[n], each.figure) for n in both] for side in (ours, theirs))
             share = ratio(*figures)
             text = share.text(2)
-            if each == Ratio(each.what, DISK, ETCD, each.load) and (goal := GOALS.get(each.load)):
+            if goal := GOALS.get(each):
                 verdict = goal_text(goal, is_met=share.median >= goal)
         rows.append([each.what, str(each.load), text, verdict])
     heads = ["raftudp compared with", "load", "ratio", "goal: at least"]
