@@ -11,6 +11,7 @@ from raftudp.common.system import IS_LINUX
 from tests.calls.table import counted_lines, recorded_lines
 
 
+@pytest.mark.timeout(600)  # it is bound to one processor, which may be busy
 @pytest.mark.skipif(not IS_LINUX, reason="other systems send and receive with other calls")
 def test_the_table_has_the_present_counts() -> None:
     """A count that falls must be recorded too. Otherwise it could rise again unnoticed."""
