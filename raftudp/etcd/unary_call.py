@@ -70,10 +70,10 @@ class UnaryCall:
                 self._wait(self._receive)
             elif not self._limits.take_slot_now(self.caller, self._earlier_calls):
                 self._wait(partial(self._wait_for_slot, request))
-            elif self._take_turn_now(self._work_of(request)):
+            elif (turn := self._take_turn(self._work_of(request))) is None:
                 self._run(request)
             else:
-                self._wait(partial(self._run_later, request, has_turn=False))
+                self._wait(partial(self._run_later, request, turn))
         except Exception as error:
             self.end(error)
 
@@ -85,7 +85,7 @@ class UnaryCall:
             await self._limits.wait_for_slot(
                 self.caller, request.ByteSize(), self.stream.token_name
             )
-        await self._run_later(request, has_turn=self._take_turn_now(self._work_of(request)))
+        await self._run_later(request, self._take_turn(self._work_of(request)))
 
     def _work_of(self, request: Proto) -> int:
         method = self.method
@@ -93,17 +93,19 @@ class UnaryCall:
             return CALL_WORK
         return SMALL_CALL_WORK if method.work_of is None else method.work_of(request)
 
-    def _take_turn_now(self, more_work: int) -> bool:
-        """Count work as running. Returns whether it may be done without waiting."""
+    def _take_turn(self, more_work: int) -> asyncio.Future[None] | None:
+        """Count work as running. Returns its turn, if it must wait for one. It queues now: until
+        its task starts, the calls of a busy connection would use up one more budget.
+        """
         self._work += more_work
         self._limits.work += more_work
-        return self._limits.work <= WORK_WITHOUT_TURNS or self.caller.share.turns.take_now(
-            more_work
-        )
+        if self._limits.work <= WORK_WITHOUT_TURNS or self.caller.share.turns.take_now(more_work):
+            return None
+        return self.caller.share.queue(more_work)
 
-    async def _run_later(self, request: Proto, *, has_turn: bool) -> None:
-        if not has_turn:
-            await self.caller.share.take(self._work)
+    async def _run_later(self, request: Proto, turn: asyncio.Future[None] | None) -> None:
+        if turn is not None:
+            await turn
         if self.method.needs_token:
             await self.caller.known.confirm()  # it may have waited long since the check
         self._run(request)
@@ -122,8 +124,8 @@ class UnaryCall:
 
     async def _run_long(self, later: Later) -> None:
         """A call without a plan is more work."""
-        if (more_work := CALL_WORK - self._work) and not self._take_turn_now(more_work):
-            await self.caller.share.take(more_work)
+        if (more_work := CALL_WORK - self._work) and (turn := self._take_turn(more_work)):
+            await turn
         if self.method.needs_token:
             await self.caller.known.confirm()
         self._answer(await later())

@@ -95,10 +95,13 @@ class Share:
 
     async def take(self, work: int) -> None:
         """Wait until this much work may be done."""
-        turns = self.turns
-        if not turns.take_now(work):
-            self._place = max(self._place, turns.place - CREDIT_WORK) + work
-            await turns.wait(self._place, work)
+        if not self.turns.take_now(work):
+            await self.queue(work)
+
+    def queue(self, work: int) -> asyncio.Future[None]:
+        """Take a place after `take_now` has failed. The future ends when the work may begin."""
+        self._place = max(self._place, self.turns.place - CREDIT_WORK) + work
+        return self.turns.wait(self._place, work)
 
 
 def work_of(size_bytes: int, keys: int = 1) -> int:

@@ -19,6 +19,7 @@ from raftudp.etcd.unary_call import UnaryCall
 from raftudp.limits import ETCD_SERVER_CALLS_MAXIMUM
 from raftudp.serving import authentication, known_caller
 from raftudp.serving.access.tokens import record_key
+from raftudp.serving.turns import ITERATION_WORK, SMALL_CALL_WORK
 from raftudp.store.commands import Delete, Put
 from raftudp.store.keys.commands import PlainPut
 from tests.etcd_api import raw_http2 as raw
@@ -223,7 +224,7 @@ def test_a_call_that_waits_for_a_slot_is_checked_again(
 def test_a_quiet_connection_passes_a_crowd_in_its_batch(
     world: World, server: Served, client: RawClient
 ) -> None:
-    """Its call is the last one of the batch, but does not wait for all the others."""
+    """Its call is the last one of the batch, but runs in the next event-loop iteration."""
     quiet, batches = RawClient(world, server), server.connections.api._batches
     opened = asyncio.Event()
 
@@ -237,7 +238,8 @@ def test_a_quiet_connection_passes_a_crowd_in_its_batch(
         world.until(lambda: count() == 1_001)
         opened.set()
     assert not any(statuses(client, crowd))
-    assert [line["keys"] for line in world.lines("audit")].index(["b"]) < 900
+    earlier = [line["keys"] for line in world.lines("audit")].index(["b"])
+    assert earlier * SMALL_CALL_WORK < call_limits.WORK_WITHOUT_TURNS + 2 * ITERATION_WORK
 
 
 @pytest.mark.parametrize("is_answered", [True, False])

@@ -87,18 +87,18 @@ def test_hundreds_of_small_calls_need_no_turns(
     takes_turns: bool,
 ) -> None:
     """Turns would divide their batches. Calls with more work do take them."""
-    held, shares, take = [], [], Share.take
+    held, shares, queue = [], [], Share.queue
 
     async def hold(operation: object) -> None:
         if isinstance(operation, PlainPut | Txn):
             held.append(operation)
             await asyncio.Event().wait()
 
-    async def record(share: Share, work: int) -> None:
+    def record(share: Share, work: int) -> asyncio.Future[None]:
         shares.append(share)
-        await take(share, work)
+        return queue(share, work)
 
-    monkeypatch.setattr(Share, "take", record)
+    monkeypatch.setattr(Share, "queue", record)
     server.client.before, caller = hold, Http2(world, server)
     txn = framed(pb.TxnRequest(success=[{"request_delete_range": {"key": b"a"}}] * parts))
     for _ in range(200):
