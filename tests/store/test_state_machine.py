@@ -38,6 +38,7 @@ from raftudp.store.commands import (
     Transaction,
 )
 from raftudp.store.keys import ordered_records
+from raftudp.store.keys.commands import PlainPut
 from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.keys.items import Item
 from raftudp.store.state_machine import APPLIER, ReplicatedState
@@ -251,7 +252,7 @@ def test_a_command_is_read_as_it_is_decoded(command: Command, place: int, damage
     key, operation = ReplicatedState(decode_command).read_command(data)
     assert key == expected[:3]
     assert operation == expected.operation or (
-        operation is None and isinstance(expected.operation, Put)
+        operation is None and isinstance(expected.operation, Put | PlainPut)
     )
 
 
