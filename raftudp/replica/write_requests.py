@@ -172,26 +172,29 @@ class WriteRequests:
             origin, write, named = received
             if (
                 type(write) is Write
-                and work + CHANGE_WORK * len(write.commands) <= allowance
+                and work < allowance
                 and (named, write.process) == (cluster, self._process)
                 and type(origin) is Origin
                 and not (origin.is_application or (behind and origin in behind))
             ):
-                keys = self._state_machine.new_puts(write.commands)
+                count, size_bytes = len(write.commands), sum(map(len, write.commands))
+                needed = CHANGE_WORK * (1 + count) + size_bytes // _BYTES_PER_KEY
                 if (
-                    keys
-                    and len(pending) + len(keys) <= PENDING_WRITES_MAXIMUM
+                    work + needed <= allowance
+                    # The last room goes to all kinds of writes, in the order of their arrival.
+                    and len(pending) + count <= PENDING_WRITES_MAXIMUM // 2
+                    and (keys := self._state_machine.new_puts(write.commands))
                     and pending.keys().isdisjoint(keys)
-                    and (data := b"".join(write.commands)).find(TOKEN_RECORD_PREFIX) < 0
+                    and b"".join(write.commands).find(TOKEN_RECORD_PREFIX) < 0
                 ):
                     proposed = ProposedWrite(origin, write.attempt, now_us, self._proposal, keys)
                     for key in keys:
                         pending[key] = proposed
                     self._proposed.append(proposed)
                     self._gathered += write.commands
-                    work += CHANGE_WORK * (1 + len(keys)) + len(data) // _BYTES_PER_KEY
+                    work += needed
                     continue
-                work += len(write.commands) // 2  # they were looked at in vain
+                work += count // 2  # they were looked at in vain
             others.append(received)
             behind.add(origin)
         return others, work

@@ -8,15 +8,16 @@ import pytest
 
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.feature_level import FLOOR
-from raftudp.replica.received import Origin
+from raftudp.replica import write_requests
+from raftudp.replica.received import Origin, ReceivedRequest
 from raftudp.replica.write_requests import WriteRequests
 from raftudp.store.commands import Command, Delete, OpenSession, Put, RestoreMachine
 from raftudp.store.keys.commands import PlainPut
 from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import Write
+from raftudp.wire.client_messages import Write, WriteAnswer, WriteRefused
 from tests.client.world import Counter
-from tests.replica.in_memory_cluster import InMemoryClient, Node
+from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
 
 CLIENT, PROCESS = b"c" * 16, b"p" * 16
 RECENT = "STRA\N{LATIN CAPITAL LETTER SHARP S}E"
@@ -65,3 +66,35 @@ def test_puts_keep_their_order_and_are_proposed_once(
     answers = client.send(leader, first, first, delete, last)
     assert client.send(leader, first, delete, last) == answers
     assert (client.get(leader, b"k"), leader.replica.last_applied) == (b"v", before + 3)
+
+
+def _arrive_together(cluster: InMemoryCluster, *writes: tuple[InMemoryClient, Write]) -> None:
+    leader = cluster.leader()
+    named = leader.replica.latest_status.cluster
+    requests = [ReceivedRequest(client.origin, write, named) for client, write in writes]
+    leader.iterate([], requests, cluster.now_us)
+
+
+def test_later_puts_do_not_take_the_last_room(
+    cluster: InMemoryCluster, leader: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Otherwise an overloaded leader would accept only puts."""
+    first, second = cluster.connect(), cluster.connect()
+    monkeypatch.setattr(write_requests, "PENDING_WRITES_MAXIMUM", 1)
+    _arrive_together(
+        cluster,
+        (first, first.write(leader, {1: Delete(b"k")})),
+        (second, second.write(leader, {1: Put(b"k", b"v")})),
+    )
+    cluster.deliver()
+    only(first.take(leader), WriteAnswer)
+    only(second.take(leader), WriteRefused)
+
+
+def test_the_bytes_of_puts_count_before_they_are_accepted(
+    cluster: InMemoryCluster, client: InMemoryClient, leader: Node
+) -> None:
+    """A Write of a megabyte is taken in by steps, also if it has only puts."""
+    write = client.write(leader, {n: Put(b"k", bytes(1_000)) for n in range(1, 1_001)})
+    _arrive_together(cluster, (client, write))
+    assert 0 < len(leader.replica.service.writes) < len(write.commands)
