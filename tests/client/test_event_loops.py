@@ -10,6 +10,8 @@ from collections.abc import Callable
 import pytest
 
 from raftudp import AsyncClient, ClientError, NoAnswer, NotDone
+from raftudp.client.connection import link
+from raftudp.common.clock import monotonic_us
 from tests.integration.scripted_servers import KEY, ScriptedServers
 
 NewLoop = Callable[[], asyncio.AbstractEventLoop]
@@ -51,6 +53,23 @@ def test_timeouts_hold_on_each_loop(new_loop: NewLoop, silent_server: str) -> No
 
     with asyncio.Runner(loop_factory=new_loop) as runner:
         runner.run(work())
+
+
+def test_a_write_is_not_sent_after_its_timeout(
+    new_loop: NewLoop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The event loop was blocked between the call and the end of its iteration."""
+
+    async def work(addresses: list[str]) -> None:
+        async with AsyncClient(addresses, key=KEY, timeout=60) as client:
+            await client.put("a", "1")
+            monkeypatch.setattr(link, "monotonic_us", lambda: monotonic_us() + 200_000)
+            with pytest.raises(NotDone):
+                await client.put("late", "1", timeout=0.1)
+            assert await client.get("late") is None
+
+    with ScriptedServers() as servers, asyncio.Runner(loop_factory=new_loop) as runner:
+        runner.run(work(servers.addresses))
 
 
 def test_a_call_that_a_fork_copied_ends_in_the_child(new_loop: NewLoop) -> None:

@@ -195,7 +195,10 @@ class Link:
 
     def send_submitted(self) -> list[Completion]:
         """Like `turn`, if there are only new operations. It saves a look at the socket."""
-        self.send(monotonic_us())
+        time_us, due_us = monotonic_us(), self.session.next_deadline()
+        if due_us is not None and due_us <= time_us:
+            return self.turn()  # a write whose time is over must not be sent
+        self.send(time_us)
         return self.session.take_completions()
 
     def receive(self, maximum: int = DATAGRAMS_PER_WAKEUP) -> int:
