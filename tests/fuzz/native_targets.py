@@ -6,19 +6,23 @@ import random
 from collections.abc import Callable
 from contextlib import suppress
 from typing import TypeAlias
+from unittest.mock import patch
+
+import cbor2
 
 from raftudp import native
 from raftudp.congestion.runs import Segments, cut, split_segments
-from raftudp.encoding import cbor
+from raftudp.encoding import cbor, keyspace
 from raftudp.encoding.records import decode_command
 from raftudp.etcd.answer_formats import encode_key_values
 from raftudp.network.udp import Datagrams, UdpSocket
+from raftudp.store.keys.commands import Txn
 from raftudp.store.keys.records import KeyValue, record_of
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire import batches, codec
 from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
 from tests.fuzz.examples import examples
-from tests.native import test_batches, test_messages, test_runs
+from tests.native import test_batches, test_commands, test_messages, test_runs
 from tests.store import test_state_machine
 
 Change: TypeAlias = Callable[[bytes], bytes]
@@ -175,6 +179,26 @@ def key_values() -> Run:
     return run
 
 
+def transactions() -> Run:
+    """Their decoding, and the encoding of the CBOR values that damaged ones contain."""
+    example = keyspace.encode_operation(test_commands.TXN)
+
+    def decoded(data: bytes) -> object:
+        with suppress(codec.DecodeError):
+            return keyspace.decode_operation(Txn, data)
+        return None
+
+    def run(_chance: random.Random, change: Change) -> None:
+        natively = decoded(data := change(example))
+        with patch.object(keyspace, "decode_transaction", None):
+            assert natively == decoded(data)
+        with suppress(codec.DecodeError):
+            value = cbor.decode(data)
+            assert native.encode_cbor(value) in (None, cbor2.dumps(value))
+
+    return run
+
+
 TARGETS: dict[str, Callable[[], Run]] = {
     "decode": decode,
     "encode": encode,
@@ -183,4 +207,5 @@ TARGETS: dict[str, Callable[[], Run]] = {
     "sockets": sockets,
     "store": store,
     "key-values": key_values,
+    "transactions": transactions,
 }
