@@ -282,11 +282,16 @@ def decode_result(data: bytes) -> tuple[Receipt, tuple[Page | None, ...]]:
         failure_from(failure),
         integer(before),
         integer(revision),
-        each(boolean, succeeded, most),
-        each(integer, changes, most),
-        each(integer, numbers, most),
+        array_up_to(succeeded, most),
+        array_up_to(changes, most),
+        array_up_to(numbers, most),
     )
-    return receipt, each(lambda page: None if page is None else page_from(page), pages, most)
+    for outcome in succeeded:
+        boolean(outcome)
+    for number in changes + numbers:
+        integer(number)
+    pages = [None if page is None else page_from(page) for page in array_up_to(pages, most)]
+    return receipt, tuple(pages)
 
 
 def page_from(value: object) -> Page:

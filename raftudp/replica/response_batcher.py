@@ -77,7 +77,8 @@ class ResponseBatcher:
     def add(self, origin: Origin, answer: Answer) -> None:
         """Add an answer that is not combined with others."""
         self.is_empty = False
-        self.has_large = True
+        if type(answer) is not Called or len(answer.data) > _SURELY_SMALL_BYTES:
+            self.has_large = True
         self._answers.append(AnswerTo(origin, answer))
 
     def add_written(self, results: Sequence[tuple[Origin, bytes, WriteResult]]) -> None:

@@ -135,8 +135,12 @@ def _word(value: object) -> str:
     return text(value, STATUS_TEXT_BYTES_MAXIMUM)
 
 
+_CALL_STATUSES = tuple(sorted(CallStatus))
+"""By their numbers. A call of an enum takes much longer."""
+
+
 def _call_status(value: object) -> CallStatus:
-    return CallStatus(integer(value, len(CallStatus) - 1))
+    return _CALL_STATUSES[integer(value, len(_CALL_STATUSES) - 1)]
 
 
 def lease_names(value: object) -> bytes:

@@ -128,17 +128,18 @@ class Txn(NamedTuple):
     @property
     def may_write(self) -> bool:
         """Whether any branch changes keys."""
-        return any(
-            step.may_write if isinstance(step, Txn) else isinstance(step, PutKey | DeleteRange)
-            for step in (*self.success, *self.failure)
-        )
+        for step in (*self.success, *self.failure):
+            if type(step) in (PutKey, DeleteRange) or (type(step) is Txn and step.may_write):
+                return True
+        return False
 
     @property
     def size(self) -> int:
         """The number of its comparisons and steps, in all branches."""
-        steps = (*self.success, *self.failure)
-        nested = sum([step.size for step in steps if isinstance(step, Txn)])
-        return len(self.compares) + len(steps) + nested
+        size = len(self.compares)
+        for step in (*self.success, *self.failure):
+            size += 1 + step.size if type(step) is Txn else 1
+        return size
 
     @property
     def leases(self) -> list[int]:
@@ -302,6 +303,9 @@ class Receipt(NamedTuple):
 
     def ranges_of(self, txn: Txn) -> list[tuple[Range, int]]:
         """Each read that was executed, with the number of the transaction's changes before it."""
+        branch = txn.success if self.succeeded[0] else txn.failure
+        if len(self.succeeded) == 1 and Range not in map(type, branch):
+            return []  # it has neither a read nor a nested transaction
         outcomes = iter(self.succeeded)
         steps = zip(txn.steps(lambda _: next(outcomes)), self.changes, strict=True)
         return [(step, entries) for step, entries in steps if isinstance(step, Range)]

@@ -23,7 +23,6 @@ from raftudp.limits import (
 )
 from raftudp.store.keys.changes import Place
 from raftudp.store.keys.commands import (
-    FIELDS,
     AdvanceEpoch,
     AdvanceRevision,
     Compact,
@@ -52,10 +51,13 @@ from raftudp.store.keys.range_reads import SEEK_WORK, window_at
 from raftudp.store.keys.records import (
     KeyValue,
     checksum_with,
+    create_revision_of,
     head_bytes,
     index_of,
     key_value_of,
     lease_of,
+    revision_of,
+    version_of,
 )
 from raftudp.store.keys.shared_leases import FIND_WORK, lease_name
 from raftudp.store.keys.visibility import USER_KEYS, deletable_intervals
@@ -70,6 +72,12 @@ from raftudp.store.work import (
 
 _RELATIONS: Final[tuple[Any, ...]] = (operator.eq, operator.gt, operator.lt, operator.ne)
 """In the order of `Relation`."""
+_NUMBER_OF: Final = {
+    Target.VERSION: version_of,
+    Target.CREATE: create_revision_of,
+    Target.MOD: revision_of,
+    Target.LEASE: lease_of,
+}
 COMPARISON_WORK: Final = 3
 """For a comparison, besides its keys."""
 CUT_WORK: Final = 4 * SEEK_WORK
@@ -132,7 +140,7 @@ class _Comparisons:
         """Whether a comparison of one key is true for the present state."""
         key = compare.key
         record = self._store.records.get(key) if USER_KEYS.shows(key) else None
-        return self._holds_for(compare, key, record)
+        return self._holds_for(compare, record)
 
     def _holds(self, compare: Compare) -> Steps[bool]:
         place, is_empty = Place(self._after), True
@@ -142,24 +150,27 @@ class _Comparisons:
             start = first
             while start < last:
                 items, start = yield from window_at(self._store, start, last, place)
-                for key, record in items:
-                    if not self._holds_for(compare, key, record):
+                for _, record in items:
+                    if not self._holds_for(compare, record):
                         return False
                     is_empty = False
                     if (copied_bytes := min(value_bytes, len(record))) >= BYTES_PER_KEY:
                         yield work_of(0, copied_bytes)
-        return not is_empty or self._holds_for(compare, compare.key, None)
+        return not is_empty or self._holds_for(compare, None)
 
-    def _holds_for(self, compare: Compare, key: bytes, record: bytes | None) -> bool:
+    def _holds_for(self, compare: Compare, record: bytes | None) -> bool:
         _, _, target, relation, operand = compare
         relates = _RELATIONS[relation]
         if record is None:
             return target is not Target.VALUE and relates(0, operand)
         head = head_bytes(record)
         self._compared += 1 + (len(record) - head) // COMPARED_KEY_BYTES
-        # One byte more than the operand has decides each relation. The rest is not copied.
-        value_bytes = len(operand) + 1 if isinstance(operand, bytes) else 0
-        field = key_value_of(key, record[: head + value_bytes])[FIELDS[target]]
+        field: bytes | int
+        if isinstance(operand, bytes):
+            # One byte more than the operand has decides each relation. The rest is not copied.
+            field = record[head : head + len(operand) + 1]
+        else:
+            field = _NUMBER_OF[target](record)
         return self._compared <= COMPARED_KEYS_MAXIMUM and relates(field, operand)
 
 
@@ -228,8 +239,10 @@ class KeyspaceExecutor:
 
     def work_of(self, operation: WithReceipt) -> int:
         """An estimate of the work if the operation was executed now, without its bytes."""
-        finds = sum([1 + len(prefixes) for _, prefixes in _restricted_leases(operation)])
-        return FIND_WORK * finds + self._work_of_changes(operation)
+        work = self._work_of_changes(operation)
+        for _, prefixes in _restricted_leases(operation):
+            work += FIND_WORK * (1 + len(prefixes))
+        return work
 
     def _work_of_changes(self, operation: WithReceipt) -> int:
         match operation:
@@ -269,14 +282,14 @@ class KeyspaceExecutor:
         """Comparisons of ranges take too long here, and so do those of a very large transaction.
         Either branch may follow them.
         """
-        possible = [txn.success]
+        may_fail = False
         for compare in txn.compares:
             if compare.end or not may_compare:
-                possible = [txn.success, txn.failure]
+                may_fail = True
             elif not _Comparisons(self.store).holds_now(compare):
-                possible = [txn.failure]
-                break
-        return max([self._growth_of_steps(steps, may_compare) for steps in possible])
+                return self._growth_of_steps(txn.failure, may_compare)
+        growth = self._growth_of_steps(txn.success, may_compare)
+        return max(growth, self._growth_of_steps(txn.failure, may_compare)) if may_fail else growth
 
     def _growth_of_steps(self, steps: Sequence[Step | Txn], may_compare: bool) -> int:
         growth = 0

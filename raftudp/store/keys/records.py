@@ -104,6 +104,18 @@ def revision_of(record: bytes) -> int:
     return revision
 
 
+def create_revision_of(record: bytes) -> int:
+    """The revision at which the key was created."""
+    revision: int = _NUMBER.unpack_from(record, NUMBERS_AT if record[0] & LONG_FLAG else 0)[0]
+    return revision
+
+
+def version_of(record: bytes) -> int:
+    """The number of writes since the key was created."""
+    version: int = _created_and_version(record)[1] if record[0] & LONG_FLAG else 1
+    return version
+
+
 def lease_of(record: bytes) -> int:
     """The ID of the key's shared lease; 0 if it has none."""
     lease: int = _LONG_HEAD.unpack_from(record)[4] if record[0] & LONG_FLAG else 0
