@@ -238,3 +238,18 @@ def test_a_change_reaches_a_watch_at_a_follower_within_10_ms(
             old_wire.WatchAnswer,
             w.EventsAnswer,
         }
+
+
+@pytest.mark.parametrize("first", [GRANT, k.Txn(), k.Txn(success=(k.Txn(), k.PutKey(b"a")))])
+def test_another_command_with_a_used_number_gets_the_first_receipt(
+    client: InMemoryClient, leader: Node, first: k.KeyspaceWrite
+) -> None:
+    """Only a faulty client sends this. The receipt does not fit it, and the leader must go on."""
+    other, sequence = k.Txn(success=(k.Range(b"a"), k.Txn(), k.Txn())), next(client.sequences)
+    receipts = [
+        decode_result(answer.data)[0]
+        for operation in (first, other)
+        for answer in client.send(leader, client.write(leader, {sequence: operation}))
+        if isinstance(answer, w.Called)
+    ]
+    assert receipts == [receipts[0]] * 2

@@ -302,12 +302,15 @@ class Receipt(NamedTuple):
     """For each step, how many keys it deleted. For a KeepLease, the time to live."""
 
     def ranges_of(self, txn: Txn) -> list[tuple[Range, int]]:
-        """Each read that was executed, with the number of the transaction's changes before it."""
-        branch = txn.success if self.succeeded[0] else txn.failure
+        """Each read that was executed, with the number of the transaction's changes before it.
+
+        A faulty client can repeat a number with another command. That must not stop the leader.
+        """
+        branch = txn.success if any(self.succeeded) else txn.failure
         if len(self.succeeded) == 1 and Range not in map(type, branch):
             return []  # it has neither a read nor a nested transaction
         outcomes = iter(self.succeeded)
-        steps = zip(txn.steps(lambda _: next(outcomes)), self.changes, strict=True)
+        steps = zip(txn.steps(lambda _: next(outcomes, False)), self.changes, strict=False)
         return [(step, entries) for step, entries in steps if isinstance(step, Range)]
 
 
