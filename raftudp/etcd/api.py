@@ -53,7 +53,7 @@ class EtcdApi(Application):
     def __init__(self, server: ApiServer, settings: EtcdSettings) -> None:
         self.shared = SharedState(server, settings)
         self._space = server.client.keys
-        self._limits = CallLimits()
+        self.limits = CallLimits()
         self._submissions = Submissions(server)
         self._batches = Batches(self._submissions)
         self._streams = StreamLimits()
@@ -84,7 +84,7 @@ class EtcdApi(Application):
             call.run_lasting(partial(self._answer_lasting, method, caller))
             return
         unary = UnaryCall(
-            method, caller, call, self._limits, self._submissions, earlier_calls=call.earlier_calls
+            method, caller, call, self.limits, self._submissions, earlier_calls=call.earlier_calls
         )
         call.cancel = unary.cancel
         self._batches.add(unary)
@@ -140,7 +140,7 @@ class EtcdApi(Application):
             await self._answer_lasting(method, caller, call)
             return
         unary = UnaryCallInTask(
-            method, caller, call, self._limits, self._submissions, earlier_calls=earlier_calls
+            method, caller, call, self.limits, self._submissions, earlier_calls=earlier_calls
         )
         self._batches.add(unary)
         await unary.follow()

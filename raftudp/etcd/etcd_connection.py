@@ -94,7 +94,7 @@ class _EtcdConnection(Connection):
         # The memory keeps a part only while it is used, and a new one for each call is slow.
         self._answer_memory = self._api.shared.small_answer_memory.part_of(self.share)
         events = self._api.shared.unsent_events.part_of(self.share)
-        self._http2 = Http2Socket(self, self._new_call, events, self._log_stall)
+        self._http2 = Http2Socket(self, self._new_call, events, self._api.limits, self._log_stall)
 
     def _log_stall(self) -> None:
         text = f"the caller has read nothing of an answer for {HTTP_TRANSFER_TIMEOUT_S} s"

@@ -7,6 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Final
 
+from raftudp.etcd.call_limits import SOME_CALLS, CallLimits
 from raftudp.etcd.http2.connection import Http2Connection
 from raftudp.etcd.http2.frames import DEFAULT_WINDOW_BYTES, Reason
 from raftudp.etcd.http2.sender import OUTPUT_BYTES
@@ -27,6 +28,8 @@ GO_PING_DELAY_S: Final = 0.5
 LINGER_S: Final = 1.0
 """To close a socket with unread data resets it, and the caller could lose the last frames."""
 MANY_CALLS: Final = 128
+CROWD_CALLS: Final = 1_024
+"""While the server has so many open calls, `SOME_CALLS` are many for a connection."""
 LARGE_CALLS_MAXIMUM: Final = 16
 """So many ranges and large transactions of one connection are at the replicas at a time."""
 WRITE_WORK: Final = work_of(OUTPUT_BYTES, 16)
@@ -118,10 +121,12 @@ class Http2Socket:
         connection: Connection,
         new_call: Callable[[Stream], Call],
         events: ConnectionEvents,
+        limits: CallLimits,
         on_stall: Callable[[], None],
     ) -> None:
         self._on_stall = on_stall
         self._events = events
+        self._limits = limits
         self.large_calls = asyncio.Semaphore(LARGE_CALLS_MAXIMUM)
         self._connection = connection
         self._transport = connection.transport
@@ -139,6 +144,7 @@ class Http2Socket:
         self._will_flush = False
         self._is_stopping = False
         self._has_ended = False
+        self._unpaid_work = 0
         self._timer: asyncio.TimerHandle | None = None
         self._sent_bytes = 0
         """Of large responses, when Go's ping was last answered early."""
@@ -161,10 +167,10 @@ class Http2Socket:
         self._control_reading()
 
     async def _parse_in_turns(self) -> None:
-        work = CALL_WORK
+        """The work of a turn is known only afterwards, so the next turn pays for it."""
         while self._can_parse():
-            await self._connection.urgent_share.take(work)
-            work = self._parse() if self._can_parse() else 0
+            await self._connection.urgent_share.take(max(self._unpaid_work, CALL_WORK))
+            self._unpaid_work = self._parse() if self._can_parse() else 0
         self._parsing = None
         self._control_reading()
 
@@ -178,7 +184,8 @@ class Http2Socket:
         http2, calls = self.http2, len(self.calls)
         work = http2.parse(self.loop.time())
         self._handle_changes()
-        if calls >= MANY_CALLS and not self.lasting_calls:
+        is_crowd = len(self.calls) >= SOME_CALLS and self._limits.open_calls >= CROWD_CALLS
+        if (calls >= MANY_CALLS or is_crowd) and not self.lasting_calls:
             work += CALL_WORK * max(len(self.calls) - calls, 0)
         if http2.owes_ping and self._timer is None:
             self._timer = self.loop.call_later(GO_PING_DELAY_S, self._answer_ping)

@@ -13,7 +13,7 @@ import pytest
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.requests import Get
 from raftudp.errors import ClientError, OutcomeUnknown
-from raftudp.etcd import call_limits, kv_service, pacing
+from raftudp.etcd import call_limits, http2_socket, kv_service, pacing
 from raftudp.etcd.messages import pb
 from raftudp.etcd.unary_call import UnaryCall
 from raftudp.limits import ETCD_SERVER_CALLS_MAXIMUM
@@ -40,7 +40,7 @@ def server(world: World) -> Iterator[Served]:
     world.run(served.client.keys.enable())
     assert RawClient(world, served).works()
     yield served
-    limits = served.connections.api._limits
+    limits = served.connections.api.limits
     assert limits.work == limits.open_calls == 0
     assert limits._slots._free == ETCD_SERVER_CALLS_MAXIMUM
     assert not any(pace.running for pace in limits.paces.values())
@@ -281,3 +281,28 @@ def test_an_operation_without_a_task_ends_once(world: World, server: Served, end
         world.run(client.put("b", ""))
         assert isinstance(outcomes[0], ClientError) and world.store.value(b"a") is None
     assert len(outcomes) == 1 and not client._receivers
+
+
+def test_the_calls_of_a_crowd_wait_in_their_sockets(
+    world: World, server: Served, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """No single connection has very many. In the server, most calls would need a task to wait."""
+    monkeypatch.setattr(http2_socket, "CROWD_CALLS", 0)
+    crowd = [RawClient(world, server) for _ in range(12)]
+    assert all(client.works() for client in crowd)
+    # All arrive before the server reads.
+    with mock.patch.object(RawClient, "send", lambda own, *data: own.socket.sendmsg(data)):
+        streams = [together(client, *[GET] * 100) for client in crowd]
+    batches = server.connections.api._batches
+
+    async def parsed_in_each_iteration() -> list[int]:
+        counts: list[int] = []
+        while sum(counts) < 1_200:
+            await asyncio.sleep(0)
+            counts.append(add.call_count - sum(counts))
+        return counts
+
+    with mock.patch.object(batches, "add", wraps=batches.add) as add:
+        counts = world.run(parsed_in_each_iteration())
+    assert [*map(statuses, crowd, streams)] == [[0] * 100] * 12
+    assert len(counts) >= 10, "the calls of one connection are more than a budget"

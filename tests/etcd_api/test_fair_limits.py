@@ -212,7 +212,7 @@ def test_one_token_cannot_use_up_a_quota(world: World, server: Served, name: str
     quota, amount = {
         "lock waits": (gateway.lock_quota, 16),
         "starting watches": (gateway.watches._contents, MIB),
-        "waiting calls": (server.connections.api._limits._waiting, MIB),
+        "waiting calls": (server.connections.api.limits._waiting, MIB),
     }[name]
     with pytest.raises(HttpError, match="the token 'app' has reached"):
         [quota.take(amount, "app") for _ in range(1_000)]
