@@ -30,6 +30,8 @@ LINGER_S: Final = 1.0
 MANY_CALLS: Final = 128
 CROWD_CALLS: Final = 1_024
 """While the server has so many open calls, `SOME_CALLS` are many for a connection."""
+UNPAID_S: Final = 2.0
+"""After this time, a connection no longer pays for its latest turn."""
 LARGE_CALLS_MAXIMUM: Final = 16
 """So many ranges and large transactions of one connection are at the replicas at a time."""
 WRITE_WORK: Final = work_of(OUTPUT_BYTES, 16)
@@ -144,7 +146,7 @@ class Http2Socket:
         self._will_flush = False
         self._is_stopping = False
         self._has_ended = False
-        self._unpaid_work = 0
+        self._unpaid_work, self._unpaid_until_s = 0, 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._sent_bytes = 0
         """Of large responses, when Go's ping was last answered early."""
@@ -168,9 +170,12 @@ class Http2Socket:
 
     async def _parse_in_turns(self) -> None:
         """The work of a turn is known only afterwards, so the next turn pays for it."""
+        if self.lasting_calls or self.loop.time() > self._unpaid_until_s:
+            self._unpaid_work = 0  # a renewal must not wait because of earlier calls
         while self._can_parse():
             await self._connection.urgent_share.take(max(self._unpaid_work, CALL_WORK))
             self._unpaid_work = self._parse() if self._can_parse() else 0
+        self._unpaid_until_s = self.loop.time() + UNPAID_S
         self._parsing = None
         self._control_reading()
 

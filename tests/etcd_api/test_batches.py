@@ -306,3 +306,27 @@ def test_the_calls_of_a_crowd_wait_in_their_sockets(
         counts = world.run(parsed_in_each_iteration())
     assert [*map(statuses, crowd, streams)] == [[0] * 100] * 12
     assert len(counts) >= 10, "the calls of one connection are more than a budget"
+
+
+@pytest.mark.parametrize(
+    ("idle_s", "lasting_calls", "pays"), [(0, 0, True), (3, 0, False), (0, 1, False)]
+)
+def test_earlier_calls_delay_neither_renewals_nor_a_quiet_connection(
+    world: World, server: Served, idle_s: int, lasting_calls: int, pays: bool
+) -> None:
+    """Among a thousand busy connections, a turn for much work comes only after seconds."""
+    others, client = {*server.connections.open}, RawClient(world, server)
+    assert client.works()
+    (connection,) = server.connections.open - others
+    turns = connection.urgent_share.turns
+    with (
+        mock.patch.object(http2_socket, "CROWD_CALLS", 0),
+        mock.patch.object(http2_socket, "UNPAID_S", 2 if idle_s else 1_000),
+        mock.patch.object(turns, "take_now", return_value=False),
+        mock.patch.object(turns, "wait", wraps=turns.wait) as wait,
+    ):
+        assert statuses(client, together(client, *[GET] * 40)) == [0] * 40
+        world.skip(idle_s)
+        with mock.patch.object(connection._http2, "lasting_calls", lasting_calls):
+            assert client.works()
+    assert any(call.args[1] > ITERATION_WORK for call in wait.call_args_list) == pays
