@@ -50,6 +50,10 @@ POLL_S: Final = 0.1
 CHECK_S: Final = 1.0
 """How often the clock is read. It continues while the machine is suspended."""
 KILL_AGAIN_S: Final = 0.05
+MERGED_US: Final = 1_000_000
+"""The kernel merges equal pending signals, so the supervisor may see two Ctrl-C as one. Equal
+signals that the holder reports within this time count as the terminal's too.
+"""
 PASSED_ON: Final = (
     *(signal.SIGTERM, signal.SIGHUP, signal.SIGINT, signal.SIGQUIT),
     *(signal.SIGUSR1, signal.SIGUSR2),
@@ -203,6 +207,7 @@ class _Supervision:
         self.is_stopping = False
         self.writers: list[Thread] = []
         self._is_refused = False
+        self._merged_until_us: dict[int, int] = {}
         self._ended, writer = os.pipe()
         """Readable when a child has ended."""
         os.set_blocking(writer, False)
@@ -251,8 +256,17 @@ class _Supervision:
             case _Kind.UNTIL:
                 self._until_us = number
             case _Kind.SIGNAL:
-                if self._processes is not None and not _has_come_from_terminal(number):
+                if self._processes is not None and not self._has_come_from_terminal(number):
                     self._processes.send(number)
+
+    def _has_come_from_terminal(self, number: int) -> bool:
+        """Whether the kernel sent this signal to this process too, because of a key. Then the
+        command has it already.
+        """
+        own, now_us = signal.sigtimedwait([number], 0), boot_us()
+        if own is not None:
+            self._merged_until_us[number] = now_us + MERGED_US if own.si_code > 0 else 0
+        return now_us < self._merged_until_us.get(number, 0)
 
     def _stop_in_time(self, processes: CommandProcesses) -> float:
         """Stop the command if the time ends soon. Returns how many seconds to wait then."""
@@ -295,14 +309,6 @@ class _Supervision:
             writer = Thread(target=write, daemon=True)
             writer.start()
             self.writers.append(writer)
-
-
-def _has_come_from_terminal(number: int) -> bool:
-    """Whether the kernel sent this signal to this process too, because of a key. Then the command
-    has it already.
-    """
-    own = signal.sigtimedwait([number], 0)
-    return own is not None and own.si_code > 0
 
 
 def _start(job: Job, held: int, mask: Iterable[int]) -> int:

@@ -9,6 +9,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -322,6 +323,28 @@ def test_a_signal_is_passed_on(locker: Locker) -> None:
     process.send_signal(signal.SIGQUIT)
     assert process.communicate(timeout=TIMEOUT_S)[0] == ""
     assert process.returncode == 3
+
+
+def test_a_slow_supervisor_repeats_no_ctrl_c(locker: Locker) -> None:
+    """The kernel merges its pending signals, but the holder reports each of them."""
+    script = f"echo parent $PPID.{COUNT_INTERRUPTS}"
+    program, *words = locker.words("nightly", "--", "sh", "-c", script)
+    with pexpect.spawn(
+        program, words, cwd=str(ROOT), env=clean_environment(), encoding="utf-8", timeout=TIMEOUT_S
+    ) as holder:
+        holder.expect(r"parent (\d+)\.\s+ready")
+        os.kill(supervisor := int(holder.match[1]), signal.SIGSTOP)
+        try:
+            for _ in range(3):
+                holder.sendintr()
+                holder.expect("interrupted")
+                time.sleep(0.1)  # otherwise the kernel may merge the holder's signals too
+        finally:
+            os.kill(supervisor, signal.SIGCONT)
+        holder.kill(signal.SIGQUIT)  # it is passed on after the others
+        holder.expect(pexpect.EOF)
+        assert "interrupted" not in holder.before
+        assert holder.wait() == 3
 
 
 @pytest.mark.parametrize("input_from", ["", "</dev/null"])
