@@ -232,7 +232,6 @@ class AddressBook:
         self._places: dict[str, _Place] = {}
         self._sources: OrderedDict[ServerId, tuple[SocketAddress, int]] = OrderedDict()
         self.answers: deque[tuple[str, str, list[SocketAddress]]] = deque()
-        """Those of DNS that wait for `refresh`. Other threads add them."""
         """Written by resolver threads (adding to a deque is thread-safe), read by `refresh`."""
         self._refreshed_us = 0
 

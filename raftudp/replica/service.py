@@ -229,7 +229,7 @@ class ClientService:
             (self.lock_queues.alarm, self.lock_queues.answer, 4),
             (self.responses.alarm, lambda allowance, _: self.responses.add_some(allowance), 2),
         ]
-        """Who uses the share for answers. Its allowance is the share divided by the number."""
+        """The alarm, function and divisor of each part. With 4, it gets a quarter of a share."""
         self.answer_alarms = AlarmGroup(alarm for alarm, _, _ in self._answering)
         """For `answer_due`."""
 
@@ -463,7 +463,7 @@ class ClientService:
         return self._loss or (RefusalReason.NOT_READY if is_cut_off else None)
 
     def note_changes(self, now_us: int) -> None:
-        """The store has changed: tell those who wait for that."""
+        """The store has changed: notify waiting reads, watches and lock requests."""
         self._has_floor = self._has_floor or self._state_machine.level >= FLOOR
         if self.reads.batches:
             self.reads.note_applied(now_us)

@@ -162,8 +162,8 @@ class SnapshotWork:
         ]
 
     def begin_due(self, now_us: int) -> bool:
-        """After the commands of a step: freeze the store for those who wait for that, and drop what
-        nobody needs any more. Returns whether a freeze may have ended.
+        """After the commands of a step: begin a snapshot, backup or digest that is due, and drop
+        an outdated one. Returns whether a freeze may have ended.
         """
         applied, has_backup = self._state_machine.last_applied, self.backups.token is not None
         if self.is_transferring and self._incoming.is_overtaken(applied):

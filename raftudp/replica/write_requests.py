@@ -92,7 +92,7 @@ PROPOSAL: Final = "writes"
 
 @dataclass(slots=True)
 class ProposedWrite:
-    """A Write whose new commands are proposed, and who gets their results."""
+    """A Write whose new commands are proposed, and the client that gets their results."""
 
     origin: Origin
     attempt: int
@@ -194,7 +194,7 @@ class WriteRequests:
                     self._gathered += write.commands
                     work += needed
                     continue
-                work += count // 2  # they were looked at in vain
+                work += count // 2  # the failed check was work too
             others.append(received)
             behind.add(origin)
         return others, work
