@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import json
 import os
 import random
@@ -10,10 +11,13 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 import time
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict
 from datetime import datetime
+from functools import cache
 from itertools import cycle, islice
 from pathlib import Path
 from typing import Any
@@ -36,25 +40,39 @@ PORTS = range(30_000, 32_768)
 
 Otherwise one of them could get the port of a replica that is not running.
 """
-
-
-def _own_ports() -> Iterator[int]:
-    """The ports of this pytest-xdist worker in turn. Other runs begin at another one."""
-    share = len(PORTS) // int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
-    worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-    ports = PORTS[worker * share % (len(PORTS) - share + 1) :][:share]
-    return islice(cycle(ports), random.randrange(share), None)
-
-
-_OWN_PORTS = _own_ports()
+RESERVED_PORTS = len(PORTS) // (4 * max(2, int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))))
+"""How many of its latest ports a process keeps for itself. That leaves room for four runs."""
+_NEXT_PORTS = islice(cycle(PORTS), random.randrange(len(PORTS)), None)
+_RESERVATIONS = Path(tempfile.gettempdir(), f"raftudp-test-ports-{os.getuid()}")
+_reserved: deque[int] = deque()
 
 
 def free_ports(count: int, kind: socket.SocketKind = socket.SOCK_DGRAM) -> list[int]:
-    """Unused ports of the loopback address, by default for UDP. The next calls get other ones."""
-    free = (port for port in islice(_OWN_PORTS, len(PORTS)) if is_free(port, kind))
-    found = list(islice(free, count))
-    assert len(set(found)) == count, "not enough ports are free"
+    """Unused ports of the loopback address, by default for UDP. The next calls get other ones, also
+    in other processes: a port looks unused until its server has started, and while that is stopped.
+    """
+    ports = islice(_NEXT_PORTS, len(PORTS))
+    # The probe binds the port for a moment, so it must not touch a port of another process.
+    found = list(islice((port for port in ports if _reserve(port) and is_free(port, kind)), count))
+    assert len(found) == count, "not enough ports are free"
     return found
+
+
+@cache
+def _reservations() -> int:
+    return os.open(_RESERVATIONS, os.O_CREAT | os.O_WRONLY, 0o600)
+
+
+def _reserve(port: int) -> bool:
+    """Lock the port's byte in a file that all runs share. False if another process has the lock."""
+    try:
+        fcntl.lockf(_reservations(), fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
+    except (BlockingIOError, PermissionError):
+        return False
+    _reserved.append(port)
+    if len(_reserved) > RESERVED_PORTS:
+        fcntl.lockf(_reservations(), fcntl.LOCK_UN, 1, _reserved.popleft())
+    return True
 
 
 def is_free(port: int, kind: socket.SocketKind = socket.SOCK_DGRAM) -> bool:
