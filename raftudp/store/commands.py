@@ -203,6 +203,10 @@ class Outcome(IntEnum):
     """The entry's bytes are not a valid command at the log's feature level. Nothing was applied."""
     ANSWERED = 7
     """A Call was executed. The state machine's answer is stored by the revision."""
+    RESTORING = 8
+    """A restore is pending, so a write of data was not executed."""
+    WRONG_MACHINE = 9
+    """The user's own state machine can't load the state of a backup. Nothing was changed."""
 
 
 class CallStatus(IntEnum):
