@@ -37,6 +37,21 @@ def other_directory_note(places: Places) -> str:
 # -- the cluster works ----------------------------------------------------------------------------
 
 WORKS = Case("none", "The cluster works: {leader} leads, and all members answer.")
+RESTORE_RUNNING = Case(
+    "restore-running",
+    "A restore from {it.file} is running, and has sent {it.percent} % of the data.",
+    "{it.effect} until it ends. Wait for it.",
+    is_urgent=True,
+)
+RESTORE_INTERRUPTED = Case(
+    "restore-interrupted",
+    "A restore from {it.file} was interrupted after {it.percent} % of the data.",
+    "{it.effect} until you finish it or give it up.",
+    "To finish it",
+    commands.restore,
+    is_urgent=True,
+)
+CANCEL_RESTORE = Case("", "", "", "To give it up, and {result}", commands.cancel_restore)
 STORE_FULL = Case(
     "store-full",
     "The store is full: it uses {used} of {maximum}, and writes that don't fit are refused.",

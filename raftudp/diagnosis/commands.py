@@ -203,6 +203,11 @@ def restore(it: Subject) -> CommandLine:
     return _noted(command, UNKNOWN_BACKUP, "the file of the backup")
 
 
+def cancel_restore(it: Subject) -> CommandLine:
+    """`raftudp restore --cancel`."""
+    return _command("restore", *it.site, ["--cancel"])
+
+
 def serve_command(servers: Servers, name: str, places: Places) -> CommandLine:
     """`raftudp serve` for a new or existing member of these servers."""
     address = dict(servers).get(name, UNKNOWN_ADDRESS)

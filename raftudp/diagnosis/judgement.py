@@ -24,6 +24,7 @@ from raftudp.diagnosis.evidence import (
 from raftudp.diagnosis.failed_request import NO_KEY, Condition, Contact, FailedRequest
 from raftudp.diagnosis.finding import Case, Finding
 from raftudp.diagnosis.path_figures import ELECTION_TIMEOUT, LAG_BYTES, ROUND_TRIP
+from raftudp.diagnosis.restore_report import RestoreReport, restore_report
 from raftudp.diagnosis.stopped_machine import stopped_machine
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.wire import replica_states
@@ -275,6 +276,7 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
     answers, members = evidence.answers, Names(evidence.members)
     if not leader.is_open:
         yield _not_open(evidence, leader)
+    yield reported_restore(evidence)
     yield differing_machines(evidence)
     newer, _ = parse_reported_version(leader.version)
     for name, answer in answers.items():
@@ -332,6 +334,22 @@ def _not_open(evidence: Evidence, leader: StatusAnswer) -> Finding:
     if marker is not None and is_ours:
         survivor = marker.survivor.name
     return advice.EPOCH_NOT_OPEN.found(evidence.site, survivor=survivor, epoch=epoch)
+
+
+def reported_restore(evidence: Evidence) -> Finding | None:
+    """Only the leader's report counts, because a follower may be behind."""
+    told = {evidence.names[address]: one for address, one in evidence.diagnoses.items()}
+    report = restore_report(told.get(evidence.leader.name)) if evidence.leader else None
+    return None if report is None else pending_restore(report, evidence.site)
+
+
+def pending_restore(report: RestoreReport, site: Site) -> Finding:
+    """A restore has begun and not ended."""
+    if not report.is_interrupted:
+        return advice.RESTORE_RUNNING.found(it=report)
+    result = "serve an empty store" if report.is_closed else "keep the earlier data"
+    cancel = advice.CANCEL_RESTORE.found(site, result=result)
+    return advice.RESTORE_INTERRUPTED.found(site, it=report)._replace(footnote=str(cancel))
 
 
 def _full_store(evidence: Evidence, leader: str) -> Finding | None:

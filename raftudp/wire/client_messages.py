@@ -82,6 +82,8 @@ class RefusalReason(IntEnum):
     """Only for SkipCommand: later writes of keys could get other results. See `ForceSkip`."""
     UNKNOWN_REQUEST = 34
     """The version of the replica does not have this request or administrative action."""
+    RESTORING = 35
+    """A restore has begun and not ended. See `replica.restore_refusals`."""
 
     @property
     def label(self) -> str:
@@ -636,7 +638,8 @@ class DiagnosisAnswer(NamedTuple):
     `dropped_ago_us`: since a request was dropped or refused for overload, for 10 s after that.
     `datagram_bytes`: the size of datagrams on the narrowest path to another replica.
     `lag_bytes`: the committed entries that the slowest follower lacks, if that is over 8 MiB.
-    For levels and losses, see `diagnosis.level_figure` and `diagnosis.path_figures`.
+    For levels and losses, see `diagnosis.level_figure` and `diagnosis.path_figures`. For a
+    restore, see `diagnosis.restore_report`.
     """
 
 

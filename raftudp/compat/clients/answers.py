@@ -117,9 +117,19 @@ def _session(opened: wire.SessionOpened) -> wire.WriteAnswer:
     return wire.WriteAnswer(opened.client_id, tuple(results))
 
 
+def _known(reason: RefusalReason) -> RefusalReason:
+    """After NOT_READY, all versions ask again with growing pauses until their time is over."""
+    return RefusalReason.NOT_READY if reason is RefusalReason.RESTORING else reason
+
+
+def _request_refusal(refused: wire.RequestRefused) -> wire.RequestRefused:
+    requests, reason, leader, member = refused
+    return wire.RequestRefused(requests, _known(reason), member or leader)
+
+
 def _write_refusal(refused: wire.WriteRefused) -> wire.WriteRefused:
     if refused.reason is not RefusalReason.STORE_FULL:
-        return refused
+        return refused._replace(reason=_known(refused.reason))
     sequences = (*refused.sequences, old.FULL_SEQUENCE)
     return refused._replace(reason=RefusalReason.TOO_LARGE, sequences=sequences)
 
@@ -145,7 +155,7 @@ BY_TYPE: Final[dict[type, Callable[[Any], wire.Answer]]] = {
     wire.HelloAnswer: lambda answer: answer._replace(protocol=0),
     wire.SessionOpened: _session,
     wire.WriteRefused: _write_refusal,
-    wire.RequestRefused: lambda one: one._replace(leader=one.member or one.leader, member=None),
+    wire.RequestRefused: _request_refusal,
     wire.ReadAnswer: _values,
     wire.LeaseAnswer: _lease,
     wire.BackupNoted: lambda answer: _refusal(answer.request, RefusalReason.NO_BACKUP),
