@@ -26,6 +26,7 @@ The rest depends on the operation:
 - put, renew and expire with a lease: a CBOR array of the fields after the key
 - plain assign: the value
 - all others of `store.keys.commands`: see `encoding.keyspace`; the key is empty
+- the commands of a restore: see `encoding.restores`; the key is empty
 """
 
 from __future__ import annotations
@@ -34,6 +35,8 @@ import struct
 from collections.abc import Sequence
 from typing import Any, Final
 
+from raftudp.encoding import restores
+from raftudp.store.restores.commands import RESTORE_OPERATIONS
 from raftudp.compat.data.formats import COMMAND_PART_BYTES_MAXIMUM
 from raftudp.consensus.vocabulary import (
     Cluster,
@@ -117,6 +120,7 @@ _KEYSPACE_KINDS: dict[int, type[Operation]] = {
     22: keyspace.RestoreKey,
     23: keyspace.FinishRestore,
 }
+_RESTORE_KINDS: dict[int, type[Operation]] = dict(enumerate(RESTORE_OPERATIONS, 24))
 _OPERATION_CODES: dict[type[Operation], int] = {
     OpenSession: _OPEN_SESSION,
     Put: _PUT,
@@ -131,7 +135,7 @@ _OPERATION_CODES: dict[type[Operation], int] = {
     ExpireLease: _EXPIRE_LEASE,
     RestoreMachine: _RESTORE_MACHINE,
     keyspace.PlainPut: _PLAIN_ASSIGN,
-    **{kind: code for code, kind in _KEYSPACE_KINDS.items()},
+    **{kind: code for code, kind in (_KEYSPACE_KINDS | _RESTORE_KINDS).items()},
 }
 _OPERATION_TYPES: Final = {code: kind for kind, code in _OPERATION_CODES.items()}
 _WITHOUT_SESSION = frozenset(_OPERATION_CODES[kind] for kind in (OpenSession, *OF_LEADERS))
@@ -181,6 +185,8 @@ def encode_command(command: Command) -> bytes:
         name_, number, version, expected, data = operation
         numbers = _RESTORE.pack(number, version, len(expected))
         key, rest = name_.encode(), b"".join((numbers, expected, data))
+    elif isinstance(operation, RESTORE_OPERATIONS):
+        rest = cbor.encode(restores.fields_of(operation))
     assert len(client_id) == IDENTIFIER_BYTES, "struct would truncate or pad it"
     code = _OPERATION_CODES[type(operation)]
     head = (client_id, opened_at, sequence, first_incomplete, code, len(key))
@@ -251,6 +257,8 @@ def _decode_other_operation(code: int, key: bytes, rest: bytes) -> Operation:
         return _transaction_from(rest)
     if code in (_PUT_LEASED, _RENEW_LEASE, _EXPIRE_LEASE):
         return _lease_operation_from(code, key, rest)
+    if code in _RESTORE_KINDS and not key:
+        return restores.DECODERS[_RESTORE_KINDS[code]](cbor.decode(rest))
     return _machine_operation_from(code, key, rest)
 
 

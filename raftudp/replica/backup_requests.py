@@ -11,6 +11,7 @@ client then starts again, as it does if this process has dropped its backup.
 
 from __future__ import annotations
 
+from raftudp.feature_level import BACKUP_LEVEL
 from raftudp.consensus.vocabulary import SnapshotHead
 from raftudp.limits import BACKUP_BLOCK_BYTES, BACKUP_BLOCKS_AHEAD, BACKUP_TIMEOUT_US
 from raftudp.replica.snapshot_steps import SnapshotSource
@@ -101,7 +102,8 @@ class Backups:
         """Freeze the store as it is now. `head` describes it."""
         assert self.is_wanted
         self._head = head
-        self._source = SnapshotSource(self._state_machine, head)
+        readable = head._replace(level=min(head.level, BACKUP_LEVEL))
+        self._source = SnapshotSource(self._state_machine, readable, only_data=readable != head)
 
     def produce(self) -> int:
         """Produce the next bytes. Returns the work."""

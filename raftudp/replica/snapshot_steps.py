@@ -39,14 +39,14 @@ class SnapshotSource:
     They are read in small amounts. A state machine can have only one source at a time.
     """
 
-    def __init__(self, state_machine: ReplicatedState, head: SnapshotHead) -> None:
+    def __init__(self, state_machine: ReplicatedState, head: SnapshotHead, *, only_data: bool = False) -> None:
         assert head.index == state_machine.last_applied
         self.head = head
         self.is_read = False
         """Whether all bytes were read."""
         self.work = 0
         """That of the latest `read`."""
-        self._frozen: FrozenState = state_machine.freeze()
+        self._frozen: FrozenState = state_machine.freeze(only_data=only_data)
         self._encoder = SnapshotEncoder()
         self._begun = False
 

@@ -20,7 +20,7 @@ from raftudp.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
 from raftudp.store.work import PASSED_PER_KEY
 
 _OUTCOMES = tuple(Outcome)
-OUTCOME_BITS = 3
+OUTCOME_BITS = 4
 _OUTCOME_MASK = (1 << OUTCOME_BITS) - 1
 assert all(outcome == position for position, outcome in enumerate(_OUTCOMES))
 assert len(_OUTCOMES) <= _OUTCOME_MASK + 1

@@ -18,6 +18,8 @@ from raftudp.store.keys.records import (
     LONG_HEAD_BYTES,
     KeyValue,
     head_bytes,
+    count_long,
+    leased_keys,
     lease_of,
     next_record,
     record_of,
@@ -51,6 +53,7 @@ class KeyValueStore:
         """The log index of the current revision. No key has changed since."""
         self.long_heads_bytes = 0
         """How much larger all heads of records are than those of short records."""
+        self._history_limits = history_limits
         self._single_deletions = history_limits.single_deletions
         self._leftovers = Leftovers()
         self._frozen: FrozenKeys | None = None
@@ -267,9 +270,25 @@ class KeyValueStore:
     def load(self, loaded: RecordsSlice) -> None:
         """Append loaded keys. They must follow all keys that are already stored."""
         self.records.append(loaded.keys, loaded.records)
-        for key, record in zip(loaded.keys, loaded.records, strict=True):
-            if record[0] & LONG_FLAG:
-                self._count(key, lease_of(record))
+        if long_count := count_long(loaded.records):
+            self.long_heads_bytes += (LONG_HEAD_BYTES - REVISION_BYTES) * long_count
+            for key, lease in leased_keys(*loaded):
+                self.shared_leases.attach(lease, key)
+
+    def adopt(self, key: bytes, record: bytes) -> None:
+        """Load one key in any place. It replaces a loaded one."""
+        previous = self.records.put(key, record)
+        if previous is not None and previous[0] & LONG_FLAG:
+            self._uncount(key, previous)
+        if record[0] & LONG_FLAG:
+            self._count(key, lease_of(record))
+
+    def successor(self, index: int) -> KeyValueStore:
+        """An empty store that replaces this one at a log index. Its history begins there."""
+        new = KeyValueStore(self._history_limits)
+        new.counts_versions = True
+        new.finish_loading(index)
+        return new
 
     def finish_loading(self, revision: int) -> None:
         """All keys are loaded, as they were at `revision`. Earlier changes are not known."""

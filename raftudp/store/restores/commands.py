@@ -3,8 +3,8 @@
 from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
-from raftudp.store.slices import MachineSlice, SharedLeasesSlice
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.machines.slices import MachineSlice
 
 DataSlice: TypeAlias = MachineSlice | RecordsSlice | LeasesSlice | SharedLeasesSlice
 """The slices of a backup that are restored."""
@@ -56,10 +56,13 @@ class RestoreBlock(NamedTuple):
 
     @property
     def records(self) -> int:
-        """The number of its keys and leases. A slice without any counts as one."""
-        return sum(
-            1 if isinstance(one, MachineSlice) else len(one.records) or 1 for one in self.slices
-        )
+        """The number of its keys and leases."""
+        return sum(len(one.records) for one in self.slices if not isinstance(one, MachineSlice))
+
+    @property
+    def work(self) -> int:
+        """To decode it, or to count its keys (`store.work`), without its bytes."""
+        return 4 * len(self.slices) + self.records // 4
 
 
 class SwitchRestore(NamedTuple):
