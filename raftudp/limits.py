@@ -143,6 +143,11 @@ SNAPSHOT_RECORD_BYTES_MAXIMUM = COMMAND_BYTES_MAXIMUM + 1 * KIB
 """One encoded record. The largest one has the parts of a large command."""
 SNAPSHOT_BLOCK_BYTES = 128 * KIB
 """A snapshot is read from a file in blocks of this size."""
+RESTORE_NAME_BYTES_MAXIMUM = 256
+"""The name of the file that is being restored."""
+RESTORE_BLOCK_RECORDS_MAXIMUM = 8_192
+"""The keys and leases in one block of a restore. A replica decodes a block in one step."""
+RESTORE_BLOCK_SLICES_MAXIMUM = 256
 
 # The data directory.
 SECTOR_BYTES = 512

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from time import monotonic
+from itertools import islice
 from typing import Final
 
 from raftudp.client.calls import value_or_raise
@@ -16,8 +16,6 @@ from raftudp.store.restores.commands import RestoreBlock, RestoreOperation
 
 BLOCKS_AT_A_TIME: Final = 4
 """While one block is sent, others are replicated, written and applied."""
-PROMPT_S: Final = 1.0
-"""If a block takes longer, fewer are sent at a time. Renewals of locks wait behind them."""
 
 
 class RestoreRequests:
@@ -36,16 +34,13 @@ class RestoreRequests:
         """Send several blocks at a time. Yields each with its result, in order. `timeout` is for
         each block.
         """
-        client, unsent, window = self._client, iter(blocks), 1
-        under_way: deque[tuple[RestoreBlock, float, Callable[[], Value | ClientError]]] = deque()
+        client, unsent = self._client, iter(blocks)
+        under_way: deque[tuple[RestoreBlock, Callable[[], Value | ClientError]]] = deque()
         while True:
-            while len(under_way) < window and (block := next(unsent, None)) is not None:
-                begun = partial(client._thread.wait, block, timeout, client._begin(block, timeout))
-                under_way.append((block, monotonic(), begun))
+            for block in islice(unsent, BLOCKS_AT_A_TIME - len(under_way)):
+                begun = client._begin(block, timeout)
+                under_way.append((block, partial(client._thread.wait, block, timeout, begun)))
             if not under_way:
                 return
-            oldest, sent_s, wait = under_way.popleft()
-            result = value_or_raise(wait(), RestoreResult)
-            is_prompt = monotonic() - sent_s < PROMPT_S
-            window = min(window + 1, BLOCKS_AT_A_TIME) if is_prompt else max(window - 1, 1)
-            yield oldest, result
+            oldest, wait = under_way.popleft()
+            yield oldest, value_or_raise(wait(), RestoreResult)

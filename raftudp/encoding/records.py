@@ -35,8 +35,6 @@ import struct
 from collections.abc import Sequence
 from typing import Any, Final
 
-from raftudp.encoding import restores
-from raftudp.store.restores.commands import RESTORE_OPERATIONS
 from raftudp.compat.data.formats import COMMAND_PART_BYTES_MAXIMUM
 from raftudp.consensus.vocabulary import (
     Cluster,
@@ -47,7 +45,7 @@ from raftudp.consensus.vocabulary import (
     ServerId,
     Skip,
 )
-from raftudp.encoding import cbor
+from raftudp.encoding import cbor, restores
 from raftudp.encoding.fields import (
     address,
     array,
@@ -102,6 +100,7 @@ from raftudp.store.commands import (
     UseMachine,
 )
 from raftudp.store.keys import commands as keyspace
+from raftudp.store.restores.commands import RESTORE_OPERATIONS
 
 _OPEN_SESSION, _PUT, _DELETE, _COMPARE_AND_SET, _TRANSACTION = range(5)
 _PUT_LEASED, _RENEW_LEASE, _EXPIRE_LEASE = range(5, 8)
@@ -257,12 +256,10 @@ def _decode_other_operation(code: int, key: bytes, rest: bytes) -> Operation:
         return _transaction_from(rest)
     if code in (_PUT_LEASED, _RENEW_LEASE, _EXPIRE_LEASE):
         return _lease_operation_from(code, key, rest)
-    if code in _RESTORE_KINDS and not key:
-        return restores.DECODERS[_RESTORE_KINDS[code]](cbor.decode(rest))
-    return _machine_operation_from(code, key, rest)
+    return _machine_or_restore_from(code, key, rest)
 
 
-def _machine_operation_from(code: int, key: bytes, rest: bytes) -> Operation:
+def _machine_or_restore_from(code: int, key: bytes, rest: bytes) -> Operation:
     if code == _CALL and not key and len(rest) <= CALL_BYTES_MAXIMUM:
         return Call(rest)
     if code == _USE_MACHINE and len(rest) == _MACHINE_VERSION_BYTES:
@@ -271,6 +268,8 @@ def _machine_operation_from(code: int, key: bytes, rest: bytes) -> Operation:
         return _comparison_from(rest)
     if code == _RESTORE_MACHINE and len(rest) >= _RESTORE.size:
         return _restore_from(key, rest)
+    if code in _RESTORE_KINDS and not key:
+        return restores.DECODERS[_RESTORE_KINDS[code]](cbor.decode(rest))
     raise DecodeError("not an operation")
 
 

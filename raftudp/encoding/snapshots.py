@@ -32,20 +32,25 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Sequence
 from itertools import pairwise
-from typing import Final, assert_never
+from typing import Final
 
-from raftudp.encoding import restores
-from raftudp.encoding.fields import boolean
-from raftudp.feature_level import RESTORES
-from raftudp.store.restores.commands import RestoreBlock
 from raftudp.compat.data.formats import StateFormat, format_at
 from raftudp.consensus.vocabulary import SnapshotHead
-from raftudp.encoding import cbor
-from raftudp.encoding.fields import array, array_up_to, each, identifier, integer, octets, text
+from raftudp.encoding import cbor, restores
+from raftudp.encoding.fields import (
+    array,
+    array_up_to,
+    boolean,
+    each,
+    identifier,
+    integer,
+    octets,
+    text,
+)
 from raftudp.encoding.fields import key as key_from
 from raftudp.encoding.records import cluster_from, machine_from, membership_from
 from raftudp.errors import DecodeError
-from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.feature_level import LEVEL_SUPPORTED, RESTORES
 from raftudp.limits import (
     ADVANCES_KEPT,
     CALL_BYTES_MAXIMUM,
@@ -66,6 +71,7 @@ from raftudp.store.commands import CallStatus, Outcome
 from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, index_of
 from raftudp.store.keys.revisions import Revisions
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.restores.commands import RestoreBlock
 from raftudp.store.slices import (
     CallResultsSlice,
     FrozenSession,

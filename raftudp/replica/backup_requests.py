@@ -11,8 +11,8 @@ client then starts again, as it does if this process has dropped its backup.
 
 from __future__ import annotations
 
-from raftudp.feature_level import BACKUP_LEVEL
 from raftudp.consensus.vocabulary import SnapshotHead
+from raftudp.feature_level import BACKUP_LEVEL
 from raftudp.limits import BACKUP_BLOCK_BYTES, BACKUP_BLOCKS_AHEAD, BACKUP_TIMEOUT_US
 from raftudp.replica.snapshot_steps import SnapshotSource
 from raftudp.store.state_machine import ReplicatedState

@@ -9,9 +9,6 @@ from __future__ import annotations
 
 from typing import Final, Protocol
 
-from raftudp.store.restores.commands import BeginRestore, RestoreBlock
-from raftudp.store.restores.pending import memory_of
-from raftudp.store.keys.visibility import RESTORE_LOCK
 from raftudp.consensus.vocabulary import Index
 from raftudp.limits import (
     ACCESS_PREFIX,
@@ -27,6 +24,9 @@ from raftudp.limits import (
     UNCOMMITTED_BYTES_MAXIMUM,
 )
 from raftudp.store.commands import CommandKey, CompareAndSet, Operation, Put, PutLeased
+from raftudp.store.keys.visibility import RESTORE_LOCK
+from raftudp.store.restores.commands import BeginRestore, RestoreBlock
+from raftudp.store.restores.pending import memory_of
 from raftudp.store.state_machine import ReplicatedState
 
 UNLIMITED: Final = 2**62

@@ -39,7 +39,9 @@ class SnapshotSource:
     They are read in small amounts. A state machine can have only one source at a time.
     """
 
-    def __init__(self, state_machine: ReplicatedState, head: SnapshotHead, *, only_data: bool = False) -> None:
+    def __init__(
+        self, state_machine: ReplicatedState, head: SnapshotHead, *, only_data: bool = False
+    ) -> None:
         assert head.index == state_machine.last_applied
         self.head = head
         self.is_read = False

@@ -12,7 +12,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, TypeAlias
 
-from raftudp.store.restores.commands import RestoreBlock, SwitchRestore
 from raftudp.consensus.vocabulary import Entry, EntryKind, Index
 from raftudp.encoding.records import decode_command, operation_type
 from raftudp.errors import DecodeError
@@ -27,6 +26,7 @@ from raftudp.store.keys.commands import (
 )
 from raftudp.store.keys.records import lease_of
 from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.restores.commands import RestoreBlock, SwitchRestore
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import COMMAND_WORK, work_of
 

@@ -29,7 +29,9 @@ class Upkeep:
         steps: dict[Alarm, Callable[[list[Input], int], int]] = {
             self._lease_expiry.alarm: self._lease_expiry.step,
             self._shared_expiry.alarm: self._shared_expiry.step,
-            self._clean_up: lambda *_: state_machine.dropped.free_some() or state_machine.store.clean_up(),
+            self._clean_up: lambda *_: (
+                state_machine.dropped.free_some() or state_machine.store.clean_up()
+            ),
             snapshots.alarm: snapshots.step,
             self._release.alarm: lambda _, now_us: self._release.step(now_us),
         }

@@ -57,6 +57,7 @@ from raftudp.store.keys.commands import (
     is_keyspace_operation,
 )
 from raftudp.store.keys.revisions import revision_by_clock
+from raftudp.store.restores.commands import BeginRestore, RestoreBlock, SwitchRestore
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, REFUSAL_WORK, STEP_WORK, Steps, work_of
 from raftudp.wire.client_messages import (
@@ -84,7 +85,7 @@ _RENEWALS: Final = (RenewLease, KeepLease)
 _PUTS: Final = (Put, PlainPut)
 _BYTES_PER_KEY: Final = 384
 """The bytes of a command count more than others: they go to each follower and to the disk."""
-_OF_MANY_KEYS: Final = (Transaction, Txn)
+_OF_MANY_KEYS: Final = (Transaction, Txn, BeginRestore, RestoreBlock)
 """The data limit is always checked for these."""
 PROPOSAL: Final = "writes"
 """The token of the proposal with the writes of an iteration."""
@@ -324,6 +325,9 @@ class WriteRequests:
             self._lock_queues.expect_releases(operation.deletes, now_us)
         elif type(operation) is PutLeased:
             return self._with_time(data, operation)
+        elif type(operation) is SwitchRestore:
+            switch = operation._replace(clock_revision=revision_by_clock(self._time_of_day_us()))
+            return encode_command(decode_command(data)._replace(operation=switch))
         elif type(operation) is AdvanceRevision:
             timed = AdvanceRevision(
                 max(operation.minimum, revision_by_clock(self._time_of_day_us()))

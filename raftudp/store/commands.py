@@ -4,7 +4,6 @@ from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.feature_level import RESTORES
-from raftudp.store.restores.commands import RESTORE_OPERATIONS, RestoreBlock, RestoreOperation
 from raftudp.store.keys.commands import (
     AdvanceEpoch,
     ExpireSharedLease,
@@ -12,6 +11,7 @@ from raftudp.store.keys.commands import (
     Txn,
 )
 from raftudp.store.keys.items import Item as Item  # noqa: PLC0414  # users' pickles name it here
+from raftudp.store.restores.commands import RESTORE_OPERATIONS, RestoreBlock, RestoreOperation
 
 
 class Put(NamedTuple):

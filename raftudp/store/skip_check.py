@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.store.restores.commands import BeginRestore, SwitchRestore
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import CALL_RESULT_BYTES_MAXIMUM
 from raftudp.store.commands import (
@@ -19,6 +18,7 @@ from raftudp.store.commands import (
     RestoreMachine,
     Result,
 )
+from raftudp.store.restores.commands import BeginRestore, SwitchRestore
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import COMMAND_WORK, Steps
 

@@ -1,8 +1,8 @@
 """The slices in which a frozen state machine is read out and loaded again.
 
 They come in this order: all sessions by last use, a user's own state machine with the results of
-its commands, all keys in order, the times to live of keys, shared leases, a pending restore with its
-blocks, revisions, then the parts of an incomplete large command.
+its commands, all keys in order, the times to live of keys, shared leases, a pending restore with
+its blocks, revisions, then the parts of an incomplete large command.
 """
 
 from __future__ import annotations
@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple, TypeAlias
 
+from raftudp.store.keys.revisions import Revisions
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
 from raftudp.store.keys.slices import SharedLeasesSlice as SharedLeasesSlice  # noqa: PLC0414
 from raftudp.store.machines.slices import MachineSlice as MachineSlice  # noqa: PLC0414
 from raftudp.store.restores.commands import BeginRestore, RestoreBlock
-from raftudp.store.keys.revisions import Revisions
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
 
 
 class FrozenSession(NamedTuple):

@@ -11,10 +11,10 @@ from collections.abc import Iterable, Sequence
 from itertools import chain
 from typing import Final, assert_never
 
-from raftudp.feature_level import RESTORES
-from raftudp.store.restores.commands import RestoreBlock
 from raftudp.compat.data.formats import format_at
+from raftudp.feature_level import RESTORES
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.restores.commands import RestoreBlock
 from raftudp.store.slices import (
     CallResultsSlice,
     FrozenSession,

@@ -8,12 +8,6 @@ from contextlib import contextmanager
 from itertools import chain
 from typing import Any, Final, assert_never
 
-from raftudp.store.restores.commands import RESTORE_OPERATIONS, BeginRestore, CancelRestore, RestoreBlock, RestoreOperation, SwitchRestore
-from raftudp.store.keys.visibility import RESTORE_LOCK
-from raftudp.store.restores.dropped import DroppedData
-from raftudp.store.restores.kept_keys import has_data, is_executed
-from raftudp.store.restores.pending import PendingRestore
-from raftudp.store.restores.switch import Switch
 from raftudp import native
 from raftudp.compat.data.entries import CommandParts, raise_level
 from raftudp.compat.data.formats import format_at
@@ -54,8 +48,21 @@ from raftudp.store.keys.items import Item
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.leases import Leases
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.keys.visibility import RESTORE_LOCK
 from raftudp.store.machines.own_machine import OwnMachine
 from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner
+from raftudp.store.restores.commands import (
+    RESTORE_OPERATIONS,
+    BeginRestore,
+    CancelRestore,
+    RestoreBlock,
+    RestoreOperation,
+    SwitchRestore,
+)
+from raftudp.store.restores.dropped import DroppedData
+from raftudp.store.restores.kept_keys import has_data, is_executed
+from raftudp.store.restores.pending import PendingRestore
+from raftudp.store.restores.switch import Switch
 from raftudp.store.sessions import Sessions
 from raftudp.store.short_commands import is_short
 from raftudp.store.slices import (

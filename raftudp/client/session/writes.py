@@ -22,6 +22,7 @@ from raftudp.client.results import (
     Executed,
     Renewed,
     Replied,
+    RestoreResult,
     Swapped,
     Transacted,
     Value,
@@ -69,6 +70,7 @@ from raftudp.store.keys.commands import (
     Txn,
     is_keyspace_operation,
 )
+from raftudp.store.restores.commands import BeginRestore, CancelRestore, RestoreBlock, SwitchRestore
 from raftudp.wire import client_messages as messages
 from raftudp.wire.client_messages import Called, RefusalReason, WriteRefused, WriteResult
 from raftudp.wire.part_sender import SHORT_BYTES
@@ -166,6 +168,8 @@ class PendingWrite(PendingOperation):
             case RenewLease():
                 done = result.outcome is not Outcome.DIFFERENT
                 return Renewed(done, result.revision, self.request_id)
+            case BeginRestore() | RestoreBlock() | SwitchRestore() | CancelRestore():
+                return RestoreResult(result.outcome, result.revision)
             case Call() | RestoreMachine():
                 raise AssertionError("a Called answers it")
             case OpenSession() | UseMachine() | CompareMachines() | ExpireLease():
@@ -646,7 +650,7 @@ class Writes:
             self.finish(write, write.value_of(result))
             return
         match result.outcome:
-            case Outcome.ABSENT | Outcome.DIFFERENT:
+            case Outcome.ABSENT | Outcome.DIFFERENT | Outcome.WRONG_MACHINE:
                 self.finish(write, write.value_of(result))
             case Outcome.ANSWERED:
                 pass  # a Called has the answer

@@ -17,10 +17,10 @@ from raftudp.store.keys.records import (
     LONG_FLAG,
     LONG_HEAD_BYTES,
     KeyValue,
-    head_bytes,
     count_long,
-    leased_keys,
+    head_bytes,
     lease_of,
+    leased_keys,
     next_record,
     record_of,
 )
@@ -57,9 +57,6 @@ class KeyValueStore:
         self._single_deletions = history_limits.single_deletions
         self._leftovers = Leftovers()
         self._frozen: FrozenKeys | None = None
-        self.unfrozen_records: OrderedRecords | None = self.records
-        """The records while nothing is frozen, otherwise None. They can then be changed directly.
-        """
 
     def __len__(self) -> int:
         return self.records.key_count
@@ -257,13 +254,11 @@ class KeyValueStore:
         """
         assert self._frozen is None, "only one freeze at a time"
         self._frozen = FrozenKeys(self.records)
-        self.unfrozen_records = None
         return self._frozen
 
     def release(self) -> None:
         """End the freeze."""
         self._frozen = None
-        self.unfrozen_records = self.records
         self.leases.release()
         self.shared_leases.times.release()
 

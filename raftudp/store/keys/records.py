@@ -177,6 +177,9 @@ def restamped(records: Sequence[bytes], index: int, revision: int | None) -> lis
     return [
         head + record[head_end:]
         if record[0] & LONG_FLAG
-        else head + record[:REVISION_BYTES] * kept_revisions + _SHORT_NUMBERS + record[REVISION_BYTES:]
+        else head
+        + record[:REVISION_BYTES] * kept_revisions
+        + _SHORT_NUMBERS
+        + record[REVISION_BYTES:]
         for record in records
     ]

@@ -30,5 +30,3 @@ class SharedLeasesSlice(NamedTuple):
     names: Sequence[bytes]
     records: Sequence[bytes]
     """As in `LeasesSlice`."""
-
-

@@ -10,5 +10,3 @@ class MachineSlice(NamedTuple):
     version: int
     """The version that the cluster uses. 0: a piece of a backup that is being restored."""
     data: bytes
-
-

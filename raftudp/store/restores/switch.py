@@ -24,17 +24,13 @@ from raftudp.store.keys.records import (
     next_record,
     restamped,
 )
-from raftudp.store.keys.revisions import STEP, Revisions
+from raftudp.store.keys.revisions import ETCD_LEAD, STEP, Revisions
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
 from raftudp.store.restores.commands import Source, SwitchRestore
 from raftudp.store.restores.kept_keys import is_kept, merged_access
 from raftudp.store.restores.pending import PendingRestore
 from raftudp.store.work import CHANGE_WORK, Steps, work_of
 
-ETCD_LEAD: Final = 1 << 32
-"""etcd may have gone on after its snapshot. Revisions continue at least so far above it, even if
-the leader's clock is wrong. That is more than a month of 1,000 writes a second.
-"""
 KEYS_PER_STEP: Final = 512
 _RESERVED_END: Final = prefix_end(RESERVED_PREFIX)
 _MERGED_BYTES_PER_KEY: Final = 128
