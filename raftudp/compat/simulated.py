@@ -81,6 +81,7 @@ _FIELDS: Final = {
 """The requests and answers of 0.6.0, with the number of their fields."""
 _LATER_REASONS: Final = (
     RefusalReason.STORE_FULL,
+    RefusalReason.RESTORING,
     RefusalReason.UNKNOWN_REQUEST,
     RefusalReason.UNKNOWN,
 )

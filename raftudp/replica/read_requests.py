@@ -42,6 +42,7 @@ from raftudp.replica.large_messages import LargeMessages
 from raftudp.replica.lease_expiry import LeaseExpiry, Renewal
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
+from raftudp.replica.restore_refusals import refuses_read
 from raftudp.replica.turns import Turns
 from raftudp.replica.unapplied import UnappliedCommands
 from raftudp.replica.write_requests import RENEWALS_RESERVE, SLOW_US
@@ -338,18 +339,27 @@ class Reads:
         """
         due, records, work = self._due, self._state_machine.store.records, 0
         revision = self._state_machine.revision
+        is_restoring = self._state_machine.restore is not None
         while self._with_urgent and work < allowance:
             work += self._take_urgent(allowance - work, now_us)
         allowance = 0 if self._state_machine.is_half_applied else allowance + work
         while due and work < allowance:
             origin, one = due.popleft()
-            if type(one) is not GetRequest:
+            if is_restoring and self._is_refused(origin, one):
+                work += REFUSAL_WORK
+            elif type(one) is not GetRequest:
                 work += self._begin(origin, one, now_us)
             elif (record := records.get(one.key)) is None or len(record) <= SMALL_VALUE_BYTES:
                 work += self._answer_get(origin, one.request, record, revision)
             else:
                 work += self._add_turn(origin, one, self._large_get(origin, one), now_us)
         return work
+
+    def _is_refused(self, origin: Origin, one: ReadItem) -> bool:
+        """Refuse a read if a restore prevents it. The log tells of the restore only once."""
+        if is_refused := refuses_read(self._state_machine, one):
+            self._responses.add_refused(origin, RefusalReason.RESTORING, one.request)
+        return is_refused
 
     def _take_urgent(self, allowance: int, now_us: int) -> int:
         """Handle the next urgent read, or search the log for it. Returns the work."""
@@ -362,7 +372,9 @@ class Reads:
         origin, one = read = batch.urgent.popleft()
         if not batch.urgent:
             self._with_urgent.popleft()
-        work = self._answer_urgent(origin, one, is_early, now_us)
+        work: int | None = REFUSAL_WORK
+        if self._state_machine.restore is None or not self._is_refused(origin, one):
+            work = self._answer_urgent(origin, one, is_early, now_us)
         if work is None and is_early:
             batch.wanted.append(read)
             return CHECK_WORK

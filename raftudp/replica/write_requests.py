@@ -70,13 +70,16 @@ from raftudp.wire.client_messages import (
 
 SLOW_US: Final = 100_000
 """A request that takes longer is logged."""
-_NOT_REPORTED: Final = frozenset({RefusalReason.NOT_LEADER, RefusalReason.STORE_FULL})
+_NOT_REPORTED: Final = frozenset(
+    {RefusalReason.NOT_LEADER, RefusalReason.STORE_FULL, RefusalReason.RESTORING}
+)
 """Refusals that are normal or that the log tells about once, not for each request."""
 FAILURES: Final = frozenset(Outcome) - {
     Outcome.DONE,
     Outcome.ABSENT,
     Outcome.DIFFERENT,
     Outcome.ANSWERED,
+    Outcome.RESTORING,
 }
 
 RENEWALS_RESERVE: Final = 4_096
@@ -165,7 +168,8 @@ class WriteRequests:
         """Accept the Writes that have only new ordinary puts, while no limit is near. These need no
         decision for each command. Returns all other requests, and the work.
         """
-        if self.data_limit.is_near or self._keyspace.refusal_of_all():
+        is_restoring = self._state_machine.restore is not None
+        if is_restoring or self.data_limit.is_near or self._keyspace.refusal_of_all():
             return requests, 0
         pending, others, work = self.pending, [], 0
         behind: set[Origin] = set()  # a client's puts don't overtake its other requests
@@ -312,6 +316,10 @@ class WriteRequests:
             type(operation) is RestoreMachine and not self._is_portable(operation.name)
         ):
             return RefusalReason.INVALID
+        # The store would refuse it too. But in the log it would delay the restore.
+        if self._state_machine.restore is not None and self._keyspace.is_current_leader:
+            if self._state_machine.refuses(operation or decode_command(data)[4]):
+                return RefusalReason.RESTORING
         data_limit = self.data_limit
         if (data_limit.is_near or type(operation) in _OF_MANY_KEYS) and not data_limit.admits(
             key, operation or decode_command(data)[4]

@@ -17,7 +17,7 @@ from raftudp.encoding.changes import decode_page
 from raftudp.limits import INTEGER_MAXIMUM
 from raftudp.replica.response_batcher import ANSWER_OVERHEAD_BYTES
 from raftudp.store.commands import Outcome
-from raftudp.store.keys.changes import Place
+from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.commands import Failure, Page
 from raftudp.store.keys.intervals import range_after
 from raftudp.store.keys.items import Item
@@ -134,6 +134,19 @@ def _write_refusal(refused: wire.WriteRefused) -> wire.WriteRefused:
     return refused._replace(reason=RefusalReason.TOO_LARGE, sequences=sequences)
 
 
+def _results(answer: wire.WriteAnswer) -> wire.WriteAnswer:
+    """INVALID is the only old outcome that says "not done" for every kind of write."""
+    results = [
+        one._replace(outcome=Outcome.INVALID) if one.outcome is Outcome.RESTORING else one
+        for one in answer.results
+    ]
+    return wire.WriteAnswer(answer.client_id, tuple(results))
+
+
+def _page(page: wire.WatchPage) -> wire.WatchPage:
+    return page._replace(loss=Loss.NOT_APPLIED) if page.loss is Loss.RESTORED else page
+
+
 def _values(answer: wire.ReadAnswer) -> wire.Answer:
     first = answer.results[0]
     if first.request >= old.NEW_CLIENT:
@@ -156,6 +169,8 @@ BY_TYPE: Final[dict[type, Callable[[Any], wire.Answer]]] = {
     wire.SessionOpened: _session,
     wire.WriteRefused: _write_refusal,
     wire.RequestRefused: _request_refusal,
+    wire.WriteAnswer: _results,
+    wire.WatchPage: _page,
     wire.ReadAnswer: _values,
     wire.LeaseAnswer: _lease,
     wire.BackupNoted: lambda answer: _refusal(answer.request, RefusalReason.NO_BACKUP),
