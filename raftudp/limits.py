@@ -193,15 +193,15 @@ BACKUP_BLOCK_BYTES = 256 * KIB
 BACKUP_BLOCKS_AHEAD = 64
 """The most blocks that a client asks for beyond the first one that it lacks."""
 BACKUP_INPUT_BYTES_MAXIMUM = 64 * 1_024 * MIB
-"""A backup on standard input. It is kept in memory, because it is read several times."""
+"""A backup from a pipe. It is copied, because it is read several times."""
+BACKUP_COPY_MEMORY_BYTES = 16 * MIB
+"""A temporary copy of a backup is in memory up to this size, and beyond that in a file."""
 ETCD_RECORD_BYTES_MAXIMUM = 64 * MIB
 """One record in a snapshot of etcd. An old one may be larger than any value that is restored."""
 ETCD_REVISION_MAXIMUM = 2**51
 """The revision of such a snapshot. There must be room for later ones."""
 ETCD_INDEX_CACHE_BYTES = 16 * MIB
 """The index of its keys is in memory up to this size, and beyond that in a temporary file."""
-ETCD_INPUT_MEMORY_BYTES = 16 * MIB
-"""The same for the copy of a snapshot that comes through a pipe."""
 BACKUP_TIMEOUT_US = 30_000_000
 """How long a replica keeps a backup after the client's latest request."""
 

@@ -64,6 +64,10 @@ def say_nothing(_line: str) -> None:
     """Ignore a line of progress."""
 
 
+def show_nothing(_work: str, _share: float | None) -> None:
+    """Show no progress bar."""
+
+
 def replace_nothing(_names: Collection[str]) -> Sequence[str]:
     """Outside of Kubernetes, servers that do not answer are started by a person."""
     return ()
@@ -86,6 +90,8 @@ class CommandSettings(NamedTuple):
     random_bytes: Callable[[int], bytes] = os.urandom
     clock: Callable[[], float] = monotonic_s
     sleep: Callable[[float], None] = time.sleep
+    show_work: Callable[[str, float | None], None] = show_nothing
+    """Called with what takes long now, and the share of it that is done, if that is known."""
 
 
 DEFAULT_SETTINGS: Final = CommandSettings()

@@ -30,7 +30,7 @@ what a store can contain, in the store's order.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import pairwise
 from typing import Final
 
@@ -106,6 +106,8 @@ _PLAIN_KINDS: Final[dict[type, int]] = {
 }
 """The slices whose fields are those of their record."""
 _LENGTH_BYTES = 4
+_LEASES_START = bytes((0x84, _LEASES))
+"""In CBOR: an array of four elements, and the first of them."""
 _OUTCOMES_COUNT = len(Outcome)
 _FIRST_REVISION = (1).to_bytes(REVISION_BYTES)
 
@@ -357,6 +359,17 @@ def _is_long_record(record: bytes, head: SnapshotHead, state_format: StateFormat
         and LONG_FLAG <= record[0] < 2 * LONG_FLAG
         and 1 <= index_of(record) <= head.index
     )
+
+
+def times_to_live(read: Callable[[int], bytes]) -> Iterator[LeasesSlice]:
+    """Only these slices of a stream that was checked before. Raises `DecodeError`."""
+    decoder = SnapshotDecoder()
+    while length := read(_LENGTH_BYTES):
+        record = read(min(int.from_bytes(length), SNAPSHOT_RECORD_BYTES_MAXIMUM))
+        if decoder.head is None or record.startswith(_LEASES_START):
+            yield from (
+                one for one in decoder.feed(length + record) if isinstance(one, LeasesSlice)
+            )
 
 
 def _head_from(fields: tuple[object, ...]) -> SnapshotHead:

@@ -1,16 +1,19 @@
-"""Shows and makes the changes of `import` one by one, in the same way as a restore."""
+"""Shows and makes the changes of `import` one by one."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Final
 
-from raftudp.administration.loading import TELL_CHANGES
-from raftudp.administration.replacement import count_changes
+from raftudp.administration.change_counts import count_changes
 from raftudp.client.requests import ConditionalChange
 from raftudp.errors import ClientError, OutcomeUnknown
 from raftudp_shell.context import CommandContext
 from raftudp_shell.servers import NO_REQUEST_ID
 from raftudp_shell.texts import counted, text_of, visible
+
+TELL_CHANGES: Final = 20_000
+"""Changes between two lines of progress."""
 
 
 def summary(head: str, changes: Iterable[ConditionalChange]) -> str:

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import sqlite3
 import zlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from hashlib import sha256
 from itertools import islice
 from operator import itemgetter
 from typing import IO, Final, TypeAlias
 
-from raftudp.administration.backup_file import BackupFacts, EtcdFacts, SavedKey, shown_key
+from raftudp.administration.backup_file import BackupFacts, EtcdFacts, shown_key
 from raftudp.administration.etcd_files import records
 from raftudp.administration.etcd_files.bolt import BoltFile
 from raftudp.common.sizes import size_text
@@ -38,8 +38,7 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.store.keys.intervals import prefix_end
-from raftudp.store.keys.items import Item
-from raftudp.store.keys.records import KeyValue, key_value_of, record_of
+from raftudp.store.keys.records import KeyValue, record_of
 from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.keys.slices import RecordsSlice
 from raftudp.store.slices import SharedLeasesSlice
@@ -118,25 +117,6 @@ def _row_from(
     return key, (key, created, modified, version, lease, offset + at, len(value), zlib.crc32(value))
 
 
-class _Leases(Mapping[int, int]):
-    """The time to live of each lease in milliseconds, by its ID. There may be millions."""
-
-    def __init__(self, index: sqlite3.Connection) -> None:
-        self._index = index
-        self._count: int = index.execute("SELECT count(*) FROM leases").fetchone()[0]
-
-    def __len__(self) -> int:
-        return self._count
-
-    def __iter__(self) -> Iterator[int]:
-        return (lease for (lease,) in self._index.execute("SELECT id FROM leases"))
-
-    def __getitem__(self, lease: int) -> int:
-        for (ttl_ms,) in self._index.execute("SELECT ttl_ms FROM leases WHERE id = ?", (lease,)):
-            return int(ttl_ms)
-        raise KeyError(lease)
-
-
 class EtcdSnapshot:
     """A `Backup` that etcd has made."""
 
@@ -197,19 +177,9 @@ class EtcdSnapshot:
                     [granted_at + ttl_ms.to_bytes(8) for _, ttl_ms in leases],
                 )
 
-    def restored_keys(self) -> Iterator[SavedKey]:
-        """The keys in order. Raises BackupError if the file has changed."""
-        for one in self.slices():
-            if isinstance(one, RecordsSlice):
-                yield from map(SavedKey, map(key_value_of, *one))
-
-    def items(self) -> Iterator[Item]:
-        """The same keys, as clients get them."""
-        for (key, value, created, modified, version, lease), _ in self.restored_keys():
-            yield Item(key, value, modified).with_numbers((created, version, lease))
-
-    def machine(self) -> None:
-        """etcd has no state machines of users."""
+    def leased_keys(self) -> Iterator[bytes]:
+        """In etcd, no key has a time to live of its own."""
+        return iter(())
 
     def _verify_checksum(self) -> bool:
         """Returns whether the file has one. Pages fill whole sectors, and the SHA-256 follows."""
@@ -267,12 +237,11 @@ class EtcdSnapshot:
             )
         totals = "SELECT count(*), total(length(key) + value_bytes) FROM keys"
         keys, data_bytes = self._index.execute(totals).fetchone()
-        leases = _Leases(self._index)
+        (leases,) = self._index.execute("SELECT count(*) FROM leases").fetchone()
         largest = "SELECT key FROM keys ORDER BY value_bytes DESC LIMIT ?"
         alarms = {records.alarm_from(name) for name, _, _ in self._bolt.items(b"alarm")}
         etcd = EtcdFacts(
             has_checksum=has_checksum,
-            memory_bytes=int(data_bytes) + KEY_MEMORY_BYTES * (keys + len(leases)),
             largest_keys=[
                 shown_key(key) for (key,) in self._index.execute(largest, (_LARGEST_KEYS,))
             ],
@@ -297,6 +266,7 @@ class EtcdSnapshot:
             level=FLOOR,
             revision=revision,
             leases=leases,
+            memory_bytes=int(data_bytes) + KEY_MEMORY_BYTES * (keys + leases),
             etcd=etcd,
         )
 

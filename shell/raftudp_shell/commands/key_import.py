@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from raftudp.administration.backup_file import FIRST_BYTES
-from raftudp.administration.replacement import EXAMPLES
+from raftudp.administration.change_counts import EXAMPLES
 from raftudp.client.inspection.data_use import DataUse, data_use
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.sizes import size_text
