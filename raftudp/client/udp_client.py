@@ -806,6 +806,10 @@ class Client(ClientBase):
 
     # -- steps of administration: not for applications ---------------------------------------------
 
+    def raise_to_floor(self, *, timeout: float) -> Administered:
+        """Raise the feature level only so far that the previous release still supports it."""
+        return self._call(calls.RAISE_TO_FLOOR, Administered, timeout)
+
     def create_cluster(
         self, server: str, cluster: Cluster, membership: Membership, *, timeout: float
     ) -> Administered:

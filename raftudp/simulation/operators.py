@@ -234,6 +234,10 @@ class Operator(SimulatedCaller):
         """Tell the leader to raise the feature level."""
         return self._administer(calls.RAISE_LEVEL, timeout)
 
+    def raise_to_floor(self, *, timeout: float) -> Administered:
+        """Raise the feature level only so far that the previous release still supports it."""
+        return self._administer(calls.RAISE_TO_FLOOR, timeout)
+
     def create_cluster(
         self, server: str, cluster: Cluster, membership: Membership, *, timeout: float
     ) -> Administered:
