@@ -53,8 +53,8 @@ class Replicas(Protocol):
     def recover_epoch(self, server: str, cluster: Cluster, *, timeout: float) -> Administered:
         """Make a surviving server continue alone, in a new recovery epoch."""
 
-    def raise_feature_level(self, *, timeout: float) -> Administered:
-        """Make the leader raise the log's feature level to the newest one."""
+    def raise_to_floor(self, *, timeout: float) -> Administered:
+        """Make the leader raise the log's feature level to the floor."""
 
     def open_cluster(self, cluster: Cluster, *, timeout: float) -> Administered:
         """Make the leader serve clients."""
@@ -207,7 +207,7 @@ class AdministrativeCommand:
         """
         while True:
             try:
-                self._replicas.raise_feature_level(timeout=ASK_TIMEOUT_S)
+                self._replicas.raise_to_floor(timeout=ASK_TIMEOUT_S)
             except ClientError as error:
                 if not self._pause():
                     raise self._not_open(cluster, reached, "is not", error) from None

@@ -308,7 +308,7 @@ class IncomingSnapshots:
         files: SnapshotFiles | None = None,
         present: ReplicatedState | None = None,
     ) -> None:
-        """`files` stores the snapshot, if there is a disk. `present` is the state that it replaces."""
+        """`files` stores the snapshot, if there is a disk. It will replace `present`."""
         self._present = present
         self._make_state_machine = make_state_machine
         self._files = files

@@ -70,6 +70,7 @@ from raftudp.wire.client_messages import (
 
 SLOW_US: Final = 100_000
 """A request that takes longer is logged."""
+_ALWAYS_SLOW: Final = (RestoreBlock, SwitchRestore)
 _NOT_REPORTED: Final = frozenset(
     {RefusalReason.NOT_LEADER, RefusalReason.STORE_FULL, RefusalReason.RESTORING}
 )
@@ -401,7 +402,8 @@ class WriteRequests:
         work = self._answer(pending.origin, key, result, now_us, command.operation)
         duration_us = now_us - pending.received_us
         self.durations.note(duration_us)
-        if duration_us > SLOW_US or result.outcome in FAILURES:
+        is_slow = duration_us > SLOW_US and type(command.operation) not in _ALWAYS_SLOW
+        if is_slow or result.outcome in FAILURES:
             self._report(pending.origin, key, result.outcome.name, duration_us)
         return work
 

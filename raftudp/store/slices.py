@@ -11,10 +11,22 @@ from collections.abc import Sequence
 from typing import NamedTuple, TypeAlias
 
 from raftudp.store.keys.revisions import Revisions
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
-from raftudp.store.keys.slices import SharedLeasesSlice as SharedLeasesSlice  # noqa: PLC0414
-from raftudp.store.machines.slices import MachineSlice as MachineSlice  # noqa: PLC0414
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.machines.slices import MachineSlice
 from raftudp.store.restores.commands import BeginRestore, RestoreBlock
+
+__all__ = [
+    "CallResultsSlice",
+    "FrozenSession",
+    "MachineSlice",
+    "PartsSlice",
+    "RestoreSlice",
+    "RevisionsSlice",
+    "SessionsSlice",
+    "SharedLeasesSlice",
+    "Slice",
+    "slice_work",
+]
 
 
 class FrozenSession(NamedTuple):

@@ -204,6 +204,19 @@ def test_a_snapshot_has_the_restore_that_was_pending_at_the_freeze(end: Operatio
     assert loaded.digest() == state.digest() and not state.dropped.parts
 
 
+def test_a_snapshot_of_the_floor_has_no_restore_but_can_take_one() -> None:
+    """A block must follow the record of its restore, once."""
+    old = state_with(c.Put(b"old", b""), level=FLOOR)
+    state = through_stream(read_all(old.freeze()), old.last_applied, FLOOR)
+    state.apply_level(state.last_applied + 1, RESTORES)
+    run(state, BEGIN, block(0, b"a"))
+    *first, head, saved, revisions, parts = read_all(state.freeze())
+    for level, pending in [(FLOOR, [head]), (RESTORES, [saved]), (RESTORES, [head, saved, saved])]:
+        with pytest.raises(DecodeError):
+            through_stream([*first, *pending, revisions, parts], state.last_applied, level)
+    assert run(state, SWITCH) == [Outcome.DONE] and values(state) == {b"a": b"saved"}
+
+
 def test_the_digest_covers_the_blocks() -> None:
     """Otherwise replicas could differ unnoticed until the switch."""
     assert state_with(BEGIN, block(0, b"a")).digest() != state_with(BEGIN, block(0, b"b")).digest()

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import struct
 import zlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from raftudp.limits import REVISION_BYTES, VALUE_BYTES_MAXIMUM
@@ -182,4 +182,16 @@ def restamped(records: Sequence[bytes], index: int, revision: int | None) -> lis
         + _SHORT_NUMBERS
         + record[REVISION_BYTES:]
         for record in records
+    ]
+
+
+def earlier_if_same(earlier: Iterable[bytes | None], long_records: Sequence[bytes]) -> list[bytes]:
+    """For each long record, the earlier one if that has the same lease and value."""
+    return [
+        old
+        if old is not None
+        and new[_LEASE_AT:]
+        == (old[_LEASE_AT:] if old[0] & LONG_FLAG else _NO_LEASE + old[REVISION_BYTES:])
+        else new
+        for old, new in zip(earlier, long_records, strict=True)
     ]

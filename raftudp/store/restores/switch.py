@@ -17,9 +17,10 @@ from raftudp.limits import (
 )
 from raftudp.store.keys.intervals import prefix_end
 from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.range_reads import SEEK_WORK
 from raftudp.store.keys.records import (
+    earlier_if_same,
     head_bytes,
-    lease_of,
     leased_keys,
     next_record,
     restamped,
@@ -95,10 +96,10 @@ class Switch:
         keys, records = self._without_ended(saved, leased)
         revision = None if self._source is Source.ETCD else self._new.revision
         written = restamped(records, self._index, revision)
-        if self._source is Source.SAME_CLUSTER:
-            written = [*map(self._present_if_same, keys, records, written)]
+        if self._source is Source.SAME_CLUSTER and keys:
+            written = self._with_unchanged(keys, written)
         self._new.load(RecordsSlice(keys, written))
-        return work_of(len(saved.keys) + 2 * len(leased), sum(map(len, records)))
+        return work_of(SEEK_WORK + len(saved.keys) + 2 * len(leased), sum(map(len, records)))
 
     def _without_ended(self, saved: RecordsSlice, leased: list[tuple[bytes, int]]) -> RecordsSlice:
         """Leave out the backup's locks and records of processes, and keys whose lease it lacks."""
@@ -113,12 +114,17 @@ class Switch:
         left = {key: record for key, record in zip(*saved, strict=True) if key not in ended}
         return RecordsSlice([*left], [*left.values()])
 
-    def _present_if_same(self, key: bytes, saved: bytes, written: bytes) -> bytes:
+    def _with_unchanged(self, keys: Sequence[bytes], written: list[bytes]) -> list[bytes]:
         """A key that does not change keeps its record, because clients may hold its revision."""
-        present = self._present.records.get(key)
-        if present is None or (present != saved and _content(present) != _content(saved)):
-            return written
-        return present if _has_ttl(self._present, key) == _has_ttl(self._new, key) else written
+        present, new = self._present, self._new
+        chosen = earlier_if_same(map(present.records.get, keys), written)
+        interval = keys[0], keys[-1] + b"\0"
+        if all(one.leases.records.first_between(*interval) is None for one in (present, new)):
+            return chosen
+        return [
+            record if _has_ttl(present, key) == _has_ttl(new, key) else changed
+            for key, record, changed in zip(keys, chosen, written, strict=True)
+        ]
 
     def _end_unused(self, keys: Sequence[bytes]) -> Steps[None]:
         """Drop the times to live of keys that were left out."""
@@ -155,10 +161,6 @@ def _in_steps(saved: RecordsSlice) -> Iterator[RecordsSlice]:
     for start in range(0, len(saved.keys), KEYS_PER_STEP):
         end = start + KEYS_PER_STEP
         yield RecordsSlice(saved.keys[start:end], saved.records[start:end])
-
-
-def _content(record: bytes) -> tuple[int, bytes]:
-    return lease_of(record), record[head_bytes(record) :]
 
 
 def _has_ttl(store: KeyValueStore, key: bytes) -> bool:
