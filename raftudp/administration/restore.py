@@ -4,7 +4,7 @@ in `restore_steps`. After a failure it says in which state the cluster is.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, suppress
 from typing import Final, NamedTuple, TypeAlias
 
@@ -36,15 +36,20 @@ from raftudp.diagnosis import advice, commands
 from raftudp.diagnosis.environment import places_of
 from raftudp.diagnosis.finding import Case
 from raftudp.diagnosis.level_figure import outdated
-from raftudp.diagnosis.restore_report import restore_report
-from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NotDone, StoreFull
-from raftudp.feature_level import RESTORES
+from raftudp.errors import (
+    BackupError,
+    ClientError,
+    LockHeld,
+    LockLost,
+    NotDone,
+    RestoreInProgress,
+    StoreFull,
+)
 from raftudp.limits import SYSTEM_RESERVE_BYTES
 from raftudp.marker.content import Marker
 from raftudp.store.commands import Outcome
 from raftudp.store.restores.commands import BeginRestore, CancelRestore, RestoreBlock
 from raftudp.store.restores.pending import memory_of
-from raftudp.wire.client_messages import DiagnosisAnswer
 
 LOCK: Final = "raftudp-restore"
 """The lock that a restore holds."""
@@ -125,23 +130,25 @@ def restore(
 
 def cancel_restore(client: Client, timeout_s: float) -> bool:
     """Give up a running or interrupted restore. False if there is none. Raises ClientError."""
-    client.holder(LOCK, timeout=timeout_s)  # only a working cluster can say that there is none
-    level = client.feature_level().level
-    if level is not None and level < RESTORES:
-        return False  # the command would raise the level for good
+    if not _is_pending(client, timeout_s):
+        return False  # the command would raise the feature level for good
     cancelled = RestoreRequests(client).execute(CancelRestore(), timeout=timeout_s)
     return cancelled.outcome is Outcome.DONE
 
 
-def _diagnoses(servers: Servers, client: Client) -> Mapping[str, DiagnosisAnswer]:
-    """By the names of the servers that answer."""
-    answers = client.ask_diagnosis([address for _, address in servers])
-    return {name: answers[address] for name, address in servers if address in answers}
+def _is_pending(client: Client, timeout_s: float) -> bool:
+    """Tries a write that changes nothing. What servers report may be a second old."""
+    try:
+        client.transact({LOCK: None}, delete=[LOCK], timeout=timeout_s)
+    except RestoreInProgress:
+        return True
+    return False
 
 
 def _require_able_servers(backup: Backup, servers: Servers, client: Client) -> None:
     """Raises BackupError if a server is too old, or has too little room. Each may become leader."""
-    answers, facts = _diagnoses(servers, client), backup.facts
+    told, facts = client.ask_diagnosis([address for _, address in servers]), backup.facts
+    answers = {name: told[address] for name, address in servers if address in told}
     if old := Names(outdated(answers)):
         raise BackupError(
             f"No key was restored: {old} {old:runs|run} an earlier version of raftudp. Upgrade all"
@@ -279,12 +286,11 @@ class _Run:
             raise self._failure(f"The restore of {self._backup} failed: {error}") from None
 
     def _look_for_interrupted(self) -> None:
-        reports = map(restore_report, _diagnoses(self._site.servers, self._client).values())
-        if (report := next(filter(None, reports), None)) is not None:
-            self._is_resumed = True
+        self._is_resumed = _is_pending(self._client, self._settings.timeout_s)
+        if self._is_resumed:
             self._settings.progress(
-                f"The restore of {report.file} was interrupted. {report.effect} until a restore"
-                " is finished, or cancelled with --cancel."
+                "An earlier restore was interrupted. The cluster refuses writes until a restore is"
+                " finished, or cancelled with --cancel."
             )
 
     def _failure(self, text: str) -> BackupError:

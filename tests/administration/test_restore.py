@@ -19,7 +19,6 @@ from raftudp.client.results import Administered, Fetched, Reported, RestoreResul
 from raftudp.common.login_record import LoginRecord, encode_logins
 from raftudp.compat.levels import ONE_REVISION
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, SnapshotHead
-from raftudp.diagnosis.restore_report import RestoreReport
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.encoding.snapshots import SnapshotDecoder, SnapshotEncoder
 from raftudp.errors import (
@@ -163,12 +162,12 @@ class Target:
     def report_backup(self, *_: object, timeout: float) -> None:
         self.reported_backups += 1
 
+    def transact(self, *_: object, **__: object) -> None:
+        if self.state.restore is not None:
+            raise RestoreInProgress("a restore is running")
+
     def ask_diagnosis(self, servers: Iterable[str]) -> Mapping[str, object]:
-        figures = dict(self.figures)
-        if (pending := self.state.restore) is not None:
-            report = RestoreReport("backup", 0, is_interrupted=True, is_closed=pending.is_closed)
-            figures |= report.figures()
-        return {"host:1": SimpleNamespace(figures=[Figure(*one) for one in figures.items()])}
+        return {"host:1": SimpleNamespace(figures=[Figure(*one) for one in self.figures.items()])}
 
     def ask_for_block(self, *_: object, timeout: float) -> None:
         """Like a replica that gives one block at a time."""

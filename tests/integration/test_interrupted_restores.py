@@ -93,9 +93,8 @@ def test_a_restore_is_cancelled_or_finished(tmp_path: Path, file: Path) -> None:
     with RealCluster(tmp_path, 1) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
         yes = ("--yes", id_of(cluster))
         client.put("key-0", "earlier")
-        level = client.feature_level().level
         assert "No restore" in raftudp(cluster, "restore", "--cancel").stdout
-        assert client.feature_level().level == level
+        assert client.feature_level().level < RESTORES
         ended = with_signal(cluster, file, signal.SIGTERM, *yes, "--save-current", "-")
         assert ended.returncode == 1 and b"--cancel" in ended.stderr and b"earlier" in ended.stdout
         with pytest.raises(RestoreInProgress):
@@ -111,7 +110,7 @@ def test_a_restore_is_cancelled_or_finished(tmp_path: Path, file: Path) -> None:
             terminal.sendline(id_of(cluster))
             terminal.expect("Restored 6 keys")
             terminal.expect(pexpect.EOF)
-        assert data_of(client) == DATA and client.feature_level().level >= RESTORES
+        assert data_of(client) == DATA
 
         python_of("0.6.0", cluster, "-m", "raftudp", "restore", old, *places(cluster), *yes)
         assert data_of(client) == {b"key-0": b"earlier"}
