@@ -79,7 +79,10 @@ def failure_of(machine: ReplicatedState, request: Watch, search: Search) -> Foun
     is_new = request.is_new and search.place.after == index_after(request, revisions)
     after = revisions.continued(place.after)
     if (is_new and after + 1 < revisions.compacted) or after < revisions.floor:
-        return Found(EventsAnswer(0, Failure.COMPACTED, revisions.compacted, place, ()))
+        first = revisions.compacted
+        if first == revisions.floor + 1 == machine.history.begins_after + revisions.offset:
+            first += 1  # callers resume here, and the switch of a restore has no events
+        return Found(EventsAnswer(0, Failure.COMPACTED, first, place, ()))
     return None
 
 
