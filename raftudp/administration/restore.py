@@ -57,6 +57,8 @@ OWN_LOCK_TTL_S: Final = 4.0
 """Short, because the next run waits so long for a command that was killed."""
 LOCK_WAIT_S: Final = 1.5 * LOCK_TTL_S
 """Longer than a killed restore of any version keeps the lock."""
+BEGIN_TIMEOUT_S: Final = 10.0
+"""How long to wait for silent members, without which the feature level can't be raised."""
 _ID_BYTES: Final = 7
 _FINISH: Final = "To finish the restore, run the same command again."
 _STATES: Final = {
@@ -343,7 +345,8 @@ class _Run:
     def _begin(self, begin: BeginRestore) -> Outcome:
         self._lock.hold()
         try:
-            return self._requests.execute(begin, timeout=self._settings.timeout_s).outcome
+            timeout_s = min(self._settings.timeout_s, BEGIN_TIMEOUT_S)
+            return self._requests.execute(begin, timeout=timeout_s).outcome
         except NotDone as error:
             if not begin.machine or isinstance(error, StoreFull):
                 raise
