@@ -54,6 +54,7 @@ _SLICE_LEASES: Final = 2_048
 _ROW_BYTES: Final = 350
 """The memory of a row that waits for the index, without its key."""
 _SCHEMA: Final = f"""
+    PRAGMA page_size = {16 * KIB};
     PRAGMA journal_mode = OFF;
     PRAGMA cache_size = -{ETCD_INDEX_CACHE_BYTES // KIB};
     CREATE TABLE keys (
