@@ -31,6 +31,7 @@ from raftudp.limits import (
     REVISION_BYTES,
     RIGHTS_PREFIXES,
     SMALL_WORK,
+    SYSTEM_PREFIX,
 )
 from raftudp.replica import range_requests
 from raftudp.replica.alarms import NOW, Alarm
@@ -46,8 +47,9 @@ from raftudp.replica.restore_refusals import refuses_read
 from raftudp.replica.turns import Turns
 from raftudp.replica.unapplied import UnappliedCommands
 from raftudp.replica.write_requests import RENEWALS_RESERVE, SLOW_US
+from raftudp.store.keys.intervals import ABOVE_ALL_KEYS
 from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, NUMBERS_AT
-from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.keys.shared_leases import FIND_WORK, lease_name
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import (
     BYTES_PER_KEY,
@@ -86,6 +88,8 @@ ReadItem: TypeAlias = (
     GetRequest | RangePages | Ask | LifetimeRequest | Backup | KeyspaceRead | Renewal
 )
 """What is answered from the store at a read index. Of a backup, this is its start."""
+_BOUND_BYTES: Final = 256
+"""The beginning of a key is a lower bound too, and it fits into one datagram."""
 GET_WORK: Final = 2
 """To answer a read of one key, without its bytes."""
 SMALL_VALUE_BYTES: Final = 32 * KIB
@@ -459,14 +463,23 @@ class Reads:
         elif isinstance(one, RangePages | KeyspaceRead | Ask):
             return self._add_turn(origin, one, self._read(origin, one, now_us), now_us)
         elif isinstance(one, LifetimeRequest):
-            self.served += 1
-            left_us = self._lease_expiry.left_us(one.key, now_us)
-            if left_us is None:
-                left_us = self._keyspace.left_us(one.key, now_us)
-            self._responses.add(origin, LifetimeAnswer(one.request, left_us))
+            return self._tell_lifetime(origin, one, now_us)
         else:
             assert_never(one)
         return COMMAND_WORK
+
+    def _tell_lifetime(self, origin: Origin, one: LifetimeRequest, now_us: int) -> int:
+        """Returns the work."""
+        self.served += 1
+        if (left_us := self._lease_expiry.left_us(one.key, now_us)) is not None:
+            self._responses.add(origin, LifetimeAnswer(one.request, left_us))
+            return COMMAND_WORK
+        # The names of the system's keys are hidden from applications.
+        end = SYSTEM_PREFIX if one.key < SYSTEM_PREFIX else ABOVE_ALL_KEYS
+        following = self._state_machine.store.leases.records.first_between(one.key, end) or end
+        left_us = self._keyspace.left_us(one.key, now_us)
+        self._responses.add(origin, LifetimeAnswer(one.request, left_us, following[:_BOUND_BYTES]))
+        return COMMAND_WORK + FIND_WORK
 
     def _add_turn(self, origin: Origin, one: ReadItem, steps: Steps[int], now_us: int) -> int:
         """A repeated read joins its earlier copy. That one has had a read index too."""

@@ -312,7 +312,7 @@ ANSWERS: dict[int, Row[wire.Answer]] = {
         entries=array_of(record(wire.LogEntry, kind=_word), LOG_ENTRIES_MAXIMUM),
         events=array_of(_past_event, EVENTS_MAXIMUM),
     ),
-    57: row(wire.LifetimeAnswer, left_us=or_none(integer)),
+    57: row(wire.LifetimeAnswer, left_us=or_none(integer), no_ttl_before=key),
     58: row(wire.LockTurn),
     86: row(
         wire.RangePage,

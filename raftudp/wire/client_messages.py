@@ -212,6 +212,8 @@ class LifetimeAnswer(NamedTuple):
     request: int
     left_us: int | None
     """None if the key is absent or stays."""
+    no_ttl_before: bytes = b""
+    """No key from the asked one up to this one, which is excluded, has its own time to live."""
 
 
 class AskAnswer(NamedTuple):

@@ -513,7 +513,7 @@ answers = st.one_of(
     st.builds(w.DigestAnswer, integers, integers, st.booleans(), st.binary(max_size=32), integers),
     st.builds(w.Called, identifiers, integers, integers, statuses, values),
     st.builds(w.AskAnswer, integers, integers, statuses, values),
-    st.builds(w.LifetimeAnswer, integers, st.none() | integers),
+    st.builds(w.LifetimeAnswer, integers, st.none() | integers, keys),
     st.builds(w.RequestRefused, tuples_of(integers), reasons, hints, st.none() | hints),
     st.builds(
         w.StatusAnswer,
