@@ -31,7 +31,7 @@ from raftudp.limits import (
 )
 from raftudp.store.keys.records import LONG_HEAD_BYTES, are_valid
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
-from raftudp.store.machines.slices import MachineSlice
+from raftudp.store.machine_slice import MachineSlice
 from raftudp.store.restores.commands import (
     BeginRestore,
     CancelRestore,

@@ -31,7 +31,7 @@ from raftudp.limits import (
 from raftudp.replica.snapshot_saving import SnapshotFiles, SnapshotStream
 from raftudp.store.keys.range_reads import SEEK_WORK
 from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.restores.sharing import shared
+from raftudp.store.shared_slices import shared
 from raftudp.store.slices import Slice, slice_work
 from raftudp.store.state_machine import FrozenState, ReplicatedState
 from raftudp.store.work import work_of
@@ -171,7 +171,7 @@ class OutgoingSnapshots:
         block, encoded = self._blocks[place], self._encoded
         if isinstance(block, bytes):
             return block
-        encoded[place] = encoded.pop(place, None) or encode_slice(block)
+        encoded[place] = encoded.pop(place, b"") or encode_slice(block)
         if len(encoded) > ENCODED_SLICES_KEPT:
             del encoded[next(iter(encoded))]
         return encoded[place]

@@ -12,7 +12,7 @@ from typing import NamedTuple, TypeAlias
 
 from raftudp.store.keys.revisions import Revisions
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
-from raftudp.store.machines.slices import MachineSlice
+from raftudp.store.machine_slice import MachineSlice
 from raftudp.store.restores.commands import BeginRestore, RestoreBlock
 
 __all__ = [

@@ -41,6 +41,7 @@ from raftudp.store.commands import (
     decoding_work,
     level_of,
 )
+from raftudp.store.during_restore import is_executed
 from raftudp.store.keys.commands import PlainPut, is_keyspace_operation
 from raftudp.store.keys.executor import KeyspaceExecutor
 from raftudp.store.keys.history import ChangeHistory, HistoryLimits
@@ -60,7 +61,7 @@ from raftudp.store.restores.commands import (
     SwitchRestore,
 )
 from raftudp.store.restores.dropped import DroppedData
-from raftudp.store.restores.kept_keys import has_data, is_executed
+from raftudp.store.restores.kept_keys import has_data
 from raftudp.store.restores.pending import PendingRestore
 from raftudp.store.restores.switch import Switch
 from raftudp.store.sessions import Sessions

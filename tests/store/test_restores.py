@@ -26,8 +26,8 @@ from raftudp.store.keys import commands as k
 from raftudp.store.keys.records import KeyValue, key_value_of, record_of
 from raftudp.store.keys.revisions import ETCD_LEAD
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.machine_slice import MachineSlice
 from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner
-from raftudp.store.machines.slices import MachineSlice
 from raftudp.store.restores.commands import (
     BeginRestore,
     CancelRestore,

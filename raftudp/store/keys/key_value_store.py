@@ -262,12 +262,12 @@ class KeyValueStore:
         self.leases.release()
         self.shared_leases.times.release()
 
-    def load(self, loaded: RecordsSlice) -> None:
+    def load(self, loaded: RecordsSlice, *, may_have_leases: bool = True) -> None:
         """Append loaded keys. They must follow all keys that are already stored."""
         self.records.append(loaded.keys, loaded.records)
         if long_count := count_long(loaded.records):
             self.long_heads_bytes += (LONG_HEAD_BYTES - REVISION_BYTES) * long_count
-            for key, lease in leased_keys(*loaded):
+            for key, lease in leased_keys(*loaded) if may_have_leases else ():
                 self.shared_leases.attach(lease, key)
 
     def adopt(self, key: bytes, record: bytes) -> None:

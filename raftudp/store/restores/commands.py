@@ -4,7 +4,7 @@ from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
-from raftudp.store.machines.slices import MachineSlice
+from raftudp.store.machine_slice import MachineSlice
 
 DataSlice: TypeAlias = MachineSlice | RecordsSlice | LeasesSlice | SharedLeasesSlice
 """The slices of a backup that are restored."""

@@ -1,4 +1,4 @@
-"""Which keys a restore leaves alone, and which writes go on while it is pending.
+"""Which keys a restore leaves alone.
 
 Commands depend on these rules, so a change here changes what a log means.
 """
@@ -15,27 +15,14 @@ from raftudp.limits import (
     LOGIN_RECORD_PREFIX,
     PROCESS_RECORD_PREFIXES,
     RESERVED_PREFIX,
-    TOKEN_RECORD_PREFIX,
 )
-from raftudp.store import commands
-from raftudp.store.keys import commands as keyspace
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.visibility import USER_KEYS, View
-from raftudp.store.restores.commands import RESTORE_OPERATIONS, Source
+from raftudp.store.restores.commands import Source
 
 OPEN_PREFIXES: Final = (LOCK_PREFIX, ACCESS_PREFIX, *PROCESS_RECORD_PREFIXES)
 """These keys are not data. They can be written during a restore, and the switch keeps them."""
 _DATA_KEYS: Final = View(*OPEN_PREFIXES)
-_ALWAYS_EXECUTED: Final = frozenset(
-    {
-        *RESTORE_OPERATIONS,
-        *commands.OF_LEADERS,
-        commands.OpenSession,
-        commands.RenewLease,
-        keyspace.KeepLease,
-        keyspace.Compact,
-    }
-)
 
 
 def is_kept(key: bytes, source: Source, *, has_ttl: bool) -> bool:
@@ -54,25 +41,3 @@ def merged_access(key: bytes, present: bytes, saved: bytes) -> bytes:
     if not key.startswith(LOGIN_RECORD_PREFIX):
         return present
     return encode_logins(decode_logins(present).merged(decode_logins(saved)))
-
-
-def is_executed(operation: commands.Operation, *, is_closed: bool) -> bool:
-    """Whether a command is executed during a restore. `is_closed`: data can't be read either."""
-    match operation:
-        case commands.Delete(key) | commands.Put(key, b""):  # these also revoke a token
-            return key.startswith((*OPEN_PREFIXES, TOKEN_RECORD_PREFIX))
-        case (
-            commands.Put(key)
-            | commands.CompareAndSet(key)
-            | commands.PutLeased(key)
-            | keyspace.PlainPut(key)
-            | keyspace.DeletePrefix(key)
-        ):
-            return key.startswith(OPEN_PREFIXES)
-        case commands.Transaction(expected, puts, deletes):
-            named = [key for key, _ in (*puts, *(expected if is_closed else ()))]
-            return all(key.startswith(OPEN_PREFIXES) for key in (*named, *deletes))
-        case keyspace.Txn():
-            return not (is_closed or operation.may_write)
-        case _:
-            return type(operation) in _ALWAYS_EXECUTED

@@ -9,7 +9,7 @@ from raftudp.limits import KEY_MEMORY_BYTES
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.records import highest_revision, page_bytes
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
-from raftudp.store.machines.slices import MachineSlice
+from raftudp.store.machine_slice import MachineSlice
 from raftudp.store.restores.commands import BeginRestore, DataSlice, RestoreBlock
 from raftudp.store.work import PASSED_PER_KEY, Steps
 

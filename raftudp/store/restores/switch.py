@@ -98,7 +98,7 @@ class Switch:
         written = restamped(records, self._index, revision)
         if self._source is Source.SAME_CLUSTER and keys:
             written = self._with_unchanged(keys, written)
-        self._new.load(RecordsSlice(keys, written))
+        self._new.load(RecordsSlice(keys, written), may_have_leases=bool(leased))
         return work_of(SEEK_WORK + len(saved.keys) + 2 * len(leased), sum(map(len, records)))
 
     def _without_ended(self, saved: RecordsSlice, leased: list[tuple[bytes, int]]) -> RecordsSlice:

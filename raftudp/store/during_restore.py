@@ -1,0 +1,46 @@
+"""Which commands go on while a restore is pending. A change here changes what a log means."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.limits import (
+    TOKEN_RECORD_PREFIX,
+)
+from raftudp.store import commands
+from raftudp.store.keys import commands as keyspace
+from raftudp.store.restores.commands import RESTORE_OPERATIONS
+from raftudp.store.restores.kept_keys import OPEN_PREFIXES
+
+_ALWAYS_EXECUTED: Final = frozenset(
+    {
+        *RESTORE_OPERATIONS,
+        *commands.OF_LEADERS,
+        commands.OpenSession,
+        commands.RenewLease,
+        keyspace.KeepLease,
+        keyspace.Compact,
+    }
+)
+
+
+def is_executed(operation: commands.Operation, *, is_closed: bool) -> bool:
+    """Whether a command is executed during a restore. `is_closed`: data can't be read either."""
+    match operation:
+        case commands.Delete(key) | commands.Put(key, b""):  # these also revoke a token
+            return key.startswith((*OPEN_PREFIXES, TOKEN_RECORD_PREFIX))
+        case (
+            commands.Put(key)
+            | commands.CompareAndSet(key)
+            | commands.PutLeased(key)
+            | keyspace.PlainPut(key)
+            | keyspace.DeletePrefix(key)
+        ):
+            return key.startswith(OPEN_PREFIXES)
+        case commands.Transaction(expected, puts, deletes):
+            named = [key for key, _ in (*puts, *(expected if is_closed else ()))]
+            return all(key.startswith(OPEN_PREFIXES) for key in (*named, *deletes))
+        case keyspace.Txn():
+            return not (is_closed or operation.may_write)
+        case _:
+            return type(operation) in _ALWAYS_EXECUTED
