@@ -233,7 +233,7 @@ def test_export_and_import_treat_leases_as_times_to_live(client: Client, shell: 
 
 def test_a_new_cluster_has_the_floor(shell: Shell) -> None:
     """So it can go back. At the newest level, `level raise` asks nothing."""
-    assert shell.json("level")["level"] == FLOOR
+    wait_until(lambda: shell.json("level")["level"] == FLOOR)
     shell("level raise --yes")
     wait_until(lambda: shell.json("level")["level"] != FLOOR)
     assert shell.json("level")["level"] == shell.json("level raise")["level"] == LEVEL_SUPPORTED
