@@ -1,21 +1,18 @@
 """Simulated users of etcd's API. They run the real `Keyspace`, and leave a check for each answer.
 
-They write only keys that begin with `e` or `g`, and read those of all other clients too. Their
-coroutines are run by the simulator's events, without asyncio.
+They write only keys that begin with `e` or `g`, and read those of all other clients too.
 """
 
 from __future__ import annotations
 
-import types
-from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from math import inf
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Final, TypeAlias, TypeVar
 
 from raftudp.client import keys as api
 from raftudp.client.keys.calls import renewed_in_log
-from raftudp.client.requests import Operation
 from raftudp.client.results import Changes, Executed, LevelAtLeast, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
@@ -24,7 +21,8 @@ from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.checks.rising_revisions import Told
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller, enlarged
+from raftudp.simulation.clients import CallerEnvironment, enlarged
+from raftudp.simulation.coroutine_caller import TIMEOUT_S, CoroutineCaller
 from raftudp.simulation.keyspace_model import Execution, Items, KeyspaceModel, select
 from raftudp.store.keys.commands import AdvanceRevision, DeletePrefix, KeepLease, Range, Step
 
@@ -62,20 +60,15 @@ class Observations:
             raise self.stale_renewals[0]
 
 
-@types.coroutine
-def _suspend() -> Generator[None, Any, Any]:
-    return (yield)
-
-
 def _require(is_right: bool, *what: object) -> None:  # like `assert`
     if not is_right:
         raise Violation("keyspace", " ".join(map(str, what)))
 
 
-class KeyspaceUser(SimulatedCaller):
+class KeyspaceUser(CoroutineCaller):
     """A client process that makes one call at a time."""
 
-    _timeout_s = TIMEOUT_US / 1_000_000
+    _timeout_s = TIMEOUT_S
 
     def __init__(
         self, name: str, environment: CallerEnvironment, checks: Checks, seen: Observations
@@ -84,7 +77,7 @@ class KeyspaceUser(SimulatedCaller):
         self._checks = checks
         self._seen = seen
         self._space = api.Keyspace(self._result_of, self._timeout_s, lambda: self.cluster)
-        self._is_finishing = self.has_finished = False
+        self._is_finishing = False
         self._answered_by: list[Cluster | None] = []
         """The epochs that have answered the requests of the current call."""
         self._request_id = ""
@@ -93,43 +86,17 @@ class KeyspaceUser(SimulatedCaller):
         self._lease = 0
         self._granted: tuple[int, Cluster | None] = (0, None)
         """The latest lease that is known to have existed, and where."""
-        self._program: Coroutine[None, Any, None] = self._run()
-        self._schedule.after(0, self._resume, None)
 
     def finish(self) -> None:
         """Make no more calls."""
         self._is_finishing = True
 
-    def end(self) -> None:
-        """The run is over."""
-        self._program.close()
-
-    # ---- what `Keyspace` needs
-
-    @property
-    def cluster(self) -> Cluster | None:
-        """As of a client."""
-        return self._session.roster.cluster
-
-    async def _result_of(self, operation: Operation, timeout_s: float) -> Value | ClientError:
-        now_us = self._schedule.now_us
-        self._session.submit(operation, now_us, now_us + int(timeout_s * 1_000_000))
-        self._settle()
-        result: Value | ClientError = await _suspend()
-        return result
-
-    def _complete(self, _: int, value: Value | ClientError, cluster: Cluster | None) -> None:
+    def _complete(self, handle: int, value: Value | ClientError, cluster: Cluster | None) -> None:
         if not isinstance(value, LevelAtLeast):  # no replica has answered that
             self._answered_by.append(cluster)
         if isinstance(value, Executed):
             self._request_id = value.request_id
-        self._schedule.after(0, self._resume, value)
-
-    def _resume(self, value: object) -> None:
-        try:
-            self._program.send(value)
-        except StopIteration:
-            self.has_finished = True
+        super()._complete(handle, value, cluster)
 
     # ---- calls
 
@@ -140,8 +107,7 @@ class KeyspaceUser(SimulatedCaller):
                 self._start_process()  # a session stays with its cluster
             with suppress(ClientError):
                 await self._act()
-            self._schedule.after(self._random.randrange(PAUSE_US), self._resume, None)
-            await _suspend()
+            await self._sleep(self._random.randrange(PAUSE_US))
 
     async def _act(self) -> None:
         if self._seen.may_advance and self._random.random() < 0.02:
@@ -345,8 +311,7 @@ class LateLeaseKeeper(KeyspaceUser):
         await self._grant(1)
         while self._lease and not self._is_finishing:
             early_us = self._random.randrange(self._random.choice((4_000, 40_000)))
-            self._schedule.after(1_000_000 + SHARED_MARGIN_US - early_us, self._resume, None)
-            await _suspend()
+            await self._sleep(1_000_000 + SHARED_MARGIN_US - early_us)
             await self._renew(1)
 
 
