@@ -331,6 +331,16 @@ def _print_report(report: Report, settings: Settings, real_s: float, as_json: bo
         ("snapshots installed", f"{total.snapshots:,}"),
         ("recoveries", f"{total.recoveries:,}, which lost {total.commits_lost:,} writes"),
         (
+            "restores",
+            f"{total.restores_of_same_cluster:,} from the same cluster,"
+            f" {total.restores_of_other_cluster:,} from another, {total.restores_of_etcd:,} from etcd",
+        ),
+        ("into empty clusters", f"{total.restores_into_empty:,} of the restores"),
+        (
+            "pending restores",
+            f"{total.restores_resumed:,} resumed, {total.restores_cancelled:,} cancelled",
+        ),
+        (
             "large entries",
             f"{total.large_entries:,}, and {total.command_parts:,} parts of commands",
         ),

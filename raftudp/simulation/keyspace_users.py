@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from math import inf
 from typing import Final, TypeAlias, TypeVar
 
 from raftudp.client import keys as api
@@ -24,6 +23,7 @@ from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import CallerEnvironment, enlarged
 from raftudp.simulation.coroutine_caller import TIMEOUT_S, CoroutineCaller
 from raftudp.simulation.keyspace_model import Execution, Items, KeyspaceModel, select
+from raftudp.simulation.witness import Model
 from raftudp.store.keys.commands import AdvanceRevision, DeletePrefix, KeepLease, Range, Step
 
 KEYS: Final = tuple(b"e%d" % number for number in range(6))
@@ -46,16 +46,20 @@ class Observations:
     """The highest revision, by the ID of the cluster."""
     checks: list[tuple[Cluster, _Check]] = field(default_factory=list)
     may_advance: bool = False
-    """Whether a user may still advance the revisions, as `restore --replace` does."""
+    """Whether a user may still advance the revisions, as the restore of the previous release does."""
     told: list[Told] = field(default_factory=list)
     """For the comparison with the revisions of all other clients."""
     stale_renewals: list[Violation] = field(default_factory=list)
     """They are raised last, so that a run also shows whether a lease has ended early."""
+    reads: list[tuple[Cluster, int, int, object]] = field(default_factory=list)
+    """The results with data, each with how much was committed before and after it."""
 
-    def check(self, models: Mapping[Cluster, KeyspaceModel]) -> None:
+    def check(self, models: Mapping[Cluster, Model]) -> None:
         """Raise Violation unless the committed logs explain all answers."""
         for cluster, check in self.checks:
-            check(models[cluster])
+            check(models[cluster].keyspace)
+        for cluster, before, after, result in self.reads:
+            models[cluster].restores.check_open(before, after, result)
         if self.stale_renewals:
             raise self.stale_renewals[0]
 
@@ -147,6 +151,7 @@ class KeyspaceUser(CoroutineCaller):
         before, after = began.committed if began.cluster == cluster else 0, len(record.committed)
         self._seen.checks.append((cluster, lambda model: check(model, result, before, after)))
         if not isinstance(result, api.LeaseInfo):
+            self._seen.reads.append((cluster, before, after, result))
             times = (invoked_us, self._schedule.now_us)
             is_change = isinstance(result, api.StepResult)  # only a put is made alone
             self._seen.told.append(Told(revision, is_change, *times, result))
@@ -274,9 +279,9 @@ class KeyspaceUser(CoroutineCaller):
             if self._checks.clock_jumped_us < sent_us:
                 at_end.append(self._checks.moment())
 
-        def check(model: KeyspaceModel, *_: object) -> None:
+        def check(model: KeyspaceModel, _result: object, _before: int, after: int) -> None:
             for moment in at_end:
-                if moment.cluster == cluster and model.expiries.get(lease, inf) <= moment.committed:
+                if moment.cluster == cluster and model.has_expired(lease, after, moment.committed):
                     text = f"ended within {ttl_s} s of its renewal at {sent_us} µs"
                     raise Violation("lease", f"the lease of {self.name} {text}")
 
@@ -288,7 +293,7 @@ class KeyspaceUser(CoroutineCaller):
 
 def _check_of_end(lease: int) -> _Check:
     def check(model: KeyspaceModel) -> None:
-        if lease not in model.expiries:
+        if lease not in model.expiries and lease not in model.replaced_leases:
             raise Violation("lease", f"the lease {lease} was not found, but has not ended")
 
     return check
@@ -345,6 +350,9 @@ def _check_of(key_range: tuple[bytes, bytes], after: int, batch: Changes) -> _Ch
             for item, is_deletion, revision, previous in made
             for key, value, created, _, version, lease in select({item.key: item}, *key_range)
         )
+        switches = {one.index for one in model.switches}
+        is_of_restore = any(model.at_revision(change[2]).since in switches for change in wanted)
+        _require(not is_of_restore, "a watch after", after, "has passed a restore:", batch)
         _require(batch.changes == wanted, "a watch after", after, "got", batch, "and not", wanted)
 
     return check

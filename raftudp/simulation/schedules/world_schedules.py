@@ -133,7 +133,7 @@ class ScriptedWorld(World):
         return self
 
     def __exit__(self, *_exception: object) -> None:
-        self.administrators.end_all()
+        self.end_all()
 
     @property
     def leader(self) -> Process:
