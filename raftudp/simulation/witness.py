@@ -156,7 +156,7 @@ class Model:
     def _execute(
         self,
         index: int,
-        operation: WriteOperation | KeyspaceWrite | RestoreOperation,
+        operation: WriteOperation | KeyspaceWrite,
         request_id: str,
     ) -> None:
         if isinstance(operation, RESTORE_OPERATIONS):
@@ -184,6 +184,7 @@ class Model:
         self._latest_token = max(self._latest_token, switched.command.latest_token)
 
     def _run(self, index: int, operation: WriteOperation) -> Outcome:
+        assert not isinstance(operation, RESTORE_OPERATIONS)
         if isinstance(operation, Call | RestoreMachine):
             return Outcome.ANSWERED
         if isinstance(operation, PutLeased | RenewLease):
@@ -416,7 +417,7 @@ def check_watch(model: Model, watched: Watched) -> None:
     expected = sorted(
         (key, value, revision) for key, (revision, value) in contents.items() if value is not None
     )
-    restored = {
+    restored: dict[object, tuple[bytes, bytes | None, int]] = {
         (key, value, model.restored_revisions.get((key, index))): (key, value, index)
         for key, value, index in expected
     }

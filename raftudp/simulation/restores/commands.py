@@ -64,7 +64,7 @@ class SimulatedCommand(CoroutineCaller):
         self._checks = checks
         self.steps = 0
         """There is one before each request, and one while the request is on its way."""
-        self.at_step: dict[int, Callable[[], object]] = {}
+        self.at_step: dict[int, Callable[[], None]] = {}
         """What happens at these steps."""
         self.sent: list[Sent] = []
         self.fetched: list[SimulatedFile] = []
@@ -192,6 +192,7 @@ class RestoreCommand(SimulatedCommand):
         super().__init__(name, environment, checks)
         self.file, self.options = file, options
         self.restore_id = 1 + self._random.getrandbits(62)
+        self.has_succeeded = False
         self.saved: SimulatedFile | None = None
         """The earlier data, which the administrator keeps."""
         self.before_expiry: Moment | None = None
@@ -208,6 +209,7 @@ class RestoreCommand(SimulatedCommand):
         await self._hold_lock()
         with suppress(ClientError):
             await self._do_steps()
+            self.has_succeeded = True
         await self._before_request()
         if release := self._lock.release(self._schedule.now_us, self.cluster):
             await self._call(release)

@@ -88,7 +88,7 @@ def empty_backup(random: Random) -> SimulatedFile:
 
 
 def _facts(random: Random) -> BackupFacts:
-    cluster, revision = Cluster(random.randbytes(16), FIRST_EPOCH), random.randint(*_REVISIONS)
+    cluster, revision = Cluster(random.randbytes(16), FIRST_EPOCH, bytes(16)), random.randint(*_REVISIONS)
     return BackupFacts("", "", cluster, revision, 1, 0, 0, revision=revision)
 
 
