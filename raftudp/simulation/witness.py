@@ -58,7 +58,7 @@ from raftudp.store.keys.commands import (
     KeyspaceWrite,
     is_keyspace_operation,
 )
-from raftudp.store.restores.commands import RESTORE_OPERATIONS, RestoreOperation
+from raftudp.store.restores.commands import RESTORE_OPERATIONS
 
 ABSENT = (0, None)
 
@@ -267,7 +267,7 @@ class Model:
         made = [
             (key, value, revision)
             for key, changes in self.changes.items()
-            if key.startswith(prefix) and not key.startswith(b"raftudp/system/")
+            if key.startswith(prefix)
             for revision, value in changes
             if after < revision <= up_to
         ]

@@ -66,7 +66,7 @@ def _shortened(one: Slice) -> Iterator[Slice]:
 
 def etcd_snapshot(random: Random) -> SimulatedFile:
     """A snapshot of etcd, as its reader gives it."""
-    facts = _facts(random)._replace(etcd=EtcdFacts(True, 0, (), 1, 0, 0, False, (), (), 3, (), ""))
+    facts = _facts(random)._replace(etcd=EtcdFacts(True, (), 1, 0, 0, False, (), (), 3, (), ""))
     return _invented(f"{ETCD_NAME}-{facts.revision}", facts, {}, random)
 
 
@@ -88,7 +88,10 @@ def empty_backup(random: Random) -> SimulatedFile:
 
 
 def _facts(random: Random) -> BackupFacts:
-    cluster, revision = Cluster(random.randbytes(16), FIRST_EPOCH, bytes(16)), random.randint(*_REVISIONS)
+    cluster, revision = (
+        Cluster(random.randbytes(16), FIRST_EPOCH, bytes(16)),
+        random.randint(*_REVISIONS),
+    )
     return BackupFacts("", "", cluster, revision, 1, 0, 0, revision=revision)
 
 
