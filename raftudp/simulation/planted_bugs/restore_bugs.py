@@ -10,7 +10,7 @@ from raftudp.administration.restore_blocks import blocks_of
 from raftudp.administration.restore_steps import RestoreSteps, SavePresent
 from raftudp.limits import ACCESS_PREFIX, LOCK_PREFIX
 from raftudp.replica import read_requests
-from raftudp.replica.lease_expiry import LeaseExpiry, SharedLeaseExpiry
+from raftudp.replica.lease_expiry import LeaseExpiry
 from raftudp.simulation.planted_bugs.planting import (
     STUCK,
     Patch,
@@ -43,12 +43,14 @@ _new_switch = Switch.__init__
 _refuses = ReplicatedState.refuses
 _restore_slices = ReplicatedState._restore_slices
 _successor = KeyValueStore.successor
-_wait_us = SharedLeaseExpiry._wait_us
+_wait_us = LeaseExpiry._wait_us
 
 # ---- a pending restore
 
 
-@bug("write-during-restore", ["lost write", *WRONG_DATA], script=schedules.cancelled_restore)
+@bug(
+    "write-during-restore", ["lost write", "watch", *WRONG_DATA], script=schedules.cancelled_restore
+)
 @replaces(ReplicatedState, "refuses")
 def _refuse_nothing(*_: object) -> bool:
     """Writes are acknowledged after the present data was saved."""
@@ -215,7 +217,7 @@ def _always_written(self: Switch, key: bytes, saved: bytes, written: bytes) -> b
 def _with_earlier_history(self: KeyValueStore, index: int) -> KeyValueStore:
     """A watch goes on as if no key had changed, so its mirror keeps the earlier data."""
     new = _successor(self, index)
-    new.history.begins_after = self.history.begins_after
+    new.history.changes.begins_after = self.history.begins_after
     return new
 
 
@@ -226,9 +228,9 @@ def _keep_timers(_: object) -> None:
 
 
 @bug("restored-lease-ends-early", ["lease"], script=EACH_KIND)
-@replaces(SharedLeaseExpiry, "_wait_us")
-def _without_time(self: SharedLeaseExpiry, lease: Lease) -> int:
-    """A restored lease does not get its whole time, so its owner can't renew it."""
+@replaces(LeaseExpiry, "_wait_us")
+def _without_time(self: LeaseExpiry, lease: Lease) -> int:
+    """A restored key does not get its whole time to live, so its owner can't renew it."""
     return 0 if lease.renewed_at == self._state_machine.switched_at else _wait_us(self, lease)
 
 

@@ -46,7 +46,7 @@ class RestoreWorld(ScriptedWorld):
             self.run_s(1)
 
     def _draw_faults(self, random: Random) -> DrawnFaults:
-        drawn, short = super()._draw_faults(random), Compaction(16, 20_000)
+        drawn, short = super()._draw_faults(random), Compaction(4, 20_000)
         return drawn._replace(disks=1.0, compaction=short, return_us=100_000, wants_search=True)
 
     def wait_for_commands(self) -> None:
@@ -104,7 +104,7 @@ def restore_of_each_kind(seed: int) -> None:
     with RestoreWorld(seed) as world:
         for source in Source:
             world.restore(world.restores.file_from(source))
-            world.run_s(2)
+            world.run_s(1)
         world.finish()
 
 
@@ -142,7 +142,8 @@ def overtaken_restore(seed: int) -> None:
 def cancelled_restore(seed: int) -> None:
     """A command stands still, and continues after an administrator has cancelled its restore."""
     with RestoreWorld(seed) as world:
-        world.begin(Source.ETCD).pause(MILLION)
+        world.begin(Source.ETCD).pause(2 * MILLION)
+        world.run_s(1)
         world.restores.run(CancelCommand)
         world.wait_for_commands()
         world.finish()
