@@ -46,7 +46,7 @@ class Observations:
     """The highest revision, by the ID of the cluster."""
     checks: list[tuple[Cluster, _Check]] = field(default_factory=list)
     may_advance: bool = False
-    """Whether a user may still advance the revisions, as the restore of the previous release does."""
+    """Whether a user may still advance the revisions, as the previous release's restore does."""
     told: list[Told] = field(default_factory=list)
     """For the comparison with the revisions of all other clients."""
     stale_renewals: list[Violation] = field(default_factory=list)

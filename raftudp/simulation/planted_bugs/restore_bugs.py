@@ -206,8 +206,8 @@ def _as_in_backup(records: Sequence[bytes], index: int, revision: int | None) ->
 
 
 @bug("unchanged-key-gets-new-revision", WRONG_DATA, script=EACH_KIND)
-@replaces(Switch, "_present_if_same")
-def _always_written(self: Switch, key: bytes, saved: bytes, written: bytes) -> bytes:
+@replaces(Switch, "_with_unchanged")
+def _always_written(self: Switch, keys: Sequence[bytes], written: list[bytes]) -> list[bytes]:
     """Conditions on keys fail that the restore has not changed."""
     return written
 

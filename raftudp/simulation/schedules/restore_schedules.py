@@ -131,7 +131,7 @@ def restart_of_closed_store(seed: int) -> None:
 
 
 def overtaken_restore(seed: int) -> None:
-    """A command stands still and loses its lock. It continues during the restore of another file."""
+    """A command stands still and loses its lock. It continues while another file is restored."""
     with RestoreWorld(seed) as world:
         world.begin(Source.ETCD).pause(3 * MILLION)
         world.begin(Source.OTHER_CLUSTER).pause(3 * MILLION)
