@@ -22,9 +22,10 @@ KINDS = [name for name in Counts._fields if name.startswith("restores_")]
 def test_random_runs_finish_restores_of_each_kind() -> None:
     """Runs in which every restore fails would pass all checks, and prove nothing."""
     report = Report()
-    for seed in range(200):
-        world = World(Settings(seconds=8, rate=10, is_exhaustive=False), seed)
-        if "restores" in world.drawn_faults.faults and "crowds" not in world.drawn_faults.faults:
+    faults = ("amnesia", "compaction", "disks", "restores")
+    for seed in range(60):
+        world = World(Settings(3, 8, 10, faults, is_exhaustive=False), seed)
+        if "restores" in world.drawn_faults.faults:
             report.add(world.run())
         if all(getattr(report.total, kind) for kind in KINDS):
             return

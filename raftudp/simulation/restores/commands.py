@@ -26,7 +26,7 @@ from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment
 from raftudp.simulation.coroutine_caller import CoroutineCaller, suspend
 from raftudp.simulation.keyspace_users import SECOND_US_MINIMUM
 from raftudp.simulation.restores.files import SimulatedFile
-from raftudp.store.commands import Outcome
+from raftudp.store.commands import Outcome, RenewLease
 from raftudp.store.keys.visibility import RESTORE_LOCK
 from raftudp.store.restores.commands import (
     CancelRestore,
@@ -38,6 +38,7 @@ from raftudp.wire.client_messages import Backup
 
 BLOCK_BYTES: Final = 300
 POLL_US: Final = 10_000
+RENEWAL_US: Final = 400_000
 THINKING_US: Final = 300_000
 """The longest time until the administrator confirms the preview."""
 
@@ -199,6 +200,8 @@ class RestoreCommand(SimulatedCommand):
         """A moment at which no restored time to live can be over."""
         self._restore: restore_steps.RestoreSteps | None = None
         self._lock = self._new_lock()
+        self._renewals: set[int] = set()
+        self._schedule.after(RENEWAL_US, self._renew_meanwhile)
 
     @property
     def stage(self) -> restore_steps.Stage:
@@ -234,6 +237,21 @@ class RestoreCommand(SimulatedCommand):
                 self._lock.receive(result, schedule.now_us, self.cluster)
                 if self._lock.is_held:
                     return
+
+    def _renew_meanwhile(self) -> None:
+        """Keep the lock during a long request, as the thread of a real client does."""
+        if self.has_finished:
+            return
+        now_us = self._schedule.now_us
+        if self._lock.is_held and now_us >= self._paused_until_us:
+            renewal = RenewLease(RESTORE_LOCK, self._lock.value, LEASE_MS_MINIMUM)
+            self._renewals.add(self._session.submit(renewal, now_us, now_us + TIMEOUT_US))
+            self._settle()
+        self._schedule.after(RENEWAL_US, self._renew_meanwhile)
+
+    def _complete(self, handle: int, value: Value | ClientError, cluster: Cluster | None) -> None:
+        if handle not in self._renewals:
+            super()._complete(handle, value, cluster)
 
     async def _do_steps(self) -> None:
         assert self.cluster is not None, "it has given the lock"
