@@ -7,7 +7,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from raftudp.simulation.restores.model import Switched
+from raftudp.simulation.restore_model import Switched
 from raftudp.store.keys import commands
 from raftudp.store.keys.records import KeyValue
 

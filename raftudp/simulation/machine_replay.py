@@ -11,7 +11,7 @@ from raftudp.client.results import Replied
 from raftudp.machines.loading import explained
 from raftudp.simulation.checks.violations import Violation, first_difference
 from raftudp.simulation.clients import Done
-from raftudp.simulation.restores.model import Switched
+from raftudp.simulation.restore_model import Switched
 from raftudp.simulation.tested_machine import TestedMachine
 from raftudp.store.commands import Call, CallAnswer, CallStatus
 from raftudp.store.machines.runner import WRONG_RESULT

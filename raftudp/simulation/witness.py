@@ -32,7 +32,7 @@ from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import Done
 from raftudp.simulation.keyspace_model import KeyspaceModel
 from raftudp.simulation.previous_release import LEVEL_OF_REVISIONS, LEVEL_OF_VERSIONS, level_needed
-from raftudp.simulation.restores.model import RestoreModel, Switched
+from raftudp.simulation.restore_model import RestoreModel, Switched
 from raftudp.simulation.watchers import Watched
 from raftudp.store.commands import (
     Call,

@@ -1,1 +1,1 @@
-"""The fault `restores`: its files, commands, clients, model and checks."""
+"""The fault `restores`: its files, commands, clients and checks."""

@@ -9,9 +9,9 @@ from raftudp.administration.restore_steps import Stage
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.simulation.checks.history import KnownEffect, OperationKind, Recorded
 from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.restore_model import Switched
 from raftudp.simulation.restores.commands import RestoreCommand, Sent, SimulatedCommand
 from raftudp.simulation.restores.files import ETCD_NAME, SimulatedFile
-from raftudp.simulation.restores.model import Switched
 from raftudp.simulation.witness import Model
 from raftudp.store.commands import Outcome
 from raftudp.store.restores.commands import SwitchRestore

@@ -9,10 +9,10 @@ from typing import Final
 from raftudp.administration.backup_file import BackupFacts, EtcdFacts
 from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster
 from raftudp.limits import KEY_MEMORY_BYTES, LEASE_MS_MINIMUM
+from raftudp.simulation.backup_contents import contents_of
 from raftudp.simulation.clients import KEYS, LARGE_VALUE_BYTES, enlarged
 from raftudp.simulation.lockers import LOCK
-from raftudp.simulation.restores.contents import contents_of
-from raftudp.simulation.restores.model import LOGINS, TOKENS, logins_value
+from raftudp.simulation.restore_model import LOGINS, TOKENS, logins_value
 from raftudp.store.keys.records import KeyValue, record_of
 from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice

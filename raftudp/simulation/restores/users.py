@@ -17,8 +17,8 @@ from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import KEYS, CallerEnvironment
 from raftudp.simulation.coroutine_caller import CoroutineCaller
 from raftudp.simulation.keyspace_model import select
+from raftudp.simulation.restore_model import logins_value
 from raftudp.simulation.restores.files import LOGINS_KEY, TOKEN_KEY
-from raftudp.simulation.restores.model import logins_value
 from raftudp.simulation.witness import Model
 from raftudp.store.commands import Delete, Put, PutLeased
 from raftudp.store.keys.commands import Failure, Range

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from operator import itemgetter
 from typing import Final
 
+from raftudp.simulation.backup_contents import Contents, contents_of
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.restores.contents import Contents, contents_of
 from raftudp.store import commands
 from raftudp.store.commands import Outcome
 from raftudp.store.keys import commands as keyspace
