@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from raftudp.store.keys.records import KeyValue, key_value_of
 from raftudp.store.keys.shared_leases import lease_id
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
-from raftudp.store.machines.slices import MachineSlice
+from raftudp.store.machine_slice import MachineSlice
 
 
 @dataclass
