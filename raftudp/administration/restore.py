@@ -58,7 +58,7 @@ OWN_LOCK_TTL_S: Final = 4.0
 LOCK_WAIT_S: Final = 1.5 * LOCK_TTL_S
 """Longer than a killed restore of any version keeps the lock."""
 BEGIN_TIMEOUT_S: Final = 10.0
-"""How long to wait for silent members, without which the feature level can't be raised."""
+"""How long to wait for silent members, without which a user's state machine can't be started."""
 _ID_BYTES: Final = 7
 _FINISH: Final = "To finish the restore, run the same command again."
 _STATES: Final = {

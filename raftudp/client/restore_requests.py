@@ -9,10 +9,13 @@ from itertools import islice
 from typing import Final
 
 from raftudp.client.calls import value_or_raise
-from raftudp.client.results import RestoreResult, Value
+from raftudp.client.requests import Administer
+from raftudp.client.results import Administered, RestoreResult, Value
 from raftudp.client.udp_client import Client
 from raftudp.errors import ClientError
-from raftudp.store.restores.commands import RestoreBlock, RestoreOperation
+from raftudp.feature_level import RESTORES
+from raftudp.store.restores.commands import BeginRestore, RestoreBlock, RestoreOperation
+from raftudp.wire.client_messages import ForceLevel
 
 BLOCKS_AT_A_TIME: Final = 4
 """While one block is sent, others are replicated, written and applied."""
@@ -26,6 +29,8 @@ class RestoreRequests:
 
     def execute(self, command: RestoreOperation, *, timeout: float) -> RestoreResult:
         """Send one command. The first one raises the cluster's feature level."""
+        if isinstance(command, BeginRestore):  # the session would wait for members that are down
+            self._client._call(Administer(None, ForceLevel(RESTORES)), Administered, timeout)
         return self._client._call(command, RestoreResult, timeout)
 
     def send_blocks(

@@ -88,6 +88,8 @@ class LevelRequested(NamedTuple):
 
     token: Hashable
     level: int
+    is_forced: bool = False
+    """Whether silent members don't count."""
 
 
 class MachineRequested(NamedTuple):

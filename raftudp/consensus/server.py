@@ -746,8 +746,8 @@ class Server:
                 elif taken is not None:
                     self._change_membership(taken)
                     state.membership_tokens.append(token)
-            case LevelRequested(token, level):
-                self._raise_level(token, level, now_us)
+            case LevelRequested(token, level, is_forced):
+                self._raise_level(token, level, now_us, is_forced=is_forced)
             case MachineRequested(token, command):
                 self._use_machine(token, command, now_us)
             case LeaveRequested():
@@ -825,13 +825,13 @@ class Server:
         term = state.log.term_at(index)
         self._outputs.proposals.append(Proposal(token, None, index, term))
 
-    def _raise_level(self, token: Hashable, level: int, now_us: int) -> None:
+    def _raise_level(self, token: Hashable, level: int, now_us: int, *, is_forced: bool) -> None:
         """Accept the request if the log has the level. Otherwise raise it, if that is possible. A
         recovery does so before it opens the cluster.
         """
         state = self._state
         refusal, member = self._commands_refusal([b""]), ""
-        find_obstacle = levels.obstacle
+        find_obstacle = levels.obstacle_for_quorum if is_forced else levels.obstacle
         if refusal is Refusal.NOT_OPEN and state.cluster and state.cluster.epoch > FIRST_EPOCH:
             refusal = None if state.transfer is None else Refusal.TRANSFERRING
             find_obstacle = levels.obstacle_before_opening

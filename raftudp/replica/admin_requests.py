@@ -43,6 +43,7 @@ from raftudp.wire.client_messages import (
     ChallengeAnswer,
     ChallengeRequest,
     CreateCluster,
+    ForceLevel,
     ForceSkip,
     LeaderHint,
     OpenCluster,
@@ -174,6 +175,8 @@ class Administration:
                 return [kind(token, name)]
             case SkipCommand(index) | ForceSkip(index):
                 return [SkipRequested(token, index)]
+            case ForceLevel(level):
+                return [LevelRequested(token, level, is_forced=True)]
             case RaiseLevel() | StartMachine():
                 return self._enable(known, admin.action, token)
             case _:

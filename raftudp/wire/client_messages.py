@@ -781,6 +781,12 @@ class RaiseLevel(NamedTuple):
     level: int
 
 
+class ForceLevel(NamedTuple):
+    """Like `RaiseLevel`, but it does not wait for silent members. A restore uses it."""
+
+    level: int
+
+
 class StartMachine(NamedTuple):
     """Let the log use the user's own state machine that the replicas run.
 
@@ -816,6 +822,7 @@ Action: TypeAlias = (
     | StartMachine
     | SkipCommand
     | ForceSkip
+    | ForceLevel
 )
 
 

@@ -87,6 +87,15 @@ def test_nobody_reads_half_a_restore(tmp_path: Path, file: Path) -> None:
             assert data_of(client) == DATA
 
 
+def test_the_first_restore_needs_only_a_majority(tmp_path: Path, file: Path) -> None:
+    """The new leader has never heard the member that is down."""
+    with RealCluster(tmp_path, 3) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
+        cluster.kill(cluster.leader(client))
+        done = raftudp(cluster, "restore", str(file))
+        assert done.returncode == 0, done.stderr
+        assert data_of(client) == DATA
+
+
 def test_a_restore_is_cancelled_or_finished(tmp_path: Path, file: Path) -> None:
     """In a cluster in use. The commands of 0.6.0 work during a restore, and after it."""
     old, saved = tmp_path / "by-0.6.0", ("--save-current", str(tmp_path / "saved"))

@@ -177,7 +177,16 @@ def test_requests_for_the_transport(start: Start) -> None:
     assert cluster.leader.replica.service.refusals["malformed"] == CROWD
 
 
-@row(w.Admin, w.Stop, w.CreateCluster, w.OpenCluster, w.RecoverEpoch, w.RaiseLevel, w.AddMember)
+@row(
+    w.Admin,
+    w.Stop,
+    w.CreateCluster,
+    w.OpenCluster,
+    w.RecoverEpoch,
+    w.RaiseLevel,
+    w.ForceLevel,
+    w.AddMember,
+)
 def test_administration(start: Start) -> None:
     """No action depends on the size of the store."""
     cluster = start(CROWD, size=3)
@@ -187,6 +196,7 @@ def test_administration(start: Start) -> None:
         ): (w.RefusalReason.ALREADY_BOUND),
         w.OpenCluster(CLUSTER): None,
         w.RaiseLevel(LEVEL_SUPPORTED): None,
+        w.ForceLevel(LEVEL_SUPPORTED - 1): None,
         w.AddMember("ss-0"): w.RefusalReason.ALREADY_MEMBER,
         w.Stop(): None,
     }

@@ -303,6 +303,7 @@ actions = st.one_of(
     st.builds(w.RemoveMember, names),
     st.builds(w.AddMember, names),
     st.just(w.StartMachine()),
+    st.builds(w.ForceLevel, st.integers(1, 2**63 - 1)),
     st.builds(w.ForceSkip, st.integers(1, 2**63 - 1)),
     st.builds(w.SkipCommand, st.integers(1, 2**63 - 1)),
 )
