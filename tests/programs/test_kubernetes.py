@@ -55,7 +55,6 @@ def up(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Up]:
 def kubernetes(up: Up, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kubernetes]:
     with any_kubernetes(tmp_path_factory.mktemp("kubernetes")) as kubernetes:
         kubernetes.start(f"http://127.0.0.1:{up.port}", SOONER)
-        raftudp("level", "raise", "--yes")  # a restore can't do that after a member was killed
         yield kubernetes
 
 
