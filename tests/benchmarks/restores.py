@@ -56,7 +56,8 @@ measured in several rounds. Where a cell has two figures, the second one is etcd
   have this figure. After each restore and restart, all keys and values are checked.
 - A restart follows `kill -9` of all servers, and ends with the same read.
 - A catch-up begins with the start of the process. It ends when the replica votes, or when the
-  member of etcd answers that read. The commands that remove and add this member do not count.
+  member of etcd has applied the snapshot. The commands that remove and add this member do
+  not count.
 - Memory is the peak resident memory of one command; that of etcd includes the file that it maps.
 - Elections are the new terms during the task. A restore and a restart need one.
 """
@@ -242,10 +243,16 @@ class Theirs(Etcd):
                 with suppress(AbsentError):
                     run([etcd_program("etcdctl"), f"--endpoints={leader}", "member", *words])
                     break
+        (log := self.directory / "new-member.log").touch()
+        options = ("--initial-cluster-state=existing", "--log-level=info", f"--log-outputs={log}")
         began_s = begin()
-        self.start_member(place, "--initial-cluster-state=existing")
+        self.start_member(place, *options)
+        # It may open for clients only seconds later, which is no part of the catch-up.
+        if not any("applied snapshot" in log.read_text() for _ in until_timeout(POLL_S, TIMEOUT_S)):
+            raise AbsentError("the empty member of etcd did not catch up in time")
+        time_s = time.monotonic() - began_s
         self._read_last(self._clients[place])
-        return Result(time.monotonic() - began_s, self._new_terms())
+        return Result(time_s, self._new_terms())
 
     def _start_all(self) -> None:
         for place in range(len(self._clients)):
