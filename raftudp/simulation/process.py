@@ -491,6 +491,8 @@ class Process:
         if self.state_machine.level < FLOOR and type(request) is not wire.Write:
             if SCOPES.get(type(request)) is Scope.STORE:
                 return False  # only that release's own code can read below the floor
+        if isinstance(request, wire.Admin) and isinstance(request.action, wire.ForceLevel):
+            return False  # a restore sends it if this server was silent when it asked for versions
         if isinstance(request, wire.Admin) and isinstance(request.action, wire.RaiseLevel):
             is_operator = str(received.origin.address[0]).startswith("operator")
             return is_operator or self._drawn.clients_raise_level or self.state.log.level >= FLOOR

@@ -15,7 +15,11 @@ from raftudp.simulation.settings import Settings
 from raftudp.simulation.world import Counts, World
 from raftudp.store.restores.commands import Source
 
-SCHEDULES = {bug.script: None for bug in vars(restore_bugs).values() if isinstance(bug, PlantedBug)}
+SCHEDULES = {
+    bug.script: None
+    for bug in vars(restore_bugs).values()
+    if isinstance(bug, PlantedBug) and bug.script
+}
 KINDS = [name for name in Counts._fields if name.startswith("restores_")]
 
 

@@ -8,10 +8,12 @@ from typing import Any, Final
 from raftudp.administration import restore_steps
 from raftudp.administration.restore_blocks import blocks_of
 from raftudp.administration.restore_steps import RestoreSteps, SavePresent
+from raftudp.consensus import levels
 from raftudp.limits import ACCESS_PREFIX, LOCK_PREFIX
 from raftudp.replica import read_requests
 from raftudp.replica.lease_expiry import LeaseExpiry
 from raftudp.simulation.planted_bugs.planting import (
+    SHORT,
     STUCK,
     Patch,
     PlantedBug,
@@ -44,6 +46,26 @@ _refuses = ReplicatedState.refuses
 _restore_slices = ReplicatedState._restore_slices
 _successor = KeyValueStore.successor
 _wait_us = LeaseExpiry._wait_us
+
+# ---- the feature level
+
+
+@bug("restore-waits-for-all-members", [STUCK], script=schedules.member_down)
+@replaces(levels, "obstacle_for_quorum")
+def _as_for_all(*arguments: Any) -> object:
+    """A cluster with a quorum can't be restored."""
+    return levels.obstacle(*arguments)
+
+
+@bug(
+    "restore-shuts-out-old-member",
+    ["feature level"],
+    settings=SHORT._replace(rate=10, faults=("restores", "updates")),
+)
+@replaces(levels, "obstacle_for_quorum")
+def _no_obstacle(*_: object) -> None:
+    """A restore raises the level although a member is known to run the previous release."""
+
 
 # ---- a pending restore
 

@@ -15,10 +15,11 @@ from raftudp.administration import restore_steps
 from raftudp.administration.backup_file import BackupWriter, OwnBackup
 from raftudp.administration.backup_places import InMemory
 from raftudp.client.locks.lock_progress import LockProgress
-from raftudp.client.requests import Operation, Question
+from raftudp.client.requests import Administer, Operation, Question
 from raftudp.client.results import Fetched, RestoreResult, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import BackupError, ClientError, NotDone, RestoreInProgress
+from raftudp.feature_level import RESTORES
 from raftudp.limits import LEASE_MS_MINIMUM
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.instance_state import Moment
@@ -34,7 +35,7 @@ from raftudp.store.restores.commands import (
     RestoreOperation,
     SwitchRestore,
 )
-from raftudp.wire.client_messages import Backup
+from raftudp.wire.client_messages import Backup, ForceLevel
 
 BLOCK_BYTES: Final = 300
 POLL_US: Final = 10_000
@@ -292,6 +293,7 @@ class RestoreCommand(SimulatedCommand):
                 return await self._execute(step)
             case _:
                 await self._hold_lock()
+                await self._call(Administer(None, ForceLevel(RESTORES)))
                 return await self._execute(step)
         return None
 

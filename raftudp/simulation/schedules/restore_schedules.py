@@ -155,3 +155,12 @@ def missing_block(seed: int) -> None:
         world.restores.restore(world.restores.file_from(Source.ETCD), omits_block=True)
         world.wait_for_commands()
         world.finish()
+
+
+def member_down(seed: int) -> None:
+    """The first restore of a cluster runs while a follower stands still."""
+    with RestoreWorld(seed, is_in_use=False) as world:
+        next(one for one in world.pods.running() if one is not world.leader).pause()
+        world.run_s(2)
+        world.restore(world.restores.file_from(Source.ETCD))
+        world.finish()
