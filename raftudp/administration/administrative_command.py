@@ -37,7 +37,14 @@ the ID of the cluster; else it raises.
 """
 
 
-class Replicas(Protocol):
+class Opener(Protocol):
+    """The last request of a creation or a recovery."""
+
+    def open_cluster(self, cluster: Cluster, *, timeout: float) -> Administered:
+        """Make the leader serve clients."""
+
+
+class Replicas(Opener, Protocol):
     """The requests that creation and recovery send; `Client` implements them."""
 
     def ask_status(
@@ -55,9 +62,6 @@ class Replicas(Protocol):
 
     def raise_to_floor(self, *, timeout: float) -> Administered:
         """Make the leader raise the log's feature level to the floor."""
-
-    def open_cluster(self, cluster: Cluster, *, timeout: float) -> Administered:
-        """Make the leader serve clients."""
 
 
 def say_nothing(_line: str) -> None:
@@ -92,6 +96,8 @@ class CommandSettings(NamedTuple):
     sleep: Callable[[float], None] = time.sleep
     show_work: Callable[[str, float | None], None] = show_nothing
     """Called with what takes long now, and the share of it that is done, if that is known."""
+    opener: Opener | None = None
+    """Opens the cluster, if that is not done in the usual way."""
 
 
 DEFAULT_SETTINGS: Final = CommandSettings()
@@ -120,6 +126,7 @@ class AdministrativeCommand:
             self._places = self._places._replace(prompt=settings.prompt, programs=programs)
         self._site = Site(self._expected, self._places)
         self._replicas = replicas
+        self._opener = settings.opener or replicas
         self._settings = settings
         self._deadline_s = settings.clock() + settings.timeout_s
         self._gone = frozenset(gone)
@@ -226,7 +233,7 @@ class AdministrativeCommand:
         while True:
             remaining_s = max(ASK_TIMEOUT_S, self._deadline_s - self._settings.clock())
             try:
-                self._replicas.open_cluster(cluster, timeout=remaining_s)
+                self._opener.open_cluster(cluster, timeout=remaining_s)
             except ClientError as error:
                 may_be_open = may_be_open or isinstance(error, OutcomeUnknown)
                 if not self._pause():
@@ -239,7 +246,7 @@ class AdministrativeCommand:
         """Open a cluster again that was opened before. Returns why it can't be reached, if so."""
         timeout_s = min(OPEN_AGAIN_TIMEOUT_S, self._settings.timeout_s)
         try:
-            self._replicas.open_cluster(cluster, timeout=timeout_s)
+            self._opener.open_cluster(cluster, timeout=timeout_s)
         except ClientError as error:
             return error
         return None

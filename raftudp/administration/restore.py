@@ -118,7 +118,8 @@ def restore(
                     settings.progress(warning)
             settings.show_work("asking the servers", None)
             _require_able_servers(backup, expected, client)
-            created = create(expected, marker, client, settings)
+            closed = settings._replace(opener=RestoreRequests(client))
+            created = create(expected, marker, client, closed)
             if not created.is_new:
                 _ClusterCheck(expected, marker, client, settings).require(created.cluster)
         except KeyboardInterrupt:
@@ -267,13 +268,15 @@ class _Run:
         self._requests = RestoreRequests(client)
         self._lock = _RestoreLock(client, settings)
         self._is_resumed = False
+        if created.is_new:
+            self._steps.stage = Stage.CLOSED
 
     def run(self) -> None:
         """Raises BackupError, or the error of a refused confirmation."""
         try:
             with closing(self._lock):
                 self._lock.hold()
-                if not self._created.is_new:  # a new cluster must not be open for long
+                if not self._created.is_new:
                     self._look_for_interrupted()
                 if not self._do_steps():
                     self._settings.progress(

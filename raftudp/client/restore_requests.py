@@ -12,10 +12,11 @@ from raftudp.client.calls import value_or_raise
 from raftudp.client.requests import Administer
 from raftudp.client.results import Administered, RestoreResult, Value
 from raftudp.client.udp_client import Client
+from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
 from raftudp.feature_level import RESTORES
 from raftudp.store.restores.commands import BeginRestore, RestoreBlock, RestoreOperation
-from raftudp.wire.client_messages import ForceLevel
+from raftudp.wire.client_messages import ForceLevel, OpenForRestore
 
 BLOCKS_AT_A_TIME: Final = 4
 """While one block is sent, others are replicated, written and applied."""
@@ -26,6 +27,10 @@ class RestoreRequests:
 
     def __init__(self, client: Client) -> None:
         self._client = client
+
+    def open_cluster(self, cluster: Cluster, *, timeout: float) -> Administered:
+        """Open a new cluster so that it refuses reads and writes until a restore has ended."""
+        return self._client._call(Administer(None, OpenForRestore(cluster)), Administered, timeout)
 
     def execute(self, command: RestoreOperation, *, timeout: float) -> RestoreResult:
         """Send one command. The first one raises the cluster's feature level."""

@@ -725,8 +725,8 @@ class Server:
     ) -> None:
         state = self._state
         match event:
-            case OpenRequested(token):
-                self._open(token)
+            case OpenRequested():
+                self._open(event, now_us)
             case CreateRequested():
                 self._create(event, now_us)
             case TransferRequested(token, target):
@@ -809,8 +809,9 @@ class Server:
         else:
             reading.accept(state, token)
 
-    def _open(self, token: Hashable) -> None:
+    def _open(self, request: OpenRequested, now_us: int) -> None:
         state = self._state
+        token, first_command, level = request
         if state.role is not Role.LEADER:
             self._answer(token, Refusal.EMPTY if state.role is Role.EMPTY else Refusal.NOT_LEADER)
             return
@@ -820,6 +821,14 @@ class Server:
         assert state.cluster is not None
         index = state.log.opening(state.cluster)
         if index is None:
+            if state.log.level < level:
+                if obstacle := levels.obstacle_for_quorum(state, level, now_us):
+                    refusal, member = obstacle
+                    self._outputs.proposals.append(Proposal(token, refusal, member=member))
+                    return
+                replication.append(state, [Entry(state.current_term, EntryKind.LEVEL, level)])
+            if first_command:
+                replication.append_commands(state, [first_command])
             entry = Entry(state.current_term, EntryKind.OPEN, state.cluster)
             index = replication.append(state, [entry])
         term = state.log.term_at(index)

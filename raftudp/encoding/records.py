@@ -100,7 +100,7 @@ from raftudp.store.commands import (
     UseMachine,
 )
 from raftudp.store.keys import commands as keyspace
-from raftudp.store.restores.commands import RESTORE_OPERATIONS
+from raftudp.store.restores.commands import RESTORE_OPERATIONS, BeginRestore
 
 _OPEN_SESSION, _PUT, _DELETE, _COMPARE_AND_SET, _TRANSACTION = range(5)
 _PUT_LEASED, _RENEW_LEASE, _EXPIRE_LEASE = range(5, 8)
@@ -137,6 +137,8 @@ _OPERATION_CODES: dict[type[Operation], int] = {
     **{kind: code for code, kind in (_KEYSPACE_KINDS | _RESTORE_KINDS).items()},
 }
 _OPERATION_TYPES: Final = {code: kind for kind, code in _OPERATION_CODES.items()}
+_BEGIN_RESTORE: Final = _OPERATION_CODES[BeginRestore]
+"""It has a session, unless a leader appends it."""
 _WITHOUT_SESSION = frozenset(_OPERATION_CODES[kind] for kind in (OpenSession, *OF_LEADERS))
 _COMMAND_HEAD: Final = struct.Struct(f">{IDENTIFIER_BYTES}sqqqBH")
 _COMMAND_HEAD_BYTES: Final = _COMMAND_HEAD.size
@@ -223,7 +225,7 @@ def decode_command(data: bytes) -> Command:
         opened_at < 0
         or sequence < 0
         or first_incomplete < 0
-        or (code in _WITHOUT_SESSION) != (sequence == 0)
+        or ((code in _WITHOUT_SESSION) != (sequence == 0) and code != _BEGIN_RESTORE)
         or key_bytes > KEY_BYTES_MAXIMUM
         or key_end > len(data)
     ):

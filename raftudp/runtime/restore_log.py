@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import logging
+from typing import Final
 
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.judgement import pending_restore
 from raftudp.diagnosis.restore_report import RestoreReport
 from raftudp.runtime.telemetry import Telemetry
+from raftudp.store.restores.commands import PLACEHOLDER
 from raftudp.store.state_machine import ReplicatedState
+
+PLACEHOLDER_UPDATES: Final = 25
+"""About 5 s. A command that has created the cluster can take its lock only after that creation."""
 
 
 def report_of(state: ReplicatedState) -> RestoreReport | None:
@@ -29,10 +34,16 @@ class RestoreLog:
         """Where the restore began, and whether it was interrupted."""
         self._switched_at: int | None = None
         self._floor = 0
+        self._placeholder_updates = 0
 
     def update(self, state: ReplicatedState) -> None:
         """Call this only while the replica is ready. Before, it replays restores of the past."""
         restore, floor = state.restore, state.store.revisions.floor
+        if restore is not None and restore.begin == PLACEHOLDER:
+            self._placeholder_updates += 1
+            if self._placeholder_updates <= PLACEHOLDER_UPDATES:
+                self._switched_at = state.switched_at
+                return
         pending = None if restore is None else (restore.begun_at, state.is_restore_interrupted)
         has_ended = self._pending is not None and pending is None
         has_switched = self._switched_at is not None and state.switched_at > self._switched_at

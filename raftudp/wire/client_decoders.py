@@ -183,6 +183,7 @@ ACTIONS: dict[int, Row[wire.Action]] = {
     10: row(wire.SkipCommand, skipped=in_range(1)),
     11: row(wire.ForceSkip, skipped=in_range(1)),
     12: row(wire.ForceLevel, level=in_range(1)),
+    13: row(wire.OpenForRestore, cluster=cluster_from),
 }
 
 _IN_BOTH_DIRECTIONS: dict[int, Row[wire.Part | wire.PartsArrived]] = {

@@ -751,6 +751,14 @@ class OpenCluster(NamedTuple):
     cluster: Cluster
 
 
+class OpenForRestore(NamedTuple):
+    """Like `OpenCluster`, but an empty cluster opens with a pending restore, so that no client
+    sees an empty store. It changes nothing in a cluster that is open.
+    """
+
+    cluster: Cluster
+
+
 class RecoverEpoch(NamedTuple):
     """Start a new recovery epoch with this replica as the only member.
 
@@ -823,6 +831,7 @@ Action: TypeAlias = (
     | SkipCommand
     | ForceSkip
     | ForceLevel
+    | OpenForRestore
 )
 
 

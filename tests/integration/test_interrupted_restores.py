@@ -31,6 +31,12 @@ from tests.integration.test_backups import INTERRUPTED
 pytestmark = pytest.mark.timeout(300)
 DATA = {b"key-%d" % number: b"%d" % number * 600_000 for number in range(6)}
 """Each key is a block."""
+DIES_AFTER_CREATION = """
+import os, runpy
+from raftudp.administration import restore
+restore._Run.run = lambda _: os._exit(9)
+runpy.run_module("raftudp", run_name="__main__")
+"""
 
 
 @pytest.fixture
@@ -46,10 +52,17 @@ def file(tmp_path: Path) -> Path:
 
 
 def with_signal(
-    cluster: RealCluster, file: Path, number: int, *words: str, process: int = 0
+    cluster: RealCluster,
+    file: Path,
+    number: int,
+    *words: str,
+    process: int = 0,
+    dies_early: bool = False,
 ) -> subprocess.CompletedProcess[bytes]:
     """Restore from a pipe. In the middle, the command or another process gets the signal."""
     program = [sys.executable, "-c", INTERRUPTED, str(process), str(number)]
+    if dies_early:
+        program[2:] = [DIES_AFTER_CREATION]
     return subprocess.run(
         [*program, "restore", "-", *places(cluster), *words],
         input=file.read_bytes(),
@@ -126,11 +139,16 @@ def test_a_restore_is_cancelled_or_finished(tmp_path: Path, file: Path) -> None:
 
 
 def test_a_restore_replaces_a_lost_cluster(tmp_path: Path, file: Path) -> None:
-    """The same command finishes it, although the marker file names the new cluster by then."""
+    """The new cluster never serves an empty store. The same command finishes the restore, although
+    the marker file names the new cluster by then.
+    """
     with RealCluster(tmp_path, 1) as cluster:
         words = ("--after-total-loss", id_of(cluster), "--yes", id_of(cluster))
         cluster.kill("ss-0")
         cluster.start("ss-0")
+        assert with_signal(cluster, file, 0, *words, dies_early=True).returncode == 9
+        with cluster.client(timeout=TIMEOUT_S) as client, pytest.raises(RestoreInProgress):
+            client.get("key-0")
         ended = with_signal(cluster, file, signal.SIGTERM, *words)
         assert b"refuses reads and writes" in ended.stderr
         assert raftudp(cluster, "restore", str(file), *words).returncode == 0

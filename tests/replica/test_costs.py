@@ -182,6 +182,7 @@ def test_requests_for_the_transport(start: Start) -> None:
     w.Stop,
     w.CreateCluster,
     w.OpenCluster,
+    w.OpenForRestore,
     w.RecoverEpoch,
     w.RaiseLevel,
     w.ForceLevel,
@@ -195,6 +196,7 @@ def test_administration(start: Start) -> None:
             CLUSTER._replace(cluster_id=b"another cluster!"), cluster.cluster.membership
         ): (w.RefusalReason.ALREADY_BOUND),
         w.OpenCluster(CLUSTER): None,
+        w.OpenForRestore(CLUSTER): None,
         w.RaiseLevel(LEVEL_SUPPORTED): None,
         w.ForceLevel(LEVEL_SUPPORTED - 1): None,
         w.AddMember("ss-0"): w.RefusalReason.ALREADY_MEMBER,

@@ -12,7 +12,7 @@ from raftudp.feature_level import RESTORES
 from raftudp.limits import LOCK_PREFIX, TOKEN_RECORD_PREFIX
 from raftudp.replica.compaction import Compaction
 from raftudp.replica.received import UnversionedOrigin
-from raftudp.runtime.restore_log import RestoreLog
+from raftudp.runtime.restore_log import PLACEHOLDER_UPDATES, RestoreLog
 from raftudp.runtime.telemetry import Telemetry
 from raftudp.store.commands import Delete, Outcome, Put, PutLeased
 from raftudp.store.keys import commands as k
@@ -30,7 +30,14 @@ from raftudp.store.restores.commands import (
 )
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import decode_answer, encode_answer
-from tests.replica.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node, only
+from tests.replica.in_memory_cluster import (
+    CLUSTER,
+    ELECTION_US,
+    InMemoryClient,
+    InMemoryCluster,
+    Node,
+    only,
+)
 
 RESTORING = w.RefusalReason.RESTORING
 BLOCK = RestoreBlock(
@@ -201,6 +208,32 @@ def test_each_step_is_logged_once(client: InMemoryClient, leader: Node) -> None:
     events = [line["event"].removeprefix("restore_") for line in lines]
     assert events == ["began", "finished", "began", "interrupted", "cancelled"]
     assert "--cancel" in lines[3]["what_to_do"]
+
+
+def test_a_cluster_that_opens_for_a_restore_never_looks_empty() -> None:
+    """Not for stale reads before the opening either. The log gives the command time to begin."""
+    new = InMemoryCluster(3).create_cluster(is_open=False)
+    client = InMemoryClient(new)
+    for action in (w.OpenForRestore(CLUSTER), w.OpenCluster(CLUSTER)):
+        for node in new.nodes.values():
+            client.ask(node, get(b"a", stale=True), w.RequestRefused)
+        client.command(new.leader(), action)
+        new.run(ELECTION_US)
+        assert client.ask(new.leader(), get(b"a"), w.RequestRefused).reason is RESTORING
+    with capture_logs() as lines:
+        log = RestoreLog(Telemetry("ss-0"), NO_SITE)
+        for _ in range(PLACEHOLDER_UPDATES + 1):
+            assert not lines
+            log.update(new.leader().replica.state_machine)
+    assert [line["event"] for line in lines] == ["restore_interrupted"]
+
+
+def test_opening_for_a_restore_leaves_an_open_cluster_alone(
+    client: InMemoryClient, leader: Node
+) -> None:
+    """Each `restore` sends it, also before the confirmation."""
+    client.command(leader, w.OpenForRestore(CLUSTER))
+    assert client.result(Put(b"a", b"")).outcome is Outcome.DONE
 
 
 def test_any_name_of_a_file_fits_into_a_diagnosis() -> None:

@@ -299,6 +299,7 @@ actions = st.one_of(
     st.builds(w.Transfer, st.just("") | names),
     st.builds(w.CreateCluster, clusters, memberships),
     st.builds(w.OpenCluster, clusters),
+    st.builds(w.OpenForRestore, clusters),
     st.builds(w.RecoverEpoch, clusters),
     st.builds(w.RemoveMember, names),
     st.builds(w.AddMember, names),

@@ -43,6 +43,10 @@ class BeginRestore(NamedTuple):
     machine_version: int = 0
 
 
+PLACEHOLDER: Final = BeginRestore(1, "a backup", Source.OTHER_CLUSTER, 0, 0, expects_empty=True)
+"""A leader appends this before it opens a cluster for a restore. The real Begin replaces it."""
+
+
 class RestoreBlock(NamedTuple):
     """Add slices of the backup, as the file has them. Blocks may arrive in any order.
 
