@@ -19,6 +19,7 @@ from raftudp.administration.backup_places import (
     temporary_directory,
 )
 from raftudp.administration.comparison import Comparison
+from raftudp.common.standard_streams import surviving_lost_output
 from raftudp.diagnosis.advice import SAVED_OTHER_CLUSTER
 from raftudp.errors import BackupError, RestoreInProgress
 from raftudp.limits import BACKUP_BLOCK_BYTES
@@ -121,7 +122,8 @@ class PresentData:
     @contextmanager
     def _saving(self) -> Iterator[None]:
         try:
-            yield
+            with surviving_lost_output():
+                yield
         except OSError as error:
             raise BackupError(
                 f"The present data can't be saved: {self._place} can't be written"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import signal
 import subprocess
 import sys
@@ -136,6 +137,27 @@ def test_a_restore_is_cancelled_or_finished(tmp_path: Path, file: Path) -> None:
 
         python_of("0.6.0", cluster, "-m", "raftudp", "restore", old, *places(cluster), *yes)
         assert data_of(client) == {b"key-0": b"earlier"}
+
+
+def test_a_lost_standard_output_cancels_the_restore(tmp_path: Path, file: Path) -> None:
+    """The present data can't be saved, so the cluster must not stay read-only."""
+    with RealCluster(tmp_path, 1) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
+        client.put("key-0", "earlier")
+        words = (*places(cluster), "--yes", id_of(cluster), "--save-current", "-")
+        reader, writer = os.pipe()
+        os.close(reader)
+        with os.fdopen(writer, "wb") as broken:
+            ended = subprocess.run(
+                [sys.executable, "-m", "raftudp", "restore", str(file), *words],
+                stdout=broken,
+                stderr=subprocess.PIPE,
+                cwd=ROOT,
+                env=clean_environment(),
+                timeout=4 * COMMAND_TIMEOUT_S,
+                check=False,
+            )
+        client.put("key-1", "later")
+        assert ended.returncode == 1 and b"can't be saved: standard output" in ended.stderr
 
 
 def test_a_restore_replaces_a_lost_cluster(tmp_path: Path, file: Path) -> None:
