@@ -51,6 +51,7 @@ RESTORE_INTERRUPTED = Case(
     commands.restore,
     is_urgent=True,
 )
+RESTORE_OVER_DATA_INTERRUPTED = RESTORE_INTERRUPTED._replace(command=commands.restore_over_data)
 CANCEL_RESTORE = Case("", "", "", "To give it up, and {result}", commands.cancel_restore)
 STORE_FULL = Case(
     "store-full",
@@ -389,7 +390,9 @@ DATA_ELSEWHERE = Case(
 TOTAL_LOSS = Case(
     "total-loss",
     "Total loss: all servers are empty, but a cluster existed.",
-    "{check}" + _ALSO_LATER + " If no server has data, the data of {cluster} is lost.",
+    "{check}" + _ALSO_LATER + " If no server has data, the data of {cluster} is lost."
+    " If you have a backup, write `{restore}` in place of `init` in the command, so that clients"
+    " never see an empty store.",
     "To create a new, empty cluster in its place",
     commands.replace,
     is_urgent=True,

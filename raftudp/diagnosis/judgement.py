@@ -12,7 +12,14 @@ from raftudp.common.sizes import size_text
 from raftudp.consensus.vocabulary import FIRST_EPOCH, ServerId
 from raftudp.diagnosis import advice, plans, versions
 from raftudp.diagnosis.certificate_reports import CertificateReport
-from raftudp.diagnosis.commands import UNKNOWN_ADDRESS, UNKNOWN_NAME, Prompt, Site, start_command
+from raftudp.diagnosis.commands import (
+    UNKNOWN_ADDRESS,
+    UNKNOWN_NAME,
+    Prompt,
+    Site,
+    restore_for_init,
+    start_command,
+)
 from raftudp.diagnosis.evidence import (
     UNHEARD_US,
     Evidence,
@@ -349,7 +356,8 @@ def pending_restore(report: RestoreReport, site: Site) -> Finding:
         return advice.RESTORE_RUNNING.found(it=report)
     result = "serve an empty store" if report.is_closed else "keep the earlier data"
     cancel = advice.CANCEL_RESTORE.found(site, result=result)
-    return advice.RESTORE_INTERRUPTED.found(site, it=report)._replace(footnote=str(cancel))
+    case = advice.RESTORE_INTERRUPTED if report.is_closed else advice.RESTORE_OVER_DATA_INTERRUPTED
+    return case.found(site, it=report)._replace(footnote=str(cancel))
 
 
 def _full_store(evidence: Evidence, leader: str) -> Finding | None:
@@ -475,7 +483,9 @@ def _total_loss(site: Site, marker: MarkerContent | None, used: bytes | None = N
         return advice.DATA_UNLISTED.found(everyone, unlisted)
     case = advice.TOTAL_LOSS_HERE if site.places.prompt is Prompt.SHELL_OF_UP else advice.TOTAL_LOSS
     cluster_id = used if marker is None else marker.cluster.cluster_id
-    return case.found(site, cluster_id=cluster_id, check=advice.other_directory_note(site.places))
+    check = advice.other_directory_note(site.places)
+    restore = restore_for_init(site.places, cluster_id)
+    return case.found(site, cluster_id=cluster_id, check=check, restore=restore)
 
 
 # -- servers that do not answer -------------------------------------------------------------------
