@@ -276,7 +276,9 @@ class _Run:
         try:
             with closing(self._lock):
                 self._lock.hold()
-                if not self._created.is_new:
+                if self._created.is_new:  # some servers may have started after the first check
+                    _require_able_servers(self._backup, self._site.servers, self._client)
+                else:
                     self._look_for_interrupted()
                 if not self._do_steps():
                     self._settings.progress(
@@ -359,8 +361,6 @@ class _Run:
             ) from None
 
     def _send(self, blocks: Iterator[RestoreBlock]) -> Outcome:
-        if self._created.is_new:  # some servers may have started only after the first check
-            _require_able_servers(self._backup, self._site.servers, self._client)
         settings, sent_bytes = self._settings, 0
         all_bytes = max(1, self._backup.facts.memory_bytes)
         settings.show_work("restoring", 0.0)
