@@ -196,7 +196,7 @@ def test_administration(start: Start) -> None:
             CLUSTER._replace(cluster_id=b"another cluster!"), cluster.cluster.membership
         ): (w.RefusalReason.ALREADY_BOUND),
         w.OpenCluster(CLUSTER): None,
-        w.OpenForRestore(CLUSTER): None,
+        w.OpenForRestore(CLUSTER._replace(epoch=9)): w.RefusalReason.ALREADY_BOUND,
         w.RaiseLevel(LEVEL_SUPPORTED): None,
         w.ForceLevel(LEVEL_SUPPORTED - 1): None,
         w.AddMember("ss-0"): w.RefusalReason.ALREADY_MEMBER,
