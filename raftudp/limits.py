@@ -147,6 +147,10 @@ RESTORE_NAME_BYTES_MAXIMUM = 256
 """The name of the file that is being restored."""
 RESTORE_BLOCK_RECORDS_MAXIMUM = 8_192
 """The keys and leases in one block of a restore. A replica decodes a block in one step."""
+RESTORE_REVOKED_BYTES_MAXIMUM = 1 * MIB
+"""The keys of the tokens that are revoked during one restore: about 30,000. They are one record of
+a snapshot.
+"""
 RESTORE_BLOCK_SLICES_MAXIMUM = 256
 
 # The data directory.

@@ -13,8 +13,8 @@ The kinds come in this order:
     5  leases     the latest fencing token, an array of the keys that have a time to live, and an
                   array with the index of the latest renewal and the time to live of each
     8  shared     an array of the IDs of shared leases in 8 bytes each, and an array as in 5
-    10 restore    if one is pending: the array of its BeginRestore, the index of that, and whether
-                  the store is closed; from feature level 7 on
+    10 restore    if one is pending: the array of its BeginRestore, the index of that, whether the
+                  store is closed, and the keys of revoked tokens; from feature level 7 on
     11 block      the fields of one of its blocks (`encoding.restores`), in the order of the log
     9  revisions  an array with `Revisions.numbers`, and the index of the current revision; exactly
                   once
@@ -273,10 +273,15 @@ class SnapshotDecoder:
 
     def _restore_from(self, kind: int, fields: tuple[object, ...], index: int) -> Slice:
         if kind == _RESTORE:
-            described, begun_at, is_closed = array(fields, 3)
+            described, begun_at, is_closed, revoked = array(fields, 4)
             begin = restores.begin_from(described)
             self._restore_id = begin.restore_id
-            return RestoreSlice(begin, integer(begun_at, index, minimum=1), boolean(is_closed))
+            return RestoreSlice(
+                begin,
+                integer(begun_at, index, minimum=1),
+                boolean(is_closed),
+                each(key_from, revoked, SNAPSHOT_RECORD_BYTES_MAXIMUM),
+            )
         block = restores.block_from(fields)
         if block.restore_id != self._restore_id or block.number in self._block_numbers:
             raise DecodeError("a block is of no pending restore, or is there twice")

@@ -37,6 +37,6 @@ def refuses_read(state: ReplicatedState, read: object) -> bool:
         case wire.LeaseRequest(lease=lease) | wire.LeaseCheck(lease=lease):
             return store.shared_leases.get(lease) is None
         case Renewal(names=names):
-            return all(store.shared_leases.get(lease_id(name)) is None for name in names)
+            return any(store.shared_leases.get(lease_id(name)) is None for name in names)
         case _:
             return True

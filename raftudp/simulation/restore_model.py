@@ -43,6 +43,8 @@ class Switched:
     earlier_timed: frozenset[bytes]
     """Those of them that had a time to live of their own."""
     was_closed: bool
+    revoked: frozenset[bytes]
+    """The tokens that were deleted during the restore."""
 
     def keeps(self, key: bytes) -> bool:
         """Whether an earlier key outlasts the restore."""
@@ -65,6 +67,8 @@ class Switched:
         for key, saved in self.contents.keys.items():
             if key.startswith(RESERVED) and key in self.contents.timed:
                 continue  # its process belongs to the past
+            if key in self.revoked:
+                continue
             if self.keeps(key):
                 if key.startswith(LOGINS):
                     changes |= _with_sign_outs(self.earlier[key], saved, revision)
@@ -108,6 +112,7 @@ class RestoreModel:
         self._keys, self._timed, self._switch = keys, timed, switch
         self._pending: BeginRestore | None = None
         self._blocks: dict[int, RestoreBlock] = {}
+        self._revoked: frozenset[bytes] = frozenset()
         self._closings = [(0, False)]
         """Whether reads are refused, with the log index from which that holds. They alternate."""
         self.has_machine = False
@@ -120,13 +125,14 @@ class RestoreModel:
         return self._closings[-1][1]
 
     def refuses(self, operation: commands.Operation) -> bool:
-        """Whether a client's command has no effect, because a restore is pending."""
+        """Whether a pending restore refuses the next command of the log. Notes revoked tokens."""
         if self._pending is None:
             return False
         match operation:
-            case commands.RenewLease() | keyspace.KeepLease():
+            case commands.RenewLease() | keyspace.KeepLease() if not self._is_closed:
                 return False
             case commands.Delete(key) if key.startswith(TOKENS):
+                self._revoked |= {key}
                 return False
             case keyspace.Txn():
                 return self._is_closed or _has_write(operation)
@@ -157,9 +163,12 @@ class RestoreModel:
             contents = contents_of(one for number in numbers for one in self._blocks[number].slices)
             earlier = dict(self._keys), frozenset(key for key in self._keys if key in self._timed)
             self.switches.append(
-                Switched(index, begin, operation, contents, *earlier, self._is_closed)
+                Switched(
+                    index, begin, operation, contents, *earlier, self._is_closed, self._revoked
+                )
             )
             self._switch(self.switches[-1])
+        self._revoked = frozenset()
         self._continue_with(None, index, is_closed=False)
         return Outcome.DONE
 

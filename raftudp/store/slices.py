@@ -59,6 +59,7 @@ class RestoreSlice(NamedTuple):
     begin: BeginRestore
     begun_at: int
     is_closed: bool
+    revoked: Sequence[bytes]
 
 
 class RevisionsSlice(NamedTuple):

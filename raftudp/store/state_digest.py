@@ -67,9 +67,9 @@ class StateDigest:
                 self._keyspace.update(b"".join(_framed(*chain(*zip(names, records, strict=True)))))
             case RevisionsSlice(revisions, changed_at):
                 self._keyspace.update(b"".join(_framed(*revisions.numbers(), changed_at)))
-            case RestoreSlice(begin, begun_at, is_closed):
+            case RestoreSlice(begin, begun_at, is_closed, revoked):
                 fields = [one.encode() if isinstance(one, str) else one for one in begin]
-                self._keyspace.update(b"".join(_framed(*fields, begun_at, is_closed)))
+                self._keyspace.update(b"".join(_framed(*fields, begun_at, is_closed, *revoked)))
             case RestoreBlock():
                 self._keyspace.update(_digest_of(content))
             case PartsSlice(parts_term, parts_bytes, joined):

@@ -41,7 +41,7 @@ from raftudp.store.commands import (
     decoding_work,
     level_of,
 )
-from raftudp.store.during_restore import is_executed
+from raftudp.store.during_restore import is_executed, revoked_token
 from raftudp.store.keys.commands import PlainPut, is_keyspace_operation
 from raftudp.store.keys.executor import KeyspaceExecutor
 from raftudp.store.keys.history import ChangeHistory, HistoryLimits
@@ -226,8 +226,11 @@ class ReplicatedState:
 
     def refuses(self, operation: Operation) -> bool:
         """Whether the operation would get the outcome RESTORING now."""
-        restore = self.restore
-        return restore is not None and not is_executed(operation, is_closed=restore.is_closed)
+        if (restore := self.restore) is None:
+            return False
+        if key := revoked_token(operation):
+            return not restore.can_revoke(key)
+        return not is_executed(operation, is_closed=restore.is_closed)
 
     def apply_other(self, index: int, term: int) -> None:  # noqa: ARG002  # like its siblings
         """Apply an entry that does not concern the store."""
@@ -397,7 +400,7 @@ class ReplicatedState:
     def _restore_slices(self) -> Sequence[RestoreSlice | RestoreBlock]:
         if (restore := self.restore) is None:
             return ()
-        head = RestoreSlice(restore.begin, restore.begun_at, restore.is_closed)
+        head = RestoreSlice(restore.begin, restore.begun_at, restore.is_closed, (*restore.revoked,))
         return [head, *restore.blocks.values()]
 
     def _parts_slice(self) -> PartsSlice:
@@ -484,6 +487,8 @@ class ReplicatedState:
             outcome = Outcome.RESTORING  # the session keeps it, so no late copy is executed
         elif is_short(operation):
             outcome = yield from short_commands.execute(self.keyspace, operation, index)
+            if self.restore is not None and (key := revoked_token(operation)):
+                self.restore.revoke(key)
         elif is_keyspace_operation(operation):
             yield from self.keyspace.execute(operation, index)
             outcome = Outcome.DONE  # the receipt has its outcome
@@ -563,8 +568,9 @@ class ReplicatedState:
         )
         if begin.expects_empty and not is_closed:
             return Outcome.DIFFERENT
+        revoked = () if self.restore is None else self.restore.revoked
         self._drop_restore()
-        self.restore = PendingRestore(begin, index, is_closed)
+        self.restore = PendingRestore(begin, index, is_closed, revoked)
         return Outcome.DONE
 
     def _switch(self, restore: PendingRestore, switch: SwitchRestore, index: int) -> Steps[Outcome]:

@@ -13,6 +13,7 @@ from raftudp.replica.compaction import Compaction
 from raftudp.replica.data_limit import UNLIMITED
 from raftudp.store.commands import Operation, Outcome, Put, PutLeased
 from raftudp.store.keys.commands import GrantLease
+from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.keys.slices import RecordsSlice
 from raftudp.store.keys.visibility import RESTORE_LOCK
 from raftudp.store.restores.commands import CancelRestore, RestoreBlock
@@ -64,6 +65,14 @@ def test_restored_times_to_live_are_whole_and_end() -> None:
     scene.replicas.run(2 * SECOND)
     assert not (scene.state.store or scene.state.store.shared_leases.times)
     assert not scene.state.dropped.parts
+
+
+def test_a_closed_store_ends_no_lease_that_is_renewed_with_a_known_one() -> None:
+    """A server renews the leases of all its callers in one request."""
+    scene, both = Scene(), w.RenewLeases(1, lease_name(7) + lease_name(8))
+    scene.client.execute(GrantLease(8, 60_000), BEGIN._replace(expects_empty=True))
+    refused = scene.client.ask(scene.leader, both, w.RequestRefused)
+    assert refused.reason is w.RefusalReason.RESTORING
 
 
 def test_restored_data_must_fit_by_itself() -> None:

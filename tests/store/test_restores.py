@@ -16,6 +16,7 @@ from raftudp.limits import (
     RESTORE_BLOCK_RECORDS_MAXIMUM,
     RESTORE_BLOCK_SLICES_MAXIMUM,
     RESTORE_NAME_BYTES_MAXIMUM,
+    RESTORE_REVOKED_BYTES_MAXIMUM,
     TOKEN_MARK_PREFIX,
     TOKEN_RECORD_PREFIX,
     VALUE_BYTES_MAXIMUM,
@@ -152,6 +153,40 @@ def test_locks_and_ended_access_go_on_and_outlast_the_switch() -> None:
     assert state.size_bytes == sum(len(key + value) for key, value in values(state).items())
     assert (state.get(LOCK), state.leases.get(LOCK)) == held
     assert (len(state.leases), state.leases.latest_token) == (1, 70)
+
+
+@pytest.mark.parametrize("source", [Source.SAME_CLUSTER, Source.OTHER_CLUSTER])
+def test_a_token_that_is_revoked_during_a_restore_stays_revoked(source: Source) -> None:
+    """Also after a snapshot, and if the restore begins again. An earlier revocation is undone."""
+    earlier, deleted, emptied = keys = [TOKEN_RECORD_PREFIX + name for name in (b"a", b"b", b"c")]
+    state, begin = state_with(*[c.Put(key, b"1") for key in keys]), BEGIN._replace(source=source)
+    saved = backup_of(state)
+    run(state, c.Delete(earlier), begin, c.Delete(deleted), c.Put(emptied, b""))
+    state = through_stream(read_all(state.freeze()), state.last_applied, RESTORES)
+    run(state, begin, saved, SWITCH)
+    assert values(state) == {earlier: b"1", emptied: b""}
+
+
+def test_the_revoked_tokens_are_in_the_digest_and_fit_into_a_snapshot() -> None:
+    """A revocation beyond the limit is refused."""
+    count = RESTORE_REVOKED_BYTES_MAXIMUM // KEY_BYTES_MAXIMUM
+    keys = [(TOKEN_RECORD_PREFIX + b"%d" % n).ljust(KEY_BYTES_MAXIMUM) for n in range(count + 1)]
+    state, other = state_with(BEGIN), state_with(BEGIN)
+    assert run(state, *map(c.Delete, keys)) == [Outcome.ABSENT] * count + [Outcome.RESTORING]
+    run(other, *map(c.Delete, reversed(keys)))
+    digest = state.digest()
+    loaded = through_stream(read_all(state.freeze()), state.last_applied, RESTORES)
+    assert loaded.digest() == digest != other.digest() and loaded.refuses(c.Delete(keys[-1]))
+
+
+@pytest.mark.parametrize(
+    "operation", [k.KeepLease(7), c.RenewLease(b"a", b"", 5_000), k.Compact(900)]
+)
+def test_no_command_shows_that_a_closed_store_is_empty(operation: Operation) -> None:
+    """A program would give up a lease that the backup has. Locks can be renewed."""
+    lock = c.PutLeased(LOCK, b"", 5_000, None, None), c.RenewLease(LOCK, b"", 5_000)
+    closed = state_with(BEGIN._replace(expects_empty=True), *lock)
+    assert run(closed, operation) == [Outcome.RESTORING] != run(state_with(BEGIN), operation)
 
 
 def test_in_the_same_cluster_only_changed_keys_get_a_new_revision() -> None:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final, TypeVar
 
-from raftudp.limits import KEY_MEMORY_BYTES
+from raftudp.limits import KEY_MEMORY_BYTES, RESTORE_REVOKED_BYTES_MAXIMUM
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.records import highest_revision, page_bytes
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
@@ -30,12 +30,17 @@ def memory_of(block: RestoreBlock) -> int:
 class PendingRestore:
     """It is part of the replicated state. Blocks never change, so a freeze copies none."""
 
-    def __init__(self, begin: BeginRestore, begun_at: int, is_closed: bool) -> None:
+    def __init__(
+        self, begin: BeginRestore, begun_at: int, is_closed: bool, revoked: Iterable[bytes]
+    ) -> None:
         self.begin: Final = begin
         self.begun_at: Final = begun_at
         """The log index of `begin`."""
         self.is_closed: Final = is_closed
         """Whether the store had no data then. Readers must not take that for the truth."""
+        self.revoked: Final = dict.fromkeys(revoked)
+        """The keys of the tokens that were revoked meanwhile. The switch does not restore them."""
+        self._revoked_bytes = sum(map(len, self.revoked))
         self.blocks: dict[int, RestoreBlock] = {}
         """By number, in the order of the log."""
         self.keys = 0
@@ -54,6 +59,16 @@ class PendingRestore:
             if isinstance(one, RecordsSlice):
                 self.keys += len(one.keys)
                 self.highest_revision = max(self.highest_revision, highest_revision(one.records))
+
+    def can_revoke(self, key: bytes) -> bool:
+        """Whether `revoked` has room for this key."""
+        return self._revoked_bytes + len(key) <= RESTORE_REVOKED_BYTES_MAXIMUM
+
+    def revoke(self, key: bytes) -> None:
+        """Add a key to `revoked`."""
+        if key not in self.revoked:
+            self.revoked[key] = None
+            self._revoked_bytes += len(key)
 
     def is_complete(self, count: int) -> Steps[bool]:
         """Whether it has exactly the blocks below `count`, with each kind of slice in order."""

@@ -102,13 +102,14 @@ class Switch:
         return work_of(SEEK_WORK + len(saved.keys) + 2 * len(leased), sum(map(len, records)))
 
     def _without_ended(self, saved: RecordsSlice, leased: list[tuple[bytes, int]]) -> RecordsSlice:
-        """Leave out the backup's locks and records of processes, and keys whose lease it lacks."""
+        """Leave out locks, records of processes, revoked tokens, and keys without their lease."""
         new, keys = self._new, saved.keys
         ended = {key for key, lease in leased if new.shared_leases.get(lease) is None}
         if ended:  # so the keys are not exactly those of etcd's revision
             new.revisions = new.revisions._replace(restored=0)
         if keys[0] < _RESERVED_END and keys[-1] >= RESERVED_PREFIX:
             ended |= {key for key in keys if key.startswith(RESERVED_PREFIX) and _has_ttl(new, key)}
+            ended.update(filter(self._restore.revoked.__contains__, keys))
         if not ended:
             return saved
         left = {key: record for key, record in zip(*saved, strict=True) if key not in ended}
@@ -138,7 +139,8 @@ class Switch:
         present, new = self._present, self._new
         for key, record in present.records.items_between(RESERVED_PREFIX, _RESERVED_END):
             time_to_live = present.leases.records.get(key)
-            if is_kept(key, self._source, has_ttl=time_to_live is not None):
+            is_revoked = key in self._restore.revoked  # in a full store, its record is emptied
+            if is_revoked or is_kept(key, self._source, has_ttl=time_to_live is not None):
                 new.adopt(key, (yield from self._with_saved_endings(key, record)))
                 if time_to_live is not None:
                     new.leases.records.put(key, time_to_live)
