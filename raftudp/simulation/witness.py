@@ -258,7 +258,11 @@ class Model:
         """The last index up to the position with this number. It may be beyond the log."""
         if number < self.unified_at or self.unified_at > self.last_index:
             return number
-        return bisect_right(range(self.last_index + 2), number, key=self.revision_of) - 1
+        index = bisect_right(range(self.last_index + 2), number, key=self.revision_of) - 1
+        if self.revision_of(index) == number:
+            return index
+        # No client was told this number. Advances below `unified_at` then count as one, the last.
+        return max(index, *(at - 1 for at, _ in self.keyspace.offsets if at < self.unified_at))
 
     def changes_between(
         self, prefix: bytes, after: int, up_to: int
