@@ -197,7 +197,7 @@ def _with_locks(self: Switch, saved: RecordsSlice, *_: object) -> RecordsSlice:
     return saved
 
 
-@bug("token-falls-after-restore", ["token"], script=EACH_KIND)
+@bug("token-falls-after-restore", ["token"], script=schedules.falling_tokens)
 @replaces(Switch, "__init__")
 def _token_of_backup(
     self: Switch,

@@ -53,6 +53,11 @@ class RestoreWorld(ScriptedWorld):
         """Let time pass until all commands have ended."""
         self.run_until(lambda: not self.restores.is_running, step_us=10_000)
 
+    def wait_for_next_holder(self) -> None:
+        """Let time pass until a client gets the lock."""
+        token = self._resource.highest_granted
+        self.run_until(lambda: self._resource.highest_granted > token, step_us=10_000)
+
     def restore(self, file: SimulatedFile) -> None:
         """Run a restore that nothing disturbs. It must succeed."""
         command = self.restores.restore(file)
@@ -105,6 +110,17 @@ def restore_of_each_kind(seed: int) -> None:
         for source in Source:
             world.restore(world.restores.file_from(source))
             world.run_s(1)
+        world.finish()
+
+
+def falling_tokens(seed: int) -> None:
+    """A file with high fencing tokens is restored, and then one without any. The lock goes to
+    another holder after each.
+    """
+    with RestoreWorld(seed, rate=4) as world:
+        for source in (Source.OTHER_CLUSTER, Source.ETCD):
+            world.restore(world.restores.file_from(source))
+            world.wait_for_next_holder()
         world.finish()
 
 
