@@ -60,7 +60,6 @@ if TYPE_CHECKING:
         OutcomeUnknown,
         RaftudpError,
         RecoveryError,
-        RestoreInProgress,
         SessionExpired,
         StoreFull,
     )
@@ -122,7 +121,6 @@ __all__ = [
     "Rejected",
     "Renewed",
     "Reported",
-    "RestoreInProgress",
     "ServerDigest",
     "ServerExplanation",
     "ServerReport",

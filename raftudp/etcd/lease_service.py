@@ -119,8 +119,7 @@ async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:
             answer.append(elements, answer.format.elements(_KEYS, kind(keys=keys)))
             if not more:
                 break
-            first = keys[-1] + b"\0"
-            lease, more = await caller.space.lease_page(request.ID, first, since=lease.revision)
+            lease, more = await caller.space.lease_page(request.ID, keys[-1] + b"\0")
         response = caller.response(kind, lease.revision)
         response.ID, response.TTL, response.grantedTTL = request.ID, int(lease.left_s), lease.ttl
         return answer.format.whole(response, _KEYS, elements)
@@ -141,10 +140,9 @@ async def list_leases(caller: EtcdCaller, _request: Proto) -> Proto:
 
     async def attempt() -> Parts:
         elements: Parts = []
-        after, since, more = None, 0, True
+        after, more = None, True
         while more:
-            page, more = await caller.space.leases_page(after, since=since)
-            since = page.revision
+            page, more = await caller.space.leases_page(after)
             for leases, work in pieces(page.leases, lambda _: 1):
                 await caller.share.take(work)
                 some, after = kind(leases=[{"ID": lease} for lease in leases]), leases[-1]

@@ -25,7 +25,6 @@ from raftudp.wire.client_messages import (
     GetRequest,
     GetResult,
     HelloAnswer,
-    LifetimeAnswer,
     LongGetResult,
     Part,
     PartsArrived,
@@ -81,7 +80,7 @@ _LIMITS: Final = (
     "ENTRY_RUNS_MAXIMUM",
     "TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM",
 )
-GROWN: Final = (HelloAnswer, RequestRefused, LifetimeAnswer)
+GROWN: Final = (HelloAnswer, RequestRefused)
 """Their last field is sent only if it is set."""
 _ENCODED_IN_PYTHON: Final = (Admin, *GROWN)
 """`wire.codec` changes these before it encodes them."""

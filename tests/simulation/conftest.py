@@ -21,7 +21,6 @@ SLOW = {
     "test_out_of_memory.py",
     "test_own_machine.py",
     "test_planted_bugs.py",
-    "test_restores.py",
 }
 
 

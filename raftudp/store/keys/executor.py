@@ -191,8 +191,7 @@ class KeyspaceExecutor:
     """
 
     def __init__(self, store: KeyValueStore) -> None:
-        self.store = store
-        """A restore replaces it. The receipts stay."""
+        self.store: Final = store
         self._receipts: dict[int, Receipt] = {}
         """By log index."""
         self._older_receipts: dict[int, Receipt] = {}

@@ -226,7 +226,7 @@ def _response_class(request_class: type) -> Proto:
     return getattr(pb, request_class.__name__.replace("Request", "Response"))
 
 
-async def connect(ports: Sequence[int], retry_s: float = RETRY_S) -> Connection:
+async def connect(ports: Sequence[int]) -> Connection:
     """Connect to the only server, or to the leader of several. Tries until it is cancelled."""
     loop = asyncio.get_running_loop()
     while True:
@@ -241,7 +241,7 @@ async def connect(ports: Sequence[int], retry_s: float = RETRY_S) -> Connection:
                         connection.close()
                 if is_wanted:
                     return connection
-        await asyncio.sleep(retry_s)
+        await asyncio.sleep(RETRY_S)
 
 
 async def _is_leader(connection: Connection) -> bool:

@@ -1,1 +1,0 @@
-"""The fault `restores`: its files, commands, clients and checks."""
