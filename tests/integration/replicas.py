@@ -54,7 +54,7 @@ def free_ports(count: int, kind: socket.SocketKind = socket.SOCK_DGRAM) -> list[
     ports = islice(_NEXT_PORTS, len(PORTS))
     # The probe binds the port for a moment, so it must not touch a port of another process.
     found = list(islice((port for port in ports if _reserve(port) and is_free(port, kind)), count))
-    assert len(found) == count, "not enough ports are free"
+    assert len(set(found)) == count, "not enough ports are free"
     return found
 
 

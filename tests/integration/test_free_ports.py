@@ -5,15 +5,18 @@ import sys
 
 from tests.integration.replicas import ROOT, free_ports
 
-TAKE_ALL = """
-from tests.integration.replicas import PORTS, free_ports
-print(*(free_ports(1)[0] for _ in PORTS))
+TRY_OURS_FIRST = """
+from itertools import chain
+from tests.integration import replicas
+replicas._NEXT_PORTS = chain({ours}, replicas._NEXT_PORTS)
+print(*replicas.free_ports(3))
 """
 
 
 def test_another_process_gets_other_ports() -> None:
     """A port is reserved before a server has bound it."""
     ours = free_ports(3)
-    output = subprocess.check_output([sys.executable, "-c", TAKE_ALL], cwd=ROOT)
+    program = TRY_OURS_FIRST.format(ours=ours)
+    output = subprocess.check_output([sys.executable, "-c", program], cwd=ROOT)
     theirs = set(map(int, output.split()))
     assert theirs and theirs.isdisjoint(ours)

@@ -44,7 +44,7 @@ def command(*options: str) -> list[str]:
     """The command `raftudp up` with free ports."""
     return [
         *(sys.executable, "-m", "raftudp", "up"),
-        *("--base-port", str(free_base_port(7))),  # the options may ask for more replicas
+        *("--base-port", str(free_base_port())),
         *options,
     ]
 
